@@ -29,17 +29,17 @@ func (c *Client) Acquire(ctx context.Context, name string, opts ...AcquireOption
 	if c.caller.Tasks.Stopped() {
 		return nil, callError("acquire "+name, ErrClosed)
 	}
-	asked, err := newAcquisition(name, c.config.holder, opts)
+	acq, err := newAcquisition(name, c.config.holder, opts)
 	if err != nil {
 		return nil, err
 	}
-	if asked.wait > 0 {
-		c.warnIfNested(ctx, name, &asked)
+	if acq.wait > 0 {
+		c.warnIfNested(ctx, name, &acq) // warns if the calling work already holds this lease
 	}
-	asked.began = time.Now()
+	acq.began = time.Now()
 	var l *Lease
-	err = asked.untilGranted(ctx, func() (err error) {
-		l, err = c.acquire(ctx, name, &asked)
+	err = acq.untilGranted(ctx, func() (err error) {
+		l, err = c.acquire(ctx, name, &acq)
 		return err
 	})
 	return l, err
@@ -55,7 +55,9 @@ func (a *acquisition) untilGranted(ctx context.Context, acquire func() error) (e
 			a.waitFor(max(wait-loop.Elapsed(), 0))
 		}
 		err = acquire()
-		return err == nil || a.futile || ownKey(ctx) != "" || loop.Elapsed() >= wait || !lostPlace(err, wait)
+		// Stop after a success, if the margin is at least the TTL, if the application chose the idempotency key,
+		// if the wait has passed, or if the error means neither a lost place in the queue nor a lost grant.
+		return err == nil || a.marginTooLong || ownIdempotencyKey(ctx) != "" || loop.Elapsed() >= wait || !lostPlace(err, wait)
 	})
 	return err
 }
@@ -72,10 +74,11 @@ func lostPlace(err error, wait time.Duration) bool {
 	return errors.Is(err, ErrCancelled) || errors.Is(err, ErrLost)
 }
 
-// acquire makes one acquire, and hands its lease to the keeper. It leaves nothing behind if it fails.
-func (c *Client) acquire(ctx context.Context, name string, asked *acquisition) (*Lease, error) {
-	g, answer, err := c.grant(ctx, name, asked)
-	if o, ok := errors.AsType[*OutcomeError](err); ok && o.Unknown && ownKey(ctx) == "" {
+// acquire makes one acquire call, and hands the lease to the keeper. If the call's outcome is unknown, it cancels the
+// call, unless the application chose the idempotency key. If the keeper can't take the lease, it releases the lease.
+func (c *Client) acquire(ctx context.Context, name string, acq *acquisition) (*Lease, error) {
+	g, answer, err := c.grant(ctx, name, acq)
+	if o, ok := errors.AsType[*OutcomeError](err); ok && o.Unknown && ownIdempotencyKey(ctx) == "" {
 		c.cleanUp("cancel "+name, func(ctx context.Context) error {
 			_, err := c.Cancel(ctx, name, o.Key)
 			return err
@@ -86,14 +89,14 @@ func (c *Client) acquire(ctx context.Context, name string, asked *acquisition) (
 	}
 	l := newLease(ctx, c, g, answer.Sent)
 	l.cluster = answer.Cluster
-	if asked.wait > 0 {
+	if acq.wait > 0 {
 		c.renewIfNearlyOver(ctx, l)
 	}
-	l.hooks = asked.hooks
-	l.waited = time.Since(asked.began)
+	l.hooks = acq.hooks // the queue of hook calls, so that the hook Waiting runs before Acquired
+	l.waited = time.Since(acq.began)
 	err = c.keeper.add(l)
 	if err != nil {
-		asked.futile = l.margin >= l.ttl
+		acq.marginTooLong = l.margin >= l.ttl // then every grant is lost on arrival, and queueing again is useless
 		c.cleanUp("release "+name, l.Release)
 		return nil, callError("acquire "+name, err)
 	}
@@ -173,14 +176,16 @@ func (l *Lease) releaseAfterWork(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
 	defer cancel()
 	held := l.Err() == nil
-	early, err := l.release(ctx)
+	endedEarly, err := l.release(ctx)
 	if err != nil {
 		l.c.config.log.Warn("the lease was not released, so it ends by its TTL", "lease", l.Name(), "token", l.Token(), "error", err)
 	}
 	if lost := l.Err(); isLost(lost) {
 		return lost
 	}
-	if held && early { // else the work itself has released it
+	// endedEarly means that the cluster had ended the lease before this release, and before the client's deadline.
+	// That is a loss, unless the work had released the lease itself, in which case held is false.
+	if held && endedEarly {
 		return &LostError{Name: l.Name(), Token: l.Token(), Reason: wire.ReasonEnded}
 	}
 	return nil

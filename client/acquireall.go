@@ -37,19 +37,20 @@ func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...Acquire
 	if len(names) == 0 {
 		return nil, fmt.Errorf("acquire all: %w", invalid("names", "the list of names must not be empty"))
 	}
-	if ownKey(ctx) != "" {
+	if ownIdempotencyKey(ctx) != "" {
 		return nil, fmt.Errorf("acquire all: %w", invalid("Idempotency-Key", "one Idempotency-Key can't acquire several leases"))
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	asked, err := newAcquisition(names[0], c.config.holder, opts)
+	acq, err := newAcquisition(names[0], c.config.holder, opts) // applies the options, only to learn the wait
 	if err != nil {
 		return nil, err
 	}
 	var s *LeaseSet
 	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
 	loop.Until(ctx, func() bool {
-		s, err = c.acquireSet(ctx, names, max(asked.wait-loop.Elapsed(), 0), opts)
-		return err == nil || !ranOut(s.Err()) || loop.Elapsed() >= asked.wait
+		s, err = c.acquireSet(ctx, names, max(acq.wait-loop.Elapsed(), 0), opts)
+		// Start again only if the try failed, a lease of the set had expired, and some of the wait is left.
+		return err == nil || !lostByExpiry(s.Err()) || loop.Elapsed() >= acq.wait
 	})
 	if err != nil {
 		return nil, err
@@ -57,8 +58,9 @@ func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...Acquire
 	return s, nil
 }
 
-// ranOut reports whether a lease was lost because it was not renewed in time.
-func ranOut(err error) bool {
+// lostByExpiry reports whether err says that a lease was lost because it was not renewed in time.
+// The client may have noticed that itself (LostDeadline), or the cluster may have said so (ReasonExpired).
+func lostByExpiry(err error) bool {
 	lost, ok := errors.AsType[*LostError](err)
 	return ok && (lost.Reason == LostDeadline || lost.Reason == ReasonExpired)
 }
@@ -179,13 +181,13 @@ func (s *LeaseSet) Release(ctx context.Context) error {
 // each calls f for all leases, several at once, and joins the errors.
 func (s *LeaseSet) each(f func(*Lease) error) error {
 	errs := make([]error, len(s.leases))
-	room := make(chan struct{}, releasesAtOnce)
+	semaphore := make(chan struct{}, releasesAtOnce)
 	var running sync.WaitGroup
 	for i, l := range s.leases {
-		room <- struct{}{}
+		semaphore <- struct{}{}
 		running.Go(func() {
 			errs[i] = f(l)
-			<-room
+			<-semaphore
 		})
 	}
 	running.Wait()

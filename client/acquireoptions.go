@@ -17,11 +17,11 @@ type AcquireOption func(*acquisition) error
 // acquisition is what Acquire and Grant ask for.
 type acquisition struct {
 	wire.AcquireRequest
-	wait    time.Duration
-	futile  bool          // the margin leaves nothing of the TTL, so no grant can arrive in time
-	stretch retry.Stretch // outlasts a lost place, or a slow waiter would lose each new one, too
-	began   time.Time
-	hooks   *hookQueue // of the lease to come; set if there is a hook Waiting
+	wait          time.Duration
+	marginTooLong bool          // the client's margin is at least the TTL, so every grant is lost on arrival
+	stretch       retry.Stretch // outlasts a lost place, or a slow waiter would lose each new one, too
+	began         time.Time
+	hooks         *hookQueue // of the lease to come; set if there is a hook Waiting
 }
 
 // TTL sets how long the lease lasts after its last renewal: from 100 ms to 24 hours, and 10 seconds by default.

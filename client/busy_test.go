@@ -57,7 +57,7 @@ func TestRenewsOnWaking(t *testing.T) {
 		if got := time.Until(l.Deadline()); got != 14*time.Second {
 			t.Errorf("the deadline is in %s, want 14s", got)
 		}
-		sleep(maxLook)
+		sleep(maxClockCheckInterval)
 		if len(net.requests("/v1/renew")) != 1 {
 			t.Error("no renewal within a second of waking")
 		}

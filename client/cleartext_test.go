@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fencepost/scripts/testkit/testca"
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestAClientThatWantsTLSWarnsOnceOfEndpointsWithoutIt(t *testing.T) {
@@ -20,9 +21,10 @@ func TestAClientThatWantsTLSWarnsOnceOfEndpointsWithoutIt(t *testing.T) {
 		option    Option
 		named     string
 	}{
-		{"a:1", ca, "http://a:1"},
-		{"a:1,http://b:1,a:1", WithTLS(&tls.Config{}), "http://a:1, http://b:1"},
-		{"HTTPS://a:1,b:1", token, "http://b:1"},
+		{"http://a:1", ca, "http://a:1"},
+		{"http://a:1,b:1,HTTP://c:1,http://a:1", WithTLS(&tls.Config{}), "http://a:1, http://c:1"},
+		{"HTTPS://a:1,http://b:1,c:1", token, "http://b:1"},
+		{"a:1", ca, ""},
 		{"https://a:1", ca, ""},
 		{"a:1", token, ""},
 		{"a:1", WithTLSFiles("", "", ""), ""},
@@ -34,6 +36,22 @@ func TestAClientThatWantsTLSWarnsOnceOfEndpointsWithoutIt(t *testing.T) {
 		if tt.named == "" && got != "" || tt.named != "" && (!strings.Contains(got, want) || strings.Count(got, "level=") != 1) {
 			t.Errorf("%s: got %q, want a warning of %q", tt.endpoints, got, tt.named)
 		}
+	}
+}
+
+func TestAClientWithATLSConfigSendsNothingToANodeWithoutTLS(t *testing.T) {
+	n := newNode(t, ok(granted))
+	endpoints := []string{strings.TrimPrefix(n.URL, "http://"), strings.TrimPrefix(testtools.DeadURL(t), "http://")}
+	// It gives up once it has tried both, so the last attempt goes to the node that is down.
+	c := newClient(t, endpoints, WithTLS(&tls.Config{}), WithConnectTimeout(time.Nanosecond), WithAttemptTimeout(time.Minute))
+
+	_, err := c.Grant(t.Context(), "a")
+
+	if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "write its endpoint with http://") {
+		t.Errorf("got %v, want ErrUnavailable with the cure", err)
+	}
+	if got := len(n.requests()); got != 0 {
+		t.Errorf("the node got %d requests, want none", got)
 	}
 }
 

@@ -33,35 +33,39 @@ type Client struct {
 }
 
 // New returns a client for the nodes at these base URLs, such as https://10.0.0.1:7001 or
-// https://proxy/fencepost. The default scheme is http. One string may hold several URLs, separated by commas.
-// If you give TLS settings or an https URL, New logs a warning that names the URLs without TLS.
+// https://proxy/fencepost. One string may hold several URLs, separated by commas.
+//
+// A URL without a scheme means https if you give [WithTLS] or [WithTLSFiles], or if another URL is https.
+// New then logs a warning that names any http URLs. Otherwise, a URL without a scheme means http.
 //
 // New does not connect. The first call goes to the first URL. Each address of a DNS name counts as a node.
 // While the client is in use, it also learns the other members of the cluster, and uses those that it
 // can reach if all the given nodes fail.
-func New(endpoints []string, opts ...Option) (*Client, error) {
+func New(urls []string, opts ...Option) (*Client, error) {
 	c := &Client{config: defaultConfig()}
 	for _, option := range opts {
 		if err := option(c); err != nil {
 			return nil, err
 		}
 	}
-	caller, err := newCaller(endpoints, c.config)
+	bases, err := endpoints.Parse(urls, c.config.hasTLSSettings())
+	if err != nil {
+		return nil, err
+	}
+	caller, err := newCaller(bases, c.config)
 	if err != nil {
 		return nil, err
 	}
 	c.caller = caller
 	c.keeper = newKeeper(caller, c.config.hooks)
-	fixture.Join(endpoints, fixtureKeeper{c.keeper})
+	// If a URL belongs to a test node of package fenceposttest, let the test revoke or extend this client's leases.
+	// Outside tests, this does nothing.
+	fixture.Join(bases, fixtureKeeper{c.keeper})
 	return c, nil
 }
 
-// newCaller puts the parts of a client together.
-func newCaller(urls []string, config config) (*call.Caller, error) {
-	bases, err := endpoints.Parse(urls)
-	if err != nil {
-		return nil, err
-	}
+// newCaller builds the Caller that sends a client's requests. bases are the base URLs of the nodes.
+func newCaller(bases []string, config config) (*call.Caller, error) {
 	if config.transport != nil && config.credentials.HasTLSFiles() {
 		return nil, errors.New("TLS files can't be used with a transport of your own: use WithTransportWrapper in place of WithTransport")
 	}
@@ -90,7 +94,7 @@ func newCaller(urls []string, config config) (*call.Caller, error) {
 // warnOfClearText names the endpoints without TLS, if the other settings show that the program wants TLS.
 // A token alone does not show that, since a sidecar may encrypt the requests.
 func warnOfClearText(bases []string, config config) {
-	wantsTLS := config.credentials.TLS != nil || config.credentials.HasTLSFiles()
+	wantsTLS := config.hasTLSSettings()
 	var plain []string
 	for _, base := range bases {
 		if strings.HasPrefix(base, "https://") {
@@ -103,6 +107,12 @@ func warnOfClearText(bases []string, config config) {
 		config.log.Warn("endpoint " + strings.Join(plain, ", ") +
 			" does not use TLS, so requests and any auth token travel in clear text; write it with https://")
 	}
+}
+
+// hasTLSSettings reports whether WithTLS or WithTLSFiles has configured TLS.
+// A transport from WithTransport does not count, because the client can't see its settings.
+func (c config) hasTLSSettings() bool {
+	return c.credentials.TLS != nil || c.credentials.HasTLSFiles()
 }
 
 // Close stops renewing. Every lease that the client holds is reported as lost, with an error that

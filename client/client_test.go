@@ -335,7 +335,7 @@ func TestRefusals(t *testing.T) {
 		body   string
 		want   error
 	}{
-		{409, `{"status":409,"code":"lease_held","holder":"other","token":5,"expires_in_ms":1500}`, ErrHeld},
+		{409, `{"status":409,"code":"lease_held","holder":"other","holder_token":5,"expires_in_ms":1500}`, ErrHeld},
 		{409, `{"status":409,"code":"lease_lost","reason":"superseded","token":5,"last_token":9}`, ErrLost},
 		{412, `{"status":412,"code":"stale_token","reason":"below_watermark","token":5,"watermark":9}`, ErrStale},
 		{412, `{"status":412,"code":"version_mismatch","version":4}`, ErrMismatch},
@@ -357,7 +357,7 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%s: a refusal was repeated", tt.body)
 		}
 	}
-	n := newNode(t, refuse(409, `{"status":409,"code":"lease_held","holder":"other","token":5,"expires_in_ms":1500}`))
+	n := newNode(t, refuse(409, `{"status":409,"code":"lease_held","holder":"other","holder_token":5,"expires_in_ms":1500}`))
 	_, err := newClient(t, []string{n.URL}).Grant(t.Context(), "a", Holder("me"))
 	var e *Error
 	if !errors.As(err, &e) || e.Holder != "other" || e.Token != 5 || e.ExpiresIn != 1500*time.Millisecond || e.Code != wire.CodeLeaseHeld {

@@ -48,10 +48,11 @@ func NewElection(c *Client, name string, opts ...AcquireOption) *Election {
 // again to be a candidate again. Campaign fails if this Election already leads, or is already campaigning.
 // [Election.Run] does all that for you.
 func (e *Election) Campaign(ctx context.Context, value string) (*Lease, error) {
-	if err := e.stand(); err != nil {
+	if err := e.beginCampaign(); err != nil {
 		return nil, fmt.Errorf("campaign for %s: %w", e.name, err)
 	}
-	l, err := e.campaign(ctx, value, func(err error) bool { return lostPlace(err, Forever) || e.outlasts(err) })
+	// Acquire again if the candidate lost its place in the queue or its grant (lostPlace), or the cluster was down.
+	l, err := e.campaign(ctx, value, func(err error) bool { return lostPlace(err, Forever) || e.retriesOutage(err) })
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.campaigning = false
@@ -61,8 +62,8 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Lease, error) {
 	return l, err
 }
 
-// stand makes this Election a candidate.
-func (e *Election) stand() error {
+// beginCampaign marks this Election as campaigning. It fails if the Election is already campaigning or leading.
+func (e *Election) beginCampaign() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	switch {
@@ -75,24 +76,28 @@ func (e *Election) stand() error {
 	return nil
 }
 
-func (e *Election) campaign(ctx context.Context, value string, again func(error) bool) (l *Lease, err error) {
+// campaign waits without a time limit for the election's lease, with value in its metadata.
+// It repeats the acquire, with backoff, for as long as shouldRetry returns true for the error.
+func (e *Election) campaign(ctx context.Context, value string, shouldRetry func(error) bool) (l *Lease, err error) {
 	opts := append(slices.Clone(e.opts), Wait(Forever), Metadata(map[string]string{valueKey: value}))
 	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
 	loop.Until(ctx, func() bool {
 		l, err = e.c.Acquire(ctx, e.name, opts...)
-		return !again(err)
+		return !shouldRetry(err)
 	})
-	return l, endedBy(ctx, err)
+	return l, withContextError(ctx, err)
 }
 
-// outlasts reports whether a call has failed only because of an outage, which an election waits out.
-func (e *Election) outlasts(err error) bool {
+// retriesOutage reports whether a call failed only because the cluster gave no answer, and the election should retry.
+// It is always false for a client with WithoutRetry.
+func (e *Election) retriesOutage(err error) bool {
 	_, noAnswer := errors.AsType[*OutcomeError](err)
 	return noAnswer && !e.c.config.calls.NoRetry
 }
 
-// endedBy adds to the error of the last call that ctx has ended since, if it has.
-func endedBy(ctx context.Context, err error) error {
+// withContextError is for the last error of a retry loop, which ctx may have stopped between two calls. If err is an
+// *OutcomeError that wraps no cause yet, it makes err wrap ctx.Err(), so that errors.Is finds that. It returns err.
+func withContextError(ctx context.Context, err error) error {
 	if o, ok := errors.AsType[*OutcomeError](err); ok && o.cause == nil {
 		o.cause = ctx.Err()
 	}
@@ -125,30 +130,30 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 			if failure, ok := errors.AsType[*OutcomeError](err); ok && failure.Last != nil && ctx.Err() == nil {
 				e.c.caller.WarnOfOutage(failure.Last)
 			}
-			return !e.outlasts(err)
+			return !e.retriesOutage(err)
 		})
 		if err != nil {
-			yield(Leader{}, endedBy(ctx, err))
+			yield(Leader{}, withContextError(ctx, err))
 		}
 	}
 }
 
 type observer struct {
-	e     *Election
-	yield func(Leader, error) bool
-	now   Leader
-	told  *Leader // nil: nothing yet
+	e           *Election
+	yield       func(Leader, error) bool
+	current     Leader  // the leader according to the last read and the events since
+	lastYielded *Leader // nil before the first yield
 }
 
-// tell yields the leader if it is another one than before; false: the loop was
-// left.
-func (o *observer) tell() bool {
-	if o.told != nil && *o.told == o.now {
+// yieldIfChanged yields the current leader, unless it is the one that was yielded last.
+// It returns false if the application has left its range loop.
+func (o *observer) yieldIfChanged() bool {
+	if o.lastYielded != nil && *o.lastYielded == o.current {
 		return true
 	}
-	told := o.now
-	o.told = &told
-	return o.yield(told, nil)
+	leader := o.current
+	o.lastYielded = &leader
+	return o.yield(leader, nil)
 }
 
 // followAcrossGaps follows until the caller's loop is left, or a call fails.
@@ -164,15 +169,15 @@ func (o *observer) followAcrossGaps(ctx context.Context) error {
 // follow reads who leads, and watches from there. again: some events are not kept
 // any more, or the cluster is a new one, so that has to be read anew.
 func (o *observer) follow(ctx context.Context) (again bool, err error) {
-	at, cluster, err := o.read(ctx)
+	index, cluster, err := o.read(ctx)
 	if err != nil {
 		return false, err
 	}
-	if !o.tell() {
+	if !o.yieldIfChanged() {
 		return false, nil
 	}
 	ctx = events.WithinCluster(ctx, cluster)
-	for e, err := range o.e.c.Watch(ctx, Watch{Prefix: o.e.name, Kinds: []string{wire.WatchLease}, From: at + 1}) {
+	for e, err := range o.e.c.Watch(ctx, Watch{Prefix: o.e.name, Kinds: []string{wire.WatchLease}, From: index + 1}) {
 		switch {
 		case isAny(err, ErrCompacted, events.ErrOtherCluster), err == nil && e.Kind == wire.EventRestored:
 			return true, nil
@@ -180,22 +185,24 @@ func (o *observer) follow(ctx context.Context) (again bool, err error) {
 			return false, err
 		}
 		if e.Name == o.e.name {
-			o.see(e)
+			o.apply(e)
 		}
-		if e.Last && !o.tell() {
+		// One log entry can release the lease and grant it to the next candidate, so yield only after its last event.
+		if e.Last && !o.yieldIfChanged() {
 			return false, nil
 		}
 	}
 	return false, nil
 }
 
-func (o *observer) see(e *Event) {
+// apply updates the current leader from an event of the election's lease.
+func (o *observer) apply(e *Event) {
 	switch e.Kind {
 	case wire.EventGranted:
-		o.now = Leader{Holder: e.Holder, Token: e.Token, Value: e.Metadata[valueKey]}
+		o.current = Leader{Holder: e.Holder, Token: e.Token, Value: e.Metadata[valueKey]}
 	case wire.EventReleased, wire.EventExpired:
-		if e.PreviousToken == o.now.Token {
-			o.now = Leader{}
+		if e.PreviousToken == o.current.Token { // PreviousToken is the token whose lease has ended
+			o.current = Leader{}
 		}
 	}
 }
@@ -209,14 +216,14 @@ func (o *observer) read(ctx context.Context) (index uint64, cluster string, err 
 	var refusal *Error
 	switch {
 	case errors.Is(err, ErrNotFound) && errors.As(err, &refusal) && refusal.index > 0:
-		o.now = Leader{}
+		o.current = Leader{}
 		return refusal.index, refusal.cluster, nil
 	case err != nil:
 		return 0, "", err
 	}
-	o.now = Leader{}
+	o.current = Leader{}
 	if l.Held {
-		o.now = Leader{Holder: l.Holder, Token: l.Token, Value: l.Metadata[valueKey]}
+		o.current = Leader{Holder: l.Holder, Token: l.Token, Value: l.Metadata[valueKey]}
 	}
 	if answer.Index == 0 {
 		return 0, "", callError(what, answer.Malformed(errors.New("it has no "+wire.HeaderIndex)))

@@ -36,7 +36,7 @@ const termPause = time.Second
 //
 // To stop Run, cancel ctx. [Client.Close] ends a leader's Run, but a standby stays in the queue until its turn.
 func (e *Election) Run(ctx context.Context, value string, lead func(context.Context, *Lease) error) error {
-	if err := e.stand(); err != nil {
+	if err := e.beginCampaign(); err != nil {
 		return fmt.Errorf("campaign for %s: %w", e.name, err)
 	}
 	defer func() {
@@ -63,7 +63,9 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 // term campaigns, leads and resigns. again says that another term should follow.
 func (e *Election) term(ctx context.Context, value string, lead func(context.Context, *Lease) error) (again bool, err error) {
 	l, err := e.campaign(ctx, value, func(err error) bool {
-		return !marginTooLong(err) && (lostPlace(err, Forever) || e.outlasts(err))
+		// Acquire again if the candidate lost its place in the queue or its grant (lostPlace), or the cluster was
+		// down, unless the margin makes every grant useless.
+		return !marginTooLong(err) && (lostPlace(err, Forever) || e.retriesOutage(err))
 	})
 	if err != nil && ctx.Err() != nil {
 		return false, nil
@@ -71,7 +73,7 @@ func (e *Election) term(ctx context.Context, value string, lead func(context.Con
 	if marginTooLong(err) {
 		return false, fmt.Errorf("campaign for %s: the client's margin must be shorter than the TTL: %w", e.name, err)
 	}
-	if e.mayPass(err) {
+	if e.isTemporaryRefusal(err) {
 		e.c.config.log.Warn("the campaign was refused, campaigning again", "lease", e.name, "error", err)
 		return true, nil
 	}
@@ -96,11 +98,13 @@ func (e *Election) term(ctx context.Context, value string, lead func(context.Con
 	}()
 	err = lead(leaseContext{work, l}, l)
 	stopping = ctx.Err() != nil
-	return !stopping && (isAny(err, ErrUnavailable, ErrUnknown, ErrStale, ErrLost) || e.mayPass(err)), err
+	// Unless Run is being stopped, start another term after an outage, a stale token, a loss or a temporary refusal.
+	return !stopping && (isAny(err, ErrUnavailable, ErrUnknown, ErrStale, ErrLost) || e.isTemporaryRefusal(err)), err
 }
 
-// mayPass reports whether err is one of the two refusals that Run outlasts. Any other may be the application's own mistake.
-func (e *Election) mayPass(err error) bool {
+// isTemporaryRefusal reports whether err is one of the two refusals after which Run campaigns again: too many requests,
+// or the 404 of a proxy that has lost its route to the cluster. Any other may be the application's own mistake.
+func (e *Election) isTemporaryRefusal(err error) bool {
 	refusal, ok := errors.AsType[*Error](err)
 	if !ok || e.c.config.calls.NoRetry {
 		return false
@@ -111,38 +115,41 @@ func (e *Election) mayPass(err error) bool {
 
 // wasInterrupted reports whether the error of lead says only that work, its context, has ended. ctx is that of Run.
 func wasInterrupted(ctx, work context.Context, l *Lease, err error) bool {
-	ends := []error{ctx.Err(), context.Cause(ctx)}
+	contextErrs := []error{ctx.Err(), context.Cause(ctx)}
 	if !isLost(l.Err()) {
-		return isAny(err, ends...)
+		return isAny(err, contextErrs...)
 	}
 	unsent, _ := errors.AsType[unsentWrite](err)
-	if isAny(unsent.endedBy, ends...) {
+	if isAny(unsent.contextCause, contextErrs...) {
 		return true // it would not have been sent under a held lease either
 	}
-	return saysOnly(err, append(ends, work.Err(), context.Cause(work)), l)
+	return isOnlyInterruption(err, append(contextErrs, work.Err(), context.Cause(work)), l)
 }
 
-// saysOnly is isAny for the error of a lead whose lease was lost. The loss ends the lease's context, and perhaps
-// that of lead, so a last write that has failed can match their errors, too.
-func saysOnly(err error, ends []error, l *Lease) bool {
-	if !isAny(err, ends...) {
+// isOnlyInterruption does the work of wasInterrupted for a lease l that was lost. contextErrs are the errors and causes
+// of the contexts of Run and lead.
+//
+// It is not enough that err matches one of them. While Run stops, lead may make a last write under Lease.Context.
+// If the loss cancels that write, its error can match contextErrs too, but Run must report it as a failure.
+func isOnlyInterruption(err error, contextErrs []error, l *Lease) bool {
+	if !isAny(err, contextErrs...) {
 		return false
 	}
 	switch e := err.(type) {
 	case *OutcomeError:
 		isRead := e.Key == ""
-		return e.underLead || !isLost(e.endedBy) || isRead && isAny(e.endedBy, ends...)
+		return e.cancelledWithLead || !isLost(e.contextCause) || isRead && isAny(e.contextCause, contextErrs...)
 	case unsentWrite:
-		return e.underLead
+		return e.cancelledWithLead
 	case interface{ Unwrap() []error }:
 		return !slices.ContainsFunc(e.Unwrap(), func(part error) bool {
 			lost, ok := part.(*LostError)
 			addedByDo := ok && lost.Token != l.Token()
-			return !addedByDo && !saysOnly(part, ends, l)
+			return !addedByDo && !isOnlyInterruption(part, contextErrs, l)
 		})
 	}
 	inner := errors.Unwrap(err)
-	return !isAny(inner, ends...) || saysOnly(inner, ends, l)
+	return !isAny(inner, contextErrs...) || isOnlyInterruption(inner, contextErrs, l)
 }
 
 // marginTooLong judges the error of an endless Acquire whose context lasts. That queues again

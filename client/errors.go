@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,18 +145,22 @@ type OutcomeError struct {
 	// errors.Is and errors.As don't see it, because one attempt does not tell the outcome of the call.
 	Last error
 
-	outcome retry.Outcome
-	cause   error
-	waitEnd error // the error of the context, if that has cut a wait short
-	endedBy error // the cause of the context, if that has ended
+	outcome          retry.Outcome
+	cause            error
+	waitInterruption error // the context's error, if the context was done before the call's Wait had passed
+	contextCause     error // context.Cause of the call's context; nil if the context was not done
 
-	underLead bool // see endedWithLead
+	// cancelledWithLead is for Election.Run, which calls the application's function "lead" while it is the leader.
+	// It is set if the call used lead's context, and the loss of the election's lease cancelled that context.
+	// If Run is being stopped, it then does not report the error as a failure of lead.
+	cancelledWithLead bool
 }
 
 // Error describes the call, its outcome and its last attempt. If the call was cancelled, or its context
 // ended before its [Wait], the text begins with the context's error.
 func (e *OutcomeError) Error() string {
-	interruption := e.waitEnd
+	// interruption is the context's error if the context cut the Wait short or was cancelled, and otherwise nil.
+	interruption := e.waitInterruption
 	if e.cause == context.Canceled {
 		interruption = e.cause
 	}
@@ -163,7 +168,7 @@ func (e *OutcomeError) Error() string {
 	switch {
 	case e.outcome == retry.MaybeAppliedEarlier:
 		what = "no answer; this call changed nothing, but an earlier one with the same Idempotency-Key may have"
-	case e.Unknown && e.waitEnd != nil:
+	case e.Unknown && e.waitInterruption != nil:
 		what = "the wait was ended before a grant arrived; outcome unknown"
 	case e.Unknown:
 		what = "outcome unknown: it may have happened"
@@ -240,7 +245,7 @@ func newError(r *call.Refusal) *Error {
 		Detail:      r.Detail,
 		Field:       r.Field,
 		Holder:      value(r.Holder),
-		Token:       r.Token,
+		Token:       cmp.Or(r.HolderToken, r.Token),
 		LastToken:   value(r.LastToken),
 		Watermark:   value(r.Watermark),
 		Version:     value(r.Version),

@@ -6,23 +6,25 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// fixtureKeeper lets package fenceposttest tell a client at once what its next renewal would.
-type fixtureKeeper struct{ keep *keeper }
+// A fixtureKeeper gives package fenceposttest access to a client's keeper, which renews its leases. When a test revokes
+// a lease or replaces its holder, the client then learns immediately what its next renewal would have told it.
+type fixtureKeeper struct{ keeper *keeper }
 
 func (f fixtureKeeper) Revoke(name string, token uint64) {
-	f.with(name, token, func(l *Lease) {
-		l.gone = true
-		f.keep.lose(l, l.lossBy(wire.ReasonReleased))
+	f.withHeldLease(name, token, func(l *Lease) {
+		l.endConfirmed = true // the cluster has ended the lease, so Release need not send a request
+		f.keeper.lose(l, l.lostError(wire.ReasonReleased))
 	})
 }
 
 func (f fixtureKeeper) Extend(name string, token uint64, d time.Duration) {
-	f.with(name, token, func(l *Lease) { l.granted(f.keep.caller.Now(), d) })
+	f.withHeldLease(name, token, func(l *Lease) { l.granted(f.keeper.caller.Now(), d) })
 }
 
-// with calls change under the keeper's mutex, if the lease is held.
-func (f fixtureKeeper) with(name string, token uint64, change func(*Lease)) {
-	k := f.keep
+// withHeldLease calls change for the lease with this name and token, with the keeper's mutex locked.
+// It does nothing if the client does not hold that lease.
+func (f fixtureKeeper) withHeldLease(name string, token uint64, change func(*Lease)) {
+	k := f.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for l := range k.leases {

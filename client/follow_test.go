@@ -163,9 +163,9 @@ func unreachable(t *testing.T, opts ...Option) (c *Client, up func()) {
 
 func TestEndpointsAndTokensAsPeopleTypeThem(t *testing.T) {
 	for typed, want := range map[string]string{
-		" a:1 \r\n": "http://a:1", "a, https://b ,": "http://a https://b", "https://a/fencepost/": "https://a/fencepost", "a:1//x/y%2Fz": "http://a:1/x/y%2Fz",
+		" a:1 \r\n": "http://a:1", "a, https://b ,": "https://a https://b", "https://a/fencepost/": "https://a/fencepost", "a:1//x/y%2Fz": "http://a:1/x/y%2Fz",
 	} {
-		if got, err := endpoints.Parse([]string{typed}); err != nil || strings.Join(got, " ") != want {
+		if got, err := endpoints.Parse([]string{typed}, false); err != nil || strings.Join(got, " ") != want {
 			t.Errorf("%q: got %q, %v; want %s", typed, got, err, want)
 		}
 	}

@@ -47,25 +47,26 @@ type hookRunner struct {
 
 // A hookQueue has the hooks of one lease that are still to be called.
 type hookQueue struct {
-	waiting []func()
+	pending []func() // the calls that have not begun, oldest first
 	running bool
 
-	toldWaiting bool // only the acquiring goroutine uses it
+	waitingReported bool // Hooks.Waiting was queued or skipped, so don't call it again; only the acquiring goroutine uses this
 }
 
 // add has f called after the hooks before it.
 func (r *hookRunner) add(q *hookQueue, f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	q.waiting = append(q.waiting, f)
+	q.pending = append(q.pending, f)
 	if !q.running {
 		q.running = true
 		go r.run(q) // not waited for: it may be what calls Close
 	}
 }
 
-// hasRoom reports whether a hook that can be skipped should be added: its queue is idle, and few hooks are blocked.
-func (r *hookRunner) hasRoom(q *hookQueue) bool {
+// acceptsSkippable reports whether a hook that may be skipped should be added to q: the queue must be idle, and fewer
+// than maxBlocked hooks may be running. It logs a warning when it first finds that limit reached.
+func (r *hookRunner) acceptsSkippable(q *hookQueue) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	full := r.blocked >= r.maxBlocked
@@ -80,7 +81,7 @@ func (r *hookRunner) hasRoom(q *hookQueue) bool {
 func (r *hookRunner) backlog(q *hookQueue) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(q.waiting)
+	return len(q.pending)
 }
 
 func (r *hookRunner) run(q *hookQueue) {
@@ -100,13 +101,13 @@ func (r *hookRunner) run(q *hookQueue) {
 func (r *hookRunner) next(q *hookQueue) func() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(q.waiting) == 0 {
+	if len(q.pending) == 0 {
 		q.running = false
 		return nil
 	}
-	f := q.waiting[0]
-	q.waiting[0] = nil // or the queue would keep its lease alive
-	q.waiting = q.waiting[1:]
+	f := q.pending[0]
+	q.pending[0] = nil // so that the closure and its lease can be garbage collected
+	q.pending = q.pending[1:]
 	r.blocked++
 	return f
 }
@@ -124,21 +125,22 @@ func (r *hookRunner) call(f func()) {
 	f()
 }
 
-// hook has f called after the lease's earlier hooks. skip leaves it out if there is no room for it.
-// The caller has the keeper's mutex.
-func (k *keeper) hook(l *Lease, f func(), skip bool) {
+// queueHook queues f behind the lease's earlier hooks. If skippable is set, f is dropped while an earlier hook of
+// the lease is running, or too many hooks are running. The caller must hold the keeper's mutex.
+func (k *keeper) queueHook(l *Lease, f func(), skippable bool) {
 	if l.hooks == nil {
 		l.hooks = new(hookQueue)
 	}
-	if !skip || k.hookRunner.hasRoom(l.hooks) {
+	if !skippable || k.hookRunner.acceptsSkippable(l.hooks) {
 		k.hookRunner.add(l.hooks, f)
 	}
 }
 
-// hookWaiting calls the hook Waiting, in the queue of the lease to come.
-func (k *keeper) hookWaiting(name string, q *hookQueue) {
-	q.toldWaiting = true
-	if k.hookRunner.hasRoom(q) {
+// queueWaitingHook queues the hook Waiting, unless it must be skipped. There is no Lease yet, so the acquire passes a
+// queue q of its own. After the grant, q becomes the lease's queue, so Waiting runs before Acquired.
+func (k *keeper) queueWaitingHook(name string, q *hookQueue) {
+	q.waitingReported = true
+	if k.hookRunner.acceptsSkippable(q) {
 		k.hookRunner.add(q, func() { k.hooks.Waiting(name) })
 	}
 }

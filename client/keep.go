@@ -14,11 +14,13 @@ const (
 	// last time, and from a sixth on together with one that is due, so that the
 	// leases of a client fall into step.
 	renewParts = 3
-	pullParts  = 6
-	// lookParts and maxLook: how often the wall clock is looked at, which no timer
-	// follows.
-	lookParts = 20
-	maxLook   = time.Second
+	// When one lease is due, others with similar TTLs are renewed early, in the same request, if they would be due
+	// within TTL/earlyRenewParts anyway. So the leases of a client come to share their renewal requests.
+	earlyRenewParts = 6
+	// Timers don't follow the wall clock, so they miss the time that a machine sleeps. The keeper therefore checks
+	// the clocks every TTL/clockCheckParts, and at least every maxClockCheckInterval.
+	clockCheckParts       = 20
+	maxClockCheckInterval = time.Second
 )
 
 // keeper keeps the leases of a client. One goroutine, which ends when there are
@@ -74,24 +76,25 @@ func (k *keeper) add(l *Lease) error {
 		reason = LostDeadline
 	}
 	if reason != "" {
-		k.drop(l, l.lossBy(reason))
+		k.drop(l, l.lostError(reason))
 		close(l.lost)
 		return l.ended
 	}
 	k.leases[l] = struct{}{}
-	k.hookOf(l, k.hooks.Acquired, false)
+	k.queueLeaseHook(l, k.hooks.Acquired, false) // false: this hook is never skipped
 	if !k.running {
 		k.running = true
 		k.caller.Tasks.Start(k.run) // close stops the tasks under the mutex, so this starts
 	}
 	// A step visits all leases, so one for each new lease would take quadratic time.
 	if now := k.caller.Now(); now.Mono.Add(l.idleFor(now)).Before(k.wakesAt) {
-		k.nudge()
+		k.wakeUp()
 	}
 	return nil
 }
 
-func (k *keeper) nudge() {
+// wakeUp makes the run goroutine take its next step now. It never blocks.
+func (k *keeper) wakeUp() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
@@ -105,14 +108,14 @@ func (k *keeper) check(l *Lease) error {
 	now := k.caller.Now()
 	k.expire(l, now)
 	if l.ended == nil && l.renewal.batch == nil && now.Reached(l.renewal.due) {
-		k.nudge() // the machine has slept, and the keeper's timer with it
+		k.wakeUp() // the keeper's timer may have stood still while the machine slept
 	}
 	return l.ended
 }
 
 func (k *keeper) expire(l *Lease, now clock.Instant) {
 	if l.ended == nil && now.Reached(l.deadline) {
-		k.lose(l, l.lossBy(LostDeadline))
+		k.lose(l, l.lostError(LostDeadline))
 	}
 }
 
@@ -126,7 +129,7 @@ func (k *keeper) lose(l *Lease, cause error) {
 	k.logLoss(l, cause)
 	close(l.lost)
 	if f := k.hooks.Lost; f != nil {
-		k.hook(l, func() { f(l, cause) }, false)
+		k.queueHook(l, func() { f(l, cause) }, false) // false: this hook is never skipped
 	}
 }
 
@@ -143,38 +146,42 @@ func (k *keeper) drop(l *Lease, cause error) {
 		l.writes.stop(cause)
 	}
 	if len(k.leases) == 0 {
-		k.nudge()
+		k.wakeUp() // so that the run goroutine returns
 	}
 }
 
-func (l *Lease) lossBy(reason string) *LostError {
+// lostError returns the error for a loss of the lease for this reason. The caller must hold the keeper's mutex.
+func (l *Lease) lostError(reason string) *LostError {
 	return &LostError{Name: l.Name(), Token: l.Token(), Reason: reason, Last: l.renewal.lastErr}
 }
 
-// release ends a lease by the will of the program. True: the cluster is known to
-// have ended it.
-func (k *keeper) release(l *Lease) (gone bool) {
+// release is the local part of Lease.Release: it ends the lease with ErrReleased, unless it has already ended.
+// It returns true if the cluster has already confirmed the end, so that no release request is needed.
+func (k *keeper) release(l *Lease) (endConfirmed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.expire(l, k.caller.Now())
 	if l.ended == nil {
 		k.drop(l, ErrReleased)
-		k.hookOf(l, k.hooks.Released, false)
+		k.queueLeaseHook(l, k.hooks.Released, false) // false: this hook is never skipped
 	}
-	return l.gone
+	return l.endConfirmed
 }
 
-// released notes that the cluster has answered the release, and says whether the time of the lease is up.
-func (k *keeper) released(l *Lease) (expired bool) {
+// confirmRelease records that the cluster has answered the release request.
+// It reports whether the lease's deadline has passed.
+func (k *keeper) confirmRelease(l *Lease) (expired bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	l.gone = true
+	l.endConfirmed = true
 	return k.caller.Now().Reached(l.deadline)
 }
 
-func (k *keeper) hookOf(l *Lease, f func(*Lease), skip bool) {
+// queueLeaseHook has the hook f called with l in the background, after the lease's earlier hooks. It does nothing if f
+// is nil. If skippable is set, the call is dropped while earlier hooks have not returned.
+func (k *keeper) queueLeaseHook(l *Lease, f func(*Lease), skippable bool) {
 	if f != nil {
-		k.hook(l, func() { f(l) }, skip)
+		k.queueHook(l, func() { f(l) }, skippable)
 	}
 }
 
@@ -183,9 +190,9 @@ func (k *keeper) close() {
 	defer k.mu.Unlock()
 	k.caller.Tasks.Stop()
 	for l := range k.leases {
-		k.lose(l, l.lossBy(LostClosed))
+		k.lose(l, l.lostError(LostClosed))
 	}
-	k.nudge()
+	k.wakeUp()
 }
 
 // run keeps the leases until there are none.
@@ -220,7 +227,7 @@ func (k *keeper) step() (next time.Duration, more bool) {
 		return 0, false
 	}
 	k.startBatches(now)
-	next = maxLook
+	next = maxClockCheckInterval
 	for l := range k.leases {
 		next = min(next, l.idleFor(now))
 	}
@@ -230,7 +237,7 @@ func (k *keeper) step() (next time.Duration, more bool) {
 
 // idleFor is how long the keeper has nothing to do for this lease.
 func (l *Lease) idleFor(now clock.Instant) time.Duration {
-	idle := min(now.Until(l.deadline), max(l.ttl/lookParts, minMargin))
+	idle := min(now.Until(l.deadline), max(l.ttl/clockCheckParts, minMargin))
 	if l.renewal.batch == nil {
 		idle = min(idle, now.Until(l.renewal.due))
 	}

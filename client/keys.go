@@ -52,7 +52,7 @@ func write[T any](ctx context.Context, c *Client, op, key string, value []byte, 
 	conditions := call.Write{Token: w.Token, Guard: string(w.Guard), Lease: w.Lease, IfVersion: w.IfVersion, ContentType: w.ContentType, Open: w.Open}
 	req := call.Request{Short: call.Short{Op: op, Name: key, Write: conditions}, Body: value}
 	document := new(T)
-	err := c.doUnder(ctx, w.lease, what, &req, document)
+	err := c.doUnderLease(ctx, w.lease, what, &req, document) // stops if w.lease ends
 	if err != nil && w.lease != nil && w.Token == w.lease.Token() {
 		err = w.lease.loseIfStale(err)
 	}
@@ -171,7 +171,7 @@ func (c *Client) txn(ctx context.Context, t TxnRequest, l *Lease) (*TxnDone, err
 	}
 	req := call.Request{Short: call.Short{Op: wire.StreamOpTxn}, Body: body}
 	done := new(TxnDone)
-	err = c.doUnder(ctx, l, what, &req, done)
+	err = c.doUnderLease(ctx, l, what, &req, done)
 	if err == nil {
 		return done, nil
 	}
@@ -224,8 +224,8 @@ func (c *Client) ForceMove(ctx context.Context, key string, to LeaseToken) error
 func move(ctx context.Context, c *Client, op TxnOp, tokens ...LeaseToken) error {
 	op.Op = OpMove
 	t := TxnRequest{Tokens: map[string]uint64{}, Ops: []TxnOp{op}}
-	for _, one := range tokens {
-		t.Tokens[one.Lease] = one.Token
+	for _, token := range tokens {
+		t.Tokens[token.Lease] = token.Token
 	}
 	_, err := c.Txn(ctx, t)
 	return err

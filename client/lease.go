@@ -28,12 +28,12 @@ type Lease struct {
 	lossWarning *lossWarning // set before lost is closed; nil if the loss is not logged
 
 	// Guarded by the keeper's mutex.
-	ended    error // nil while it is kept
-	deadline clock.Instant
-	renewal  renewalState
-	stopWork context.CancelCauseFunc // of the function of Do or DoAll; nil without one
-	hooks    *hookQueue              // nil before the first hook
-	gone     bool                    // the cluster has answered that the token holds nothing
+	ended        error // nil while it is kept
+	deadline     clock.Instant
+	renewal      renewalState
+	stopWork     context.CancelCauseFunc // of the function of Do or DoAll; nil without one
+	hooks        *hookQueue              // nil before the first hook
+	endConfirmed bool                    // the cluster has answered that the token no longer holds the lease
 }
 
 // Name returns the name of the lease.
@@ -119,11 +119,11 @@ func (l *Lease) Release(ctx context.Context) error {
 	return err
 }
 
-// release is Release. early says that the cluster had ended the lease before, and before
-// its time was up.
-func (l *Lease) release(ctx context.Context) (early bool, err error) {
-	own := ctx.Value(leaseInContext{}) == l
-	if own { // it ends with the lease
+// release implements Release. endedEarly reports that the cluster had already ended the lease, although the client's
+// deadline for it has not passed.
+func (l *Lease) release(ctx context.Context) (endedEarly bool, err error) {
+	isLeaseContext := ctx.Value(leaseInContext{}) == l
+	if isLeaseContext { // ctx is derived from the lease's context, which the release is about to cancel
 		ctx = context.WithoutCancel(ctx)
 	}
 	defer l.awaitLossLogged(ctx)
@@ -131,7 +131,7 @@ func (l *Lease) release(ctx context.Context) (early bool, err error) {
 		return false, nil
 	}
 	l.finishWrites(ctx)
-	if own {
+	if isLeaseContext {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, releaseBound)
 		defer cancel()
@@ -140,7 +140,7 @@ func (l *Lease) release(ctx context.Context) (early bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	expired := l.c.keeper.released(l)
+	expired := l.c.keeper.confirmRelease(l) // sets endConfirmed; expired says whether the client's deadline has passed
 	return !released && !expired, nil
 }
 

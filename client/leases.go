@@ -32,37 +32,43 @@ type Renewed struct {
 // It returns [ErrHeld] if somebody else holds the lease, and still does after the [Wait]. If ctx ends during
 // the wait, the cluster drops the waiter within seconds. [Client.Cancel] drops it at once.
 func (c *Client) Grant(ctx context.Context, name string, opts ...AcquireOption) (*Grant, error) {
-	asked, err := newAcquisition(name, c.config.holder, opts)
+	acq, err := newAcquisition(name, c.config.holder, opts)
 	if err != nil {
 		return nil, err
 	}
-	if asked.wait > 0 {
-		c.warnIfNested(ctx, name, &asked)
+	if acq.wait > 0 {
+		c.warnIfNested(ctx, name, &acq) // warns if the calling work already holds this lease
 	}
 	var g *Grant
-	err = asked.untilGranted(ctx, func() (err error) {
-		g, _, err = c.grant(ctx, name, &asked)
+	// untilGranted repeats the function if the waiter loses its place in the queue, or its grant arrives too late.
+	err = acq.untilGranted(ctx, func() (err error) {
+		g, _, err = c.grant(ctx, name, &acq)
 		return err
 	})
 	return g, err
 }
 
-// grant makes one acquire, and also returns the answer that brought it.
-func (c *Client) grant(ctx context.Context, name string, asked *acquisition) (*Grant, call.Answer, error) {
-	req := asked.request(name)
-	if asked.hooks == nil && asked.wait > 0 && c.keeper.hooks.Waiting != nil {
-		asked.hooks = new(hookQueue)
+// grant makes one acquire call, and returns the grant with the node's answer. If the acquire has to queue,
+// grant also triggers the hook Waiting, at most once for each acquisition.
+func (c *Client) grant(ctx context.Context, name string, acq *acquisition) (*Grant, call.Answer, error) {
+	req := acq.request(name)
+	// acq.hooks queues the calls of the application's Hooks. Before the grant, only the hook Waiting needs it.
+	if acq.hooks == nil && acq.wait > 0 && c.keeper.hooks.Waiting != nil {
+		acq.hooks = new(hookQueue)
 	}
-	hooks := asked.hooks // the closure must not capture asked, which would then be allocated for every acquire
-	tellWaiting := hooks != nil && !hooks.toldWaiting && asked.wait > 0
-	if tellWaiting && ownKey(ctx) == "" {
-		req.OnQueue = func() { c.keeper.hookWaiting(name, hooks) }
+	hooks := acq.hooks // a copy for the closure: capturing acq would move it to the heap in every acquire
+	needsWaitingHook := hooks != nil && !hooks.waitingReported && acq.wait > 0
+	// With OnQueue, the call first asks without waiting, and calls OnQueue if the lease is held. That extra request
+	// is not possible if the application has set its own idempotency key.
+	if needsWaitingHook && ownIdempotencyKey(ctx) == "" {
+		req.OnQueue = func() { c.keeper.queueWaitingHook(name, hooks) }
 	}
 	g := new(Grant)
-	answer, err := c.post(ctx, "acquire "+name, &req, asked.AcquireRequest, &g.Acquired)
-	asked.stretch = req.Stretch
-	if tellWaiting && ownKey(ctx) != "" && (g.WaitedMS > 0 || errors.Is(err, ErrHeld)) {
-		c.keeper.hookWaiting(name, hooks)
+	answer, err := c.post(ctx, "acquire "+name, &req, acq.AcquireRequest, &g.Acquired)
+	acq.stretch = req.Stretch // keep the timeouts that slow answers have lengthened, in case the acquire queues again
+	// With the application's own idempotency key, only the result shows that the acquire has waited.
+	if needsWaitingHook && ownIdempotencyKey(ctx) != "" && (g.WaitedMS > 0 || errors.Is(err, ErrHeld)) {
+		c.keeper.queueWaitingHook(name, hooks)
 	}
 	if err != nil {
 		return nil, answer, err

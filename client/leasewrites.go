@@ -17,44 +17,48 @@ const writesBound = 5 * time.Second
 // writes are those that are under way under a lease. They stop when it is lost, and
 // may be finished when it is released.
 type writes struct {
-	under sync.WaitGroup // grows only under the keeper's mutex, and only while the lease is held
-	life  context.Context
-	stop  context.CancelCauseFunc
+	inFlight sync.WaitGroup // is incremented only under the keeper's mutex, and only while the lease is held
+	life     context.Context
+	stop     context.CancelCauseFunc
 }
 
 // unsentWrite is the error of a write whose lease had ended already.
 type unsentWrite struct {
-	end     error
-	endedBy error // the cause of the write's context, if that had ended
+	leaseErr     error // why the lease ended
+	contextCause error // context.Cause of the write's context; nil if the context was not done
 
-	underLead bool // see endedWithLead
+	// cancelledWithLead is set if the write used the context that Election.Run gives to the leader's function, and the
+	// loss of the election's lease has cancelled that context. The function endedWithLead computes it.
+	cancelledWithLead bool
 }
 
-func (e unsentWrite) Error() string { return "not sent: " + e.end.Error() }
-func (e unsentWrite) Unwrap() error { return e.end }
+func (e unsentWrite) Error() string { return "not sent: " + e.leaseErr.Error() }
+func (e unsentWrite) Unwrap() error { return e.leaseErr }
 
-// doUnder is do for a write that ends with its lease. l may be nil.
-func (c *Client) doUnder(ctx context.Context, l *Lease, what string, req *call.Request, document any) error {
+// doUnderLease sends the write req, with retries, and decodes the answer into document. It stops when the lease l ends.
+// If l is nil, it makes an ordinary call. what names the call in errors.
+func (c *Client) doUnderLease(ctx context.Context, l *Lease, what string, req *call.Request, document any) error {
 	if l == nil {
 		_, err := c.do(ctx, what, req, document)
 		return err
 	}
-	bound, done, err := l.beginWrite(ctx)
+	writeCtx, done, err := l.beginWrite(ctx)
 	if err != nil {
 		return callError(what, unsentWrite{err, context.Cause(ctx), endedWithLead(ctx)})
 	}
 	defer done()
 	req.Check = l.mayWrite
-	_, err = c.do(bound, what, req, document)
+	_, err = c.do(writeCtx, what, req, document)
 	if failure, ok := err.(*OutcomeError); ok {
-		failure.underLead = endedWithLead(ctx) // bound ends with the lease, even if ctx does not
+		// c.do has computed this field from writeCtx, which a loss always cancels. Compute it from the caller's ctx.
+		failure.cancelledWithLead = endedWithLead(ctx)
 	}
 	return err
 }
 
-// beginWrite binds a write to the lease, until done is called; an error if the lease
-// has ended.
-func (l *Lease) beginWrite(ctx context.Context) (bound context.Context, done func(), err error) {
+// beginWrite registers a write as in flight, or returns an error if the lease has ended. writeCtx is a child of ctx
+// that is also cancelled when the lease's writes must stop. The caller must call done after the write.
+func (l *Lease) beginWrite(ctx context.Context) (writeCtx context.Context, done func(), err error) {
 	k := l.c.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -62,10 +66,10 @@ func (l *Lease) beginWrite(ctx context.Context) (bound context.Context, done fun
 	if l.ended != nil {
 		return nil, nil, l.ended
 	}
-	l.writes.under.Add(1)
-	bound, cancel := context.WithCancelCause(ctx)
+	l.writes.inFlight.Add(1)
+	writeCtx, cancel := context.WithCancelCause(ctx)
 	unbind := context.AfterFunc(l.writes.life, func() { cancel(context.Cause(l.writes.life)) })
-	return bound, func() { unbind(); cancel(nil); l.writes.under.Done() }, nil
+	return writeCtx, func() { unbind(); cancel(nil); l.writes.inFlight.Done() }, nil
 }
 
 // mayWrite is why a write that has begun must not be sent (again); nil: it may be,
@@ -87,7 +91,7 @@ func (l *Lease) loseIfStale(err error) error {
 	k := l.c.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.lose(l, l.lossBy(cmp.Or(refusal.Reason, ReasonEnded)))
+	k.lose(l, l.lostError(cmp.Or(refusal.Reason, ReasonEnded)))
 	if !isLost(l.ended) { // it is being released
 		return err
 	}
@@ -99,7 +103,7 @@ func (l *Lease) loseIfStale(err error) error {
 func (l *Lease) finishWrites(ctx context.Context) {
 	finished := make(chan struct{})
 	go func() {
-		l.writes.under.Wait()
+		l.writes.inFlight.Wait()
 		close(finished)
 	}()
 	timer := time.NewTimer(min(writesBound, time.Until(l.Deadline())))

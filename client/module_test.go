@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -66,16 +67,20 @@ func TestAnotherModuleBuildsWithoutRaft(t *testing.T) {
 		return string(out)
 	}
 	run("build", "-o", filepath.Join(dir, "program"), ".")
+	expected := []string{
+		"example.com/user", "fencepost/client", "fencepost/httpapi/wire",
+		"fencepost/internal/endpointlist", "fencepost/internal/keyfile", "fencepost/internal/rundetails",
+	}
 	var ours []string
 	for _, p := range strings.Fields(run("list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", ".")) {
 		switch {
-		case p == "fencepost/client", p == "fencepost/httpapi/wire", p == "fencepost/internal/rundetails", p == "example.com/user":
+		case slices.Contains(expected, p):
 			ours = append(ours, p)
 		case !strings.HasPrefix(p, "fencepost/client/internal/"):
 			t.Errorf("the build needs %s", p)
 		}
 	}
-	if len(ours) != 4 {
+	if len(ours) != len(expected) {
 		t.Errorf("the build has %q", ours)
 	}
 }

@@ -115,7 +115,7 @@ type OnceTurn struct {
 	c         *Client
 	name, key string
 	once      Once
-	asked     time.Time
+	startedAt time.Time // when NewOnceTurn was called; it decides the period
 
 	record  onceRecord
 	version uint64 // of the key; 0: it does not exist
@@ -134,7 +134,7 @@ func (c *Client) NewOnceTurn(name string, once Once) (*OnceTurn, error) {
 	if once.Now == nil {
 		once.Now = time.Now
 	}
-	return &OnceTurn{c: c, name: name, key: key, once: once, asked: once.Now().UTC()}, nil
+	return &OnceTurn{c: c, name: name, key: key, once: once, startedAt: once.Now().UTC()}, nil
 }
 
 // Patience returns how long it is worth waiting for another machine's run: one period, or one day with [Once.For].
@@ -147,7 +147,7 @@ func (t *OnceTurn) Check(ctx context.Context) (run OnceRun, due bool, err error)
 	if err := t.read(ctx); err != nil {
 		return run, false, err
 	}
-	run = OnceRun{Value: t.once.For, Started: t.asked}
+	run = OnceRun{Value: t.once.For, Started: t.startedAt}
 	last := t.record.find(t.once.For)
 	if t.once.For != "" {
 		if due = last == nil; due && t.record.forgot(t.once.For) {
@@ -156,11 +156,11 @@ func (t *OnceTurn) Check(ctx context.Context) (run OnceRun, due bool, err error)
 		}
 	} else {
 		periods := t.once.calendar()
-		if now := t.once.Now(); last != nil && periods.ahead(last, now) {
+		if now := t.once.Now(); last != nil && periods.isInFuture(last, now) {
 			return run, false, fmt.Errorf("key %s has a run in the future: %s started it at %s, and here it is %s. Correct the wrong clock; if it was that machine's, delete the key",
 				t.key, last.Holder, last.Started.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 		}
-		run.Period, due = periods.due(t.asked, last)
+		run.Period, due = periods.due(t.startedAt, last)
 	}
 	if !due {
 		run = *last

@@ -26,11 +26,13 @@ func (c calendar) due(now time.Time, last *OnceRun) (period time.Time, due bool)
 	if last == nil {
 		return period, true
 	}
-	done := c.periodOf(last)
-	if last.Started.Before(done) && !period.After(done) {
+	lastPeriod := c.periodOf(last)
+	// The second rule: the last run started early, and one margin does not take this run into a later period.
+	if last.Started.Before(lastPeriod) && !period.After(lastPeriod) {
 		period = c.start(now.Add(2 * c.margin()))
 	}
-	return period, period.After(done) && now.Sub(last.Started) >= c.margin()
+	// A run is due if its period is later than the last run's, and (the first rule) a margin has passed since that run.
+	return period, period.After(lastPeriod) && now.Sub(last.Started) >= c.margin()
 }
 
 // periodOf is the period of a run, which may have been recorded with another calendar.
@@ -41,8 +43,9 @@ func (c calendar) periodOf(r *OnceRun) time.Time {
 	return c.start(r.Started)
 }
 
-// ahead says that a run is of a later period than now, by more than clocks may differ.
-func (c calendar) ahead(r *OnceRun, now time.Time) bool {
+// isInFuture reports whether a recorded run belongs to a period that has not begun at now, and won't begin within a
+// minute (three times the largest margin). That minute allows for runs that start early, and for clocks that differ.
+func (c calendar) isInFuture(r *OnceRun, now time.Time) bool {
 	return c.periodOf(r).After(c.start(now.Add(3 * maxOnceMargin)))
 }
 
@@ -76,18 +79,18 @@ func (c calendar) start(t time.Time) time.Time {
 	for {
 		t = t.In(c.zone)
 		wall := c.wall(t)
-		first := wall.Truncate(c.length)
-		start := t.Add(first.Sub(wall))
-		changed, _ := t.ZoneBounds() // when the zone's offset last changed
-		if changed.IsZero() || changed.After(t) {
+		wallStart := wall.Truncate(c.length) // what it shows at the start of the period
+		start := t.Add(wallStart.Sub(wall))  // right if the offset has not changed during the period
+		offsetChange, _ := t.ZoneBounds()    // when the zone's offset last changed
+		if offsetChange.IsZero() || offsetChange.After(t) {
 			return start
 		}
-		before := changed.Add(-time.Nanosecond)
+		beforeChange := offsetChange.Add(-time.Nanosecond)
 		switch {
-		case !c.wall(before).Before(first):
-			t = before // the period had begun by then
-		case start.Before(changed):
-			return changed // the clocks jumped over the boundary
+		case !c.wall(beforeChange).Before(wallStart): // the local clock had reached wallStart before the change
+			t = beforeChange // the period began before the change, so compute its start with the earlier offset
+		case start.Before(offsetChange):
+			return offsetChange // the clocks jumped over the boundary, so the period began with the jump
 		default:
 			return start
 		}

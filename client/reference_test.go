@@ -47,16 +47,14 @@ func readPackage(t *testing.T, dir string) declarations {
 	return d
 }
 
-// constants returns the names of those that are not deprecated.
+// constants returns the names of all constants.
 func (d declarations) constants() (names []string) {
 	groups := slices.Clone(d.Consts)
 	for _, typ := range d.Types {
 		groups = append(groups, typ.Consts...)
 	}
 	for _, group := range groups {
-		if !strings.Contains(group.Doc, "Deprecated:") {
-			names = append(names, group.Names...)
-		}
+		names = append(names, group.Names...)
 	}
 	return names
 }

@@ -7,7 +7,11 @@ import (
 	"fencepost/client/internal/call"
 )
 
-type keyInContext struct{}
+// This file has the helpers through which the client's methods make their calls. A call is one use of a method, with
+// all its attempts. The retries themselves are in package internal/call.
+
+// idempotencyKeyInContext is the context key for the value of WithIdempotencyKey.
+type idempotencyKeyInContext struct{}
 
 // WithIdempotencyKey returns a context that gives a change your own idempotency key, in place of a
 // random one. A key has 1 to 128 visible ASCII characters. Use the context for one change only.
@@ -16,36 +20,38 @@ type keyInContext struct{}
 // and returns the first result. If another process may repeat an acquire, give that a [Holder], because the
 // default label differs between processes.
 func WithIdempotencyKey(ctx context.Context, key string) context.Context {
-	return context.WithValue(ctx, keyInContext{}, key)
+	return context.WithValue(ctx, idempotencyKeyInContext{}, key)
 }
 
-// ownKey returns the key from WithIdempotencyKey, or "".
-func ownKey(ctx context.Context) string {
-	key, _ := ctx.Value(keyInContext{}).(string)
+// ownIdempotencyKey returns the idempotency key that was set with WithIdempotencyKey, or "" if there is none.
+// So WithIdempotencyKey(ctx, "") hides the application's key, which the client does for its own extra calls.
+func ownIdempotencyKey(ctx context.Context) string {
+	key, _ := ctx.Value(idempotencyKeyInContext{}).(string)
 	return key
 }
 
 // do makes a call, and decodes its answer into document. what names the call in errors: "acquire jobs/nightly".
 func (c *Client) do(ctx context.Context, what string, req *call.Request, document any) (call.Answer, error) {
 	if !req.ReadOnly {
-		req.Key = ownKey(ctx)
+		req.Key = ownIdempotencyKey(ctx) // if it is empty, the call creates a random one
 	}
 	began := time.Now()
 	answer, err := c.caller.Do(ctx, req, document)
 	err = callError(what, err)
 	if failure, ok := err.(*OutcomeError); ok {
-		failure.endedBy = context.Cause(ctx)
-		failure.underLead = endedWithLead(ctx)
-		if cutsShort(ctx, began, req.Wait) {
-			failure.waitEnd = ctx.Err()
+		failure.contextCause = context.Cause(ctx)
+		// Record whether ctx comes from Election.Run, and was cancelled because the election's lease was lost.
+		failure.cancelledWithLead = endedWithLead(ctx)
+		if cutsWaitShort(ctx, began, req.Wait) {
+			failure.waitInterruption = ctx.Err() // nil unless ctx is done; the error's text then begins with it
 		}
 	}
 	return answer, err
 }
 
-// cutsShort reports whether an end of ctx at this moment comes before the end of a wait.
-// A deadline counts by when it was due, since the call may notice it late.
-func cutsShort(ctx context.Context, began time.Time, wait time.Duration) bool {
+// cutsWaitShort reports whether an acquire that started at began has ended before its wait for the lease had passed.
+// If the deadline of ctx has passed, it counts as the end, since the call may have noticed the deadline late.
+func cutsWaitShort(ctx context.Context, began time.Time, wait time.Duration) bool {
 	waited := time.Since(began)
 	if deadline, ok := ctx.Deadline(); ok {
 		waited = min(waited, deadline.Sub(began))

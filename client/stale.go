@@ -13,5 +13,5 @@ func (l *Lease) ReportStale() {
 	k := l.c.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.lose(l, l.lossBy(LostStale))
+	k.lose(l, l.lostError(LostStale))
 }

@@ -38,8 +38,8 @@ func (n *gatedNode) Status() cluster.Status {
 	return s
 }
 
-func (n *gatedNode) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
-	reply, err := n.Node.Acquire(ctx, received, c)
+func (n *gatedNode) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
+	reply, err := n.Node.Acquire(ctx, received, c, options)
 	if c.Name == "slow" && reply.Outcome.GetAttempt() == 1 {
 		n.acquired <- struct{}{}
 		<-n.proceed

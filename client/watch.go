@@ -75,7 +75,7 @@ type Event struct {
 // and then watch from the cluster's Index + 1. The first events may already be reflected in the list.
 func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[*Event, error] {
 	return func(yield func(*Event, error) bool) {
-		watcher := &watcher{caller: c.caller, watch: w, yield: yield, alive: time.Now()}
+		watcher := &watcher{caller: c.caller, watch: w, yield: yield, lastAlive: time.Now()}
 		watcher.cluster, watcher.keepsToCluster = events.ClusterOf(ctx)
 		if w.From > 0 {
 			watcher.cursor = events.After(w.From - 1)
@@ -99,7 +99,7 @@ type watcher struct {
 	cursor    events.Cursor
 	loop      retry.Loop
 	stretch   retry.Stretch
-	alive     time.Time // when a connection last brought a message
+	lastAlive time.Time // when the watch was last known to be connected; Patience counts from here
 	compacted int       // how many nodes in a row no longer keep the next events
 	begun     bool
 	lastErr   error
@@ -119,7 +119,7 @@ func (w *watcher) run(ctx context.Context) error {
 }
 
 func (w *watcher) checkPatience() error {
-	if w.watch.Patience > 0 && time.Since(w.alive) > w.watch.Patience {
+	if w.watch.Patience > 0 && time.Since(w.lastAlive) > w.watch.Patience {
 		return context.DeadlineExceeded
 	}
 	return nil
@@ -130,7 +130,7 @@ func (w *watcher) attempt(ctx context.Context, node *endpoints.Endpoint) retry.R
 	began := time.Now()
 	result := w.follow(ctx, node)
 	w.stretch.After(result.Err)
-	if w.alive.After(began) {
+	if w.lastAlive.After(began) { // this connection has delivered a message
 		w.madeProgress(began)
 	}
 	if ctx.Err() == nil || w.lastErr == nil { // the end of ctx says less than the failure before it
@@ -151,11 +151,14 @@ func (w *watcher) attempt(ctx context.Context, node *endpoints.Endpoint) retry.R
 func (w *watcher) madeProgress(began time.Time) {
 	w.compacted = 0
 	w.stretch = retry.Stretch{}
-	if w.alive.Sub(began) > retry.MaxPause { // one that breaks at once still backs off
+	// Reset the backoff only if the connection worked for longer than the longest pause, half a second.
+	// So the watch keeps backing off if connections break right after they open.
+	if w.lastAlive.Sub(began) > retry.MaxPause {
 		w.loop.ResetBackoff()
 	}
-	if time.Since(w.alive) < maxWatchSilence { // it was only quiet, and has not used up any patience
-		w.alive = time.Now()
+	// A connection that did not time out counts as alive until now, so its quiet time uses up none of the Patience.
+	if time.Since(w.lastAlive) < maxWatchSilence {
+		w.lastAlive = time.Now()
 	}
 }
 
@@ -163,7 +166,7 @@ func (w *watcher) madeProgress(began time.Time) {
 func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Result {
 	connection, disconnect := context.WithCancelCause(ctx)
 	defer disconnect(nil)
-	verifiedBy := w.caller.Credentials.Current(ctx).TLS
+	tlsAtConnect := w.caller.Credentials.Current(ctx).TLS
 	path, header := w.request()
 	resp, result := w.caller.Open(connection, node, path, header, call.Events(), w.stretch.Of(w.caller.Config.AttemptTimeout))
 	if resp == nil {
@@ -191,21 +194,21 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 			silence.Reset(maxWatchSilence)
 			w.caller.Discovery.Refresh()
 			_, canResume := w.cursor.Position()
-			if w.caller.Credentials.Current(ctx).TLS != verifiedBy && canResume && !w.caller.Config.NoRetry {
+			if w.caller.Credentials.Current(ctx).TLS != tlsAtConnect && canResume && !w.caller.Config.NoRetry {
 				disconnect(errors.New("the TLS files have changed"))
 			}
 		},
 		Message: func() {
 			if !connected { // only now, since the first message has the position from which to resume
 				connected = true
-				w.tellConnected(true)
+				w.reportConnected(true)
 			}
-			w.alive = time.Now()
+			w.lastAlive = time.Now()
 		},
 		Event: func(e events.Event) bool { return w.yield(&Event{Event: e.Event, Last: e.Last, Raw: e.Raw}, nil) },
 	})
 	if connected {
-		w.tellConnected(false)
+		w.reportConnected(false)
 	}
 	if err == events.ErrStopped || err == io.EOF && w.watch.UntilNow && w.caughtUp(resp) {
 		return retry.Result{Verdict: retry.Answered}
@@ -222,7 +225,7 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 // differentClusters compares the ids in two answers. A proxy may have dropped either.
 func differentClusters(a, b string) bool { return a != b && a != "" && b != "" }
 
-func (w *watcher) tellConnected(connected bool) {
+func (w *watcher) reportConnected(connected bool) {
 	if w.watch.Connected != nil {
 		w.watch.Connected(connected)
 	}
@@ -249,7 +252,7 @@ func (w *watcher) request() (path string, header http.Header) {
 		query.Set("prefix", w.watch.Prefix)
 	}
 	for _, kind := range w.watch.Kinds {
-		query.Add("kind", wire.CanonicalWatchKind(kind))
+		query.Add("kind", kind)
 	}
 	if w.watch.Renewals {
 		query.Set("renewals", "true")

@@ -68,11 +68,6 @@ func (n *Node) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock
 	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}})
 }
 
-// BackupSaved is RecordBackup without an Idempotency-Key.
-func (n *Node) BackupSaved(ctx context.Context, received time.Time) (Reply[*fsmpb.Outcome], error) {
-	return n.RecordBackup(ctx, received, &fsmpb.BackupSaved{})
-}
-
 // RecordBackup records that a client has just stored a whole backup, and sets the command's time. Its
 // request is remembered only if all members understand log format 4.
 func (n *Node) RecordBackup(ctx context.Context, received time.Time, c *fsmpb.BackupSaved) (reply Reply[*fsmpb.Outcome], err error) {

@@ -158,7 +158,7 @@ func (n *simNode) work(t *testing.T, id, lease string) {
 			t.Errorf("%s of %s: %v %v", what, id, o, err)
 		}
 	}
-	r, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: lease, Holder: id, TtlMs: 120_000, Request: key("acquire")})
+	r, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: lease, Holder: id, TtlMs: 120_000, Request: key("acquire")}, AcquireOptions{})
 	ok("acquire", r.Outcome, err)
 	if t.Failed() {
 		time.Sleep(time.Hour)
@@ -247,7 +247,7 @@ func TestRenewalsDoNotFillTheLog(t *testing.T) {
 						down.crash()
 					}
 					time.Sleep(time.Second)
-					if _, err := l.Renew(t.Context(), renewals); err != nil {
+					if _, err := l.Renew(t.Context(), renewals, RenewOptions{}); err != nil {
 						t.Fatal(err)
 					}
 					for _, n := range s.nodes {
@@ -317,7 +317,7 @@ func TestAtTheQuota(t *testing.T) {
 		o, err = l.acquire("other", time.Minute, "")
 		done("an acquire of a lease on record", o, err)
 		time.Sleep(6 * time.Second)
-		if lease, _, err := l.lease("ends"); err != nil || lease.Live() {
+		if lease, _, err := l.lease("ends"); err != nil || lease.HasHolders() {
 			t.Errorf("an expiry: %+v %v", lease, err)
 		}
 		for i := range filled {
@@ -404,7 +404,7 @@ func TestADivergentTailGivesWay(t *testing.T) {
 			wg.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				if r, err := old.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: fmt.Sprint("never", i), Holder: "h", TtlMs: 1000}); err == nil {
+				if r, err := old.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: fmt.Sprint("never", i), Holder: "h", TtlMs: 1000}, AcquireOptions{}); err == nil {
 					t.Errorf("acknowledged by a leader without a quorum: %v", r.Outcome)
 				}
 			})
@@ -417,7 +417,7 @@ func TestADivergentTailGivesWay(t *testing.T) {
 				t.Fatal(o, err)
 			}
 		}
-		time.Sleep(3 * compactLook)
+		time.Sleep(3 * compactCheckEvery)
 		if first, _ := l.store.FirstIndex(); first < 500 {
 			t.Fatalf("the log still begins at %d", first)
 		}

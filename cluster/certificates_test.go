@@ -354,7 +354,7 @@ func TestALeaderWhoseAPICertificateRunsOutGivesWay(t *testing.T) {
 		if old.lead.ready.term() != 0 {
 			t.Error("it leads again, without a certificate")
 		}
-		if l, _, err := s.leader(old).lease("held"); err != nil || !l.Live() || l.LastToken != held.Token {
+		if l, _, err := s.leader(old).lease("held"); err != nil || !l.HasHolders() || l.LastToken != held.Token {
 			t.Errorf("the lease: %+v %v", l, err)
 		}
 		c.issue(old.cfg.Name, 24*time.Hour)

@@ -15,7 +15,7 @@ func (n *simNode) forwardedWait(key string, token uint64) Reply[*fsmpb.Outcome] 
 	n.s.t.Helper()
 	got := make(chan Reply[*fsmpb.Outcome], 1)
 	go func() {
-		r, err := n.ask(Forwarded(n.s.t.Context()), "db", key, time.Hour, time.Hour)
+		r, err := n.askWith(n.s.t.Context(), "db", key, time.Hour, time.Hour, AcquireOptions{Forwarded: true})
 		if err != nil {
 			n.s.t.Errorf("%s: %v", key, err)
 		}
@@ -68,7 +68,7 @@ func TestP12_AClaimThatIsTakenBackMovesOn(t *testing.T) {
 		}
 		l.Unclaim(acquireOf("lost"), lost.Claim)
 		time.Sleep(l.cfg.WaiterGrace + time.Second)
-		if lease, _, err := l.lease("db"); err != nil || lease.Live() {
+		if lease, _, err := l.lease("db"); err != nil || lease.HasHolders() {
 			t.Fatalf("nobody has it, and it is held: %+v %v", lease, err)
 		}
 	})
@@ -88,7 +88,7 @@ func TestP7_AClaimedGrantIsKept(t *testing.T) {
 		leave()
 		_, _ = l.ask(gone, "db", "k", time.Hour, time.Hour) // a repetition whose client leaves
 		time.Sleep(time.Minute)
-		if lease, _, err := l.lease("db"); err != nil || !lease.Live() || lease.LastToken != r.Outcome.Token {
+		if lease, _, err := l.lease("db"); err != nil || !lease.HasHolders() || lease.LastToken != r.Outcome.Token {
 			t.Fatalf("the lease of a client that was answered: %+v %v", lease, err)
 		}
 	})

@@ -22,7 +22,7 @@ func TestElectionPartitionHeal(t *testing.T) {
 		s.cut(first)
 		second := s.leader(first)
 		l, _, err := second.lease("db")
-		if err != nil || l == nil || l.LastToken != g.Token || !l.Live() {
+		if err != nil || l == nil || l.LastToken != g.Token || !l.HasHolders() {
 			t.Fatalf("the lease on the next leader: %+v %v", l, err)
 		}
 		if o, err := second.put("k", g.Token, "v2"); err != nil || o.Code != fsmpb.Code_CODE_OK {
@@ -109,7 +109,7 @@ func TestP7_ExpiryIsExact(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if !lease.Live() {
+				if !lease.HasHolders() {
 					break
 				}
 				time.Sleep(time.Millisecond)
@@ -156,11 +156,11 @@ func TestP7_StallExpiresNoLiveHolder(t *testing.T) {
 			t.Fatal("the stall was meant to be survived by the leader")
 		}
 		lease, _, err := l.lease("live")
-		if err != nil || !lease.Live() || lease.LastToken != live.Token {
+		if err != nil || !lease.HasHolders() || lease.LastToken != live.Token {
 			t.Fatalf("the live holder's lease after the stall: %+v %v", lease, err)
 		}
 		time.Sleep(3500 * time.Millisecond)
-		if lease, _, err = l.lease("dead"); err != nil || lease.Live() {
+		if lease, _, err = l.lease("dead"); err != nil || lease.HasHolders() {
 			t.Fatalf("the dead holder's lease is still there: %+v %v", lease, err)
 		}
 		close(stop)
@@ -187,7 +187,7 @@ func TestP10_DeposedLeaderAnswersNothing(t *testing.T) {
 				t.Fatalf("a read that was not answered: %v", err)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-			_, err := old.Renew(ctx, []*fsmpb.Renewal{{Name: "db", Token: g.Token}})
+			_, err := old.Renew(ctx, []*fsmpb.Renewal{{Name: "db", Token: g.Token}}, RenewOptions{})
 			cancel()
 			if err == nil {
 				answeredRenewal = time.Now()
@@ -328,7 +328,7 @@ func TestCompactionAndCatchUp(t *testing.T) {
 				t.Fatal(o, err)
 			}
 		}
-		time.Sleep(3 * compactLook)
+		time.Sleep(3 * compactCheckEvery)
 		if first, _ := l.store.FirstIndex(); first < 300 {
 			t.Fatalf("the log still begins at %d", first)
 		}

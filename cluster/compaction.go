@@ -13,8 +13,8 @@ import (
 	"fencepost/cluster/internal/machine"
 )
 
-// compactLook is how often the node looks whether to compact.
-const compactLook = 5 * time.Second
+// compactCheckEvery is how often the node checks whether a snapshot is due.
+const compactCheckEvery = 5 * time.Second
 
 // MinTrailingEntries are the entries kept behind a snapshot however large they are, so
 // that a follower a moment behind does not need the snapshot. It replaces a smaller Config.TrailingEntries.
@@ -39,42 +39,44 @@ type compactor struct {
 // Each snapshot comes at random after half to all of that. The nodes apply the same entries at the
 // same time, and would otherwise all be busy with a snapshot in the same second.
 func (c *compactor) compact(ctx context.Context, mb *member) {
-	last := time.Now()
+	lastSnapshotAt := time.Now()
 	var missed missedSnapshots
 	warned := false
 	var lastEntries, lastBytes uint64 // as of the last snapshot
-	early := 1 + rand.Float64()       // of the next one
-	for ticks := time.Tick(compactLook); await.Next(ctx, ticks); {
-		kept := c.noteLog(mb)
+	jitter := 1 + rand.Float64()      // between 1 and 2; divides the thresholds of the next snapshot
+	for ticks := time.Tick(compactCheckEvery); await.Next(ctx, ticks); {
+		logEntries := c.measureLog(mb)
 		nowEntries, nowBytes := c.machine.Entries.Load(), mb.store.Written()
 		entries, bytes := nowEntries-lastEntries, nowBytes-lastBytes
-		state := c.machine.LastSnapshot.Load()
-		old := time.Since(last) >= c.cfg.SnapshotEvery
-		due := float64(entries)*early >= float64(c.cfg.SnapshotEntries) || float64(bytes)*early >= float64(max(c.cfg.SnapshotBytes, 3*state))
-		full := mb.store.Full() != nil
-		if !full && missed.count == 0 {
+		snapshotSize := c.machine.LastSnapshot.Load() // in bytes
+		dueByTime := time.Since(lastSnapshotAt) >= c.cfg.SnapshotEvery
+		dueBySize := float64(entries)*jitter >= float64(c.cfg.SnapshotEntries) || float64(bytes)*jitter >= float64(max(c.cfg.SnapshotBytes, 3*snapshotSize))
+		diskFull := mb.store.Full() != nil
+		if !diskFull && missed.count == 0 {
 			missed.next = time.Time{} // the pause after a snapshot on a full disk
 		}
-		lost, deleted := mb.store.Missing()
-		if len(lost) > 0 && !full {
+		missingFiles, snapshotDeleted := mb.store.Missing()
+		if len(missingFiles) > 0 && !diskFull {
 			continue
 		}
-		wanted := deleted || entries > 0 && (due || old || full)
+		wanted := snapshotDeleted || entries > 0 && (dueBySize || dueByTime || diskFull)
 		if !wanted || time.Now().Before(missed.next) {
 			continue
 		}
-		if deleted {
+		if snapshotDeleted {
 			c.prepareReplacement(ctx)
 		}
-		mean := bytes / max(entries, 1)
+		meanEntrySize := bytes / max(entries, 1)
 		if lastEntries == 0 { // bytes has all of the log that there was when the node started
-			mean = bytes / max(entries, kept, 1)
+			meanEntrySize = bytes / max(entries, logEntries, 1)
 		}
-		keep := trailing(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, state), mean)
-		if full {
+		keep := trailing(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, snapshotSize), meanEntrySize)
+		if diskFull {
 			keep = MinTrailingEntries
 		}
-		if !warned && c.cfg.TrailingEntries != DefaultConfig().TrailingEntries && keep < min(kept, c.cfg.TrailingEntries) {
+		// Warn once if the operator has set --trailing-entries, and this snapshot drops entries that the flag would
+		// keep.
+		if !warned && c.cfg.TrailingEntries != DefaultConfig().TrailingEntries && keep < min(logEntries, c.cfg.TrailingEntries) {
 			warned = true
 			c.cfg.Logger.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", c.cfg.TrailingEntries, "using", keep)
 		}
@@ -82,18 +84,19 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 			c.cfg.Logger.Error("setting how much log is kept failed", "error", err)
 		}
 		began := time.Now()
-		if err := mb.raft.Snapshot().Error(); err != nil && (deleted || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
+		// "Nothing new to snapshot" counts as a failure only if a deleted snapshot has to be replaced.
+		if err := mb.raft.Snapshot().Error(); err != nil && (snapshotDeleted || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
 			if ctx.Err() == nil && !errors.Is(err, raft.ErrRaftShutdown) { // it was removed
 				c.metrics.snapshotsMissed.Inc()
 				missed.note(time.Now(), c.cfg.Logger, err, entries)
 			}
 			continue // and try again
 		}
-		missed = missed.over(c.cfg.Logger)
-		if full { // if that made no room, the next one will not soon, either
+		missed = missed.reset(c.cfg.Logger)
+		if diskFull { // if this snapshot freed no space, another one right away would not either
 			missed.next = began.Add(snapshotRetryMax)
 		}
-		last, lastEntries, lastBytes, early = began, nowEntries, nowBytes, 1+rand.Float64()
+		lastSnapshotAt, lastEntries, lastBytes, jitter = began, nowEntries, nowBytes, 1+rand.Float64()
 		c.cfg.Logger.Debug("took a snapshot", "entries", entries, "bytes", bytes, "took", time.Since(began))
 	}
 }
@@ -105,9 +108,10 @@ func (c *compactor) prepareReplacement(ctx context.Context) {
 	_, _ = c.propose(ctx, time.Now(), c.machine.Tick()) // a follower can't, and its snapshot may not need it
 }
 
-// trailing is how many entries stay behind a snapshot, given their mean size.
-func trailing(entries, bytes, mean uint64) uint64 {
-	return max(MinTrailingEntries, min(entries, bytes/max(mean, 1)))
+// trailing returns how many entries the log keeps after a snapshot: as many as both limits allow, but at least
+// MinTrailingEntries.
+func trailing(maxEntries, maxBytes, meanEntrySize uint64) uint64 {
+	return max(MinTrailingEntries, min(maxEntries, maxBytes/max(meanEntrySize, 1)))
 }
 
 // stoppableSnapshots is Raft's store of snapshots for a node that may be stopped: one
@@ -143,15 +147,15 @@ const (
 	// try writes the whole state, onto a disk that may be full.
 	snapshotRetry    = 5 * time.Second
 	snapshotRetryMax = time.Minute
-	// missedRemind is how often it is said that there still is none.
-	missedRemind = 10 * time.Minute
+	// snapshotFailureReminder is how often the log repeats that snapshots are failing.
+	snapshotFailureReminder = 10 * time.Minute
 )
 
 // missedSnapshots are the tries since the last snapshot that was taken.
 type missedSnapshots struct {
-	count      int
-	next, told time.Time
-	wait       time.Duration
+	count        int
+	next, logged time.Time // the earliest time of the next attempt, and when a failure was last logged
+	wait         time.Duration
 }
 
 // note takes a failure. It is said at the first, and then every ten minutes:
@@ -160,22 +164,22 @@ func (m *missedSnapshots) note(now time.Time, log hclog.Logger, err error, entri
 	m.count++
 	m.wait = min(max(2*m.wait, snapshotRetry), snapshotRetryMax)
 	m.next = now.Add(m.wait)
-	if m.count == 1 || now.Sub(m.told) >= missedRemind {
-		m.told = now
+	if m.count == 1 || now.Sub(m.logged) >= snapshotFailureReminder {
+		m.logged = now
 		log.Error("taking a snapshot failed, so the log grows", "error", err, "failures", m.count, "entries_since_the_last", entries)
 	}
 }
 
-// over is called when one was taken.
-func (m *missedSnapshots) over(log hclog.Logger) missedSnapshots {
+// reset is called after a successful snapshot. It logs the end of any failures, and returns the zero value.
+func (m *missedSnapshots) reset(log hclog.Logger) missedSnapshots {
 	if m.count > 0 {
 		log.Info("snapshots work again", "failures", m.count)
 	}
 	return missedSnapshots{}
 }
 
-// noteLog measures the log, and returns how many entries it has.
-func (c *compactor) noteLog(mb *member) (entries uint64) {
+// measureLog returns how many entries the log has, and updates the metric for that.
+func (c *compactor) measureLog(mb *member) (entries uint64) {
 	first, err := mb.store.FirstIndex()
 	last, err2 := mb.store.LastIndex()
 	if err != nil || err2 != nil || first == 0 {

@@ -59,7 +59,7 @@ func TestP9_AStopCancelsTheRunningSnapshot(t *testing.T) {
 		for n.lead.ready.term() == 0 {
 			time.Sleep(time.Second)
 		}
-		r, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "a", Holder: "h", TtlMs: 10_000})
+		r, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "a", Holder: "h", TtlMs: 10_000}, AcquireOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,7 +120,7 @@ func renewing(t *testing.T, store *simStore, snaps raft.SnapshotStore) (n *Node,
 	for n.lead.ready.term() == 0 {
 		time.Sleep(time.Second)
 	}
-	r, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "a", Holder: "h", TtlMs: 10_000})
+	r, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "a", Holder: "h", TtlMs: 10_000}, AcquireOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func renewing(t *testing.T, store *simStore, snaps raft.SnapshotStore) (n *Node,
 		t.Helper()
 		for range times {
 			time.Sleep(time.Second)
-			if _, err := n.Renew(t.Context(), []*fsmpb.Renewal{{Name: "a", Token: r.Outcome.Token}}); err != nil {
+			if _, err := n.Renew(t.Context(), []*fsmpb.Renewal{{Name: "a", Token: r.Outcome.Token}}, RenewOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -184,13 +184,13 @@ func TestSnapshotsResumeAsSoonAsTheDiskHasRoom(t *testing.T) {
 		s.sameEverywhere()
 		f.store.fails(pathError("write", syscall.ENOSPC))
 		l.mustAcquire("db", time.Minute)
-		time.Sleep(2 * compactLook)
+		time.Sleep(2 * compactCheckEvery)
 		whileFull, _ := f.snaps.List()
 		f.store.fails(nil)
 		if err := l.appendTicks(200).Error(); err != nil || len(whileFull) == 0 {
 			t.Fatalf("%d snapshots on the full disk; %v", len(whileFull), err)
 		}
-		time.Sleep(2 * compactLook)
+		time.Sleep(2 * compactCheckEvery)
 		if now, _ := f.snaps.List(); now[0].Index == whileFull[0].Index {
 			t.Error("no snapshot since the disk has room")
 		}

@@ -192,7 +192,7 @@ func (c *Config) certificates() []*certs.Source {
 // certificateError says that one of the node's certificates has expired, or is about to.
 func (c *Config) certificateError() error {
 	for _, cert := range c.certificates() {
-		if err := cert.Over(); err != nil {
+		if err := cert.CheckValidity(); err != nil {
 			return err
 		}
 	}

@@ -16,8 +16,8 @@ import (
 // holderToken returns the token of the live holder of "db" as this node has applied it, or 0.
 func (n *simNode) holderToken() (token uint64) {
 	n.machine.View(func(s *fsm.State) {
-		if l, ok := s.Lease("db"); ok && l.Live() {
-			token = l.First().Token
+		if l, ok := s.Lease("db"); ok && l.HasHolders() {
+			token = l.FirstToExpire().Token
 		}
 	})
 	return token
@@ -147,7 +147,7 @@ func TestP10_AWithdrawalWaitsForAnAcquireInFlight(t *testing.T) {
 
 func TestP10_AnAcquireWithoutAKeyIsNotWithdrawn(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
-		_, err := s.leader().Cancel(Withdrawing(t.Context()), time.Now(), &fsmpb.Cancel{Name: "db"})
+		_, err := s.leader().Withdraw(t.Context(), &fsmpb.Cancel{Name: "db"})
 
 		if !errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("got %v, want an unknown outcome", err)

@@ -40,7 +40,7 @@ func (s *sim) asked(name string, except ...*simNode) (token uint64, took time.Du
 				continue
 			}
 			ctx, cancel := context.WithTimeout(s.t.Context(), time.Second)
-			r, err := n.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", TtlMs: 3_600_000})
+			r, err := n.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", TtlMs: 3_600_000}, AcquireOptions{})
 			cancel()
 			if err == nil && r.Outcome.Code == fsmpb.Code_CODE_OK {
 				return r.Outcome.Token, time.Since(began)
@@ -112,7 +112,7 @@ func TestP9_TwoOfThreeAreFull(t *testing.T) {
 				for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 					for _, n := range s.nodes {
 						ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-						if r, err := n.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: "during", Holder: "h", TtlMs: 1000}); err == nil {
+						if r, err := n.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: "during", Holder: "h", TtlMs: 1000}, AcquireOptions{}); err == nil {
 							t.Fatalf("acknowledged with one disk of three: %v", r.Outcome)
 						}
 						cancel()

@@ -38,14 +38,14 @@ type eligibility struct {
 	copies    *copyGuard
 	monitor   *peers.Monitor
 
-	otherLists  listFindings
-	appendError atomic.Pointer[error]   // of the last append; nil: none
-	appliedTerm atomic.Uint64           // of the last command
-	ownTerm     atomic.Uint64           // the last one that this node has begun
-	deposedIn   atomic.Uint64           // the last term in which a follower has answered with a later one
-	unreached   atomic.Bool             // at its last failure, and by any candidate since
-	failed      atomic.Pointer[failure] // set before Raft starts
-	slowerSince time.Time               // only the loop that hands over uses it
+	differingLists listFindings            // nodes whose member list differs from the leader's
+	appendError    atomic.Pointer[error]   // of the last append; nil: none
+	appliedTerm    atomic.Uint64           // of the last command
+	ownTerm        atomic.Uint64           // the last one that this node has begun
+	deposedIn      atomic.Uint64           // the last term in which a follower has answered with a later one
+	unreached      atomic.Bool             // at its last failure, and by any candidate since
+	failed         atomic.Pointer[failure] // set before Raft starts
+	slowerSince    time.Time               // only the loop that hands over uses it
 }
 
 // A failure is the last term that this node has won and then given up or lost; 0: none.
@@ -159,7 +159,7 @@ func (e *eligibility) electionFacts(mb *member) electionFacts {
 // refusesHandOver reports whether this node must not lead even if it is chosen, because its member list differs.
 func (e *eligibility) refusesHandOver() bool {
 	mb := e.life.member.Load()
-	return mb != nil && e.otherLists.has(e.identity.get().ID, mb.memberList())
+	return mb != nil && e.differingLists.has(e.identity.get().ID, mb.memberList())
 }
 
 func (e *eligibility) appendProblem() string {

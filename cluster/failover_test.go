@@ -45,7 +45,7 @@ func (a *acknowledged) check(t *testing.T, l *simNode) {
 	t.Helper()
 	_, err := l.Read(t.Context(), false, func(s *fsm.State) {
 		for name, token := range a.held {
-			if lease, ok := s.Lease(name); !ok || !lease.Live() || lease.First().Token != token {
+			if lease, ok := s.Lease(name); !ok || !lease.HasHolders() || lease.FirstToExpire().Token != token {
 				t.Errorf("P9: %s was granted with token %d, there is %+v", name, token, lease)
 			}
 		}

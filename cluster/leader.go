@@ -27,9 +27,9 @@ const (
 	// removeEvery spaces the removal of old records, which nobody waits for, unless
 	// there are many.
 	removeEvery = time.Second
-	// renewIntake is how long after a pause renewals may come in before
-	// anything is ended: they were on their way while the leader stood still.
-	renewIntake = 100 * time.Millisecond
+	// renewalIntake is how long the leader waits after a pause of its process before it lets leases expire.
+	// Renewals that arrived during the pause are processed in that time.
+	renewalIntake = 100 * time.Millisecond
 	// advancesAtOnce is how many Advances may be in flight.
 	advancesAtOnce = 16
 	// leaderRetry spaces attempts at leader's work that failed.
@@ -67,9 +67,9 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 				stop = func() {}
 				continue
 			}
-			term, cancel := context.WithCancel(ctx)
+			termCtx, cancel := context.WithCancel(ctx)
 			var serving sync.WaitGroup
-			serving.Go(func() { w.serve(term, mb) })
+			serving.Go(func() { w.serve(termCtx, mb) })
 			stop = func() { cancel(); serving.Wait() }
 		}
 	}
@@ -112,10 +112,10 @@ func (w *leaderWork) takeOffice(ctx context.Context, mb *member) bool {
 	return true
 }
 
-// keepTime proposes what time makes due: Advance when leases end, and Ticks
-// that keep the clock moving. It is the leader's one timer. pauses is how many
-// there were before its term.
-func (w *leaderWork) keepTime(ctx context.Context, mb *member, pauses uint64) {
+// keepTime is the leader's only timer. It proposes an Advance when a lease expires or old records are due for
+// removal, and Ticks to keep the cluster clock moving. pausesSeen is the number of pauses of this process before
+// the term began.
+func (w *leaderWork) keepTime(ctx context.Context, mb *member, pausesSeen uint64) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var lastTick, lastRemoval time.Time
@@ -126,15 +126,16 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member, pauses uint64) {
 		case <-w.machine.Wake:
 		case <-timer.C:
 		}
-		if count := w.lead.pauses.count.Load(); count != pauses {
-			pauses = count
-			if !w.recover(ctx, mb) {
+		if count := w.lead.pauses.count.Load(); count != pausesSeen {
+			pausesSeen = count
+			if !w.resumeAfterPause(ctx, mb) {
 				return
 			}
 		}
 		next, wait := w.dueNext(lastTick, lastRemoval)
 		for next != nil {
-			if next.GetAdvance() != nil && w.lead.pauses.since(pauses) {
+			// Check before each Advance whether the process was paused again.
+			if next.GetAdvance() != nil && w.lead.pauses.since(pausesSeen) {
 				wait = leaderRetry // the pause is dealt with first
 				break
 			}
@@ -158,7 +159,7 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member, pauses uint64) {
 func (w *leaderWork) proposeDue(ctx context.Context, c *fsmpb.Command) error {
 	count := 1
 	if c.GetAdvance() != nil {
-		w.machine.View(func(s *fsm.State) { count = min(max(s.Ready(), 1), advancesAtOnce) })
+		w.machine.View(func(s *fsm.State) { count = min(max(s.GrantableCount(), 1), advancesAtOnce) })
 	}
 	errs := make([]error, count)
 	var wg sync.WaitGroup
@@ -180,15 +181,15 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 	if r == nil {
 		return nil, leaderRetry
 	}
-	expiry, removal, deadlines, many := uint64(math.MaxUint64), uint64(math.MaxUint64), false, false
+	expiryMS, removalMS, hasDeadline, manyToRemove := uint64(math.MaxUint64), uint64(math.MaxUint64), false, false
 	w.machine.View(func(s *fsm.State) {
 		if at, ok := s.NextExpiryMS(); ok {
-			expiry = at
+			expiryMS = at
 		}
 		if at, ok := s.NextRemovalMS(); ok {
-			removal = at
+			removalMS = at
 		}
-		deadlines, many = s.HasDeadline(), s.RemovesMany()
+		hasDeadline, manyToRemove = s.HasDeadline(), s.RemovesMany()
 	})
 	now := r.Now()
 	until := func(ms uint64) time.Duration {
@@ -197,25 +198,31 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 		}
 		return time.Duration(int64(ms)*int64(time.Millisecond) - now)
 	}
-	if until(expiry) <= 0 || many || until(removal) <= 0 && time.Since(lastRemoval) >= removeEvery {
+	// An Advance is due if a holder, grace or wait has reached its deadline, a waiter can be granted its lease, or many
+	// old records can be removed. For only a few old records, it waits until removeEvery has passed since the last
+	// Advance.
+	if until(expiryMS) <= 0 || manyToRemove || until(removalMS) <= 0 && time.Since(lastRemoval) >= removeEvery {
 		return advance(), 0
 	}
-	if deadlines && r.Age() >= tickEvery || time.Since(lastTick) >= digestEvery {
+	// A Tick is due to keep the clock moving, or to carry the digest. r.Age is the time since the last commit.
+	if hasDeadline && r.Age() >= tickEvery || time.Since(lastTick) >= digestEvery {
 		return w.machine.Tick(), 0
 	}
-	wait := min(until(expiry), digestEvery-time.Since(lastTick))
-	if deadlines {
+	// Nothing is due, so wait until the first of the conditions above can become true.
+	wait := min(until(expiryMS), digestEvery-time.Since(lastTick))
+	if hasDeadline {
 		wait = min(wait, tickEvery-r.Age())
 	}
-	if removal != math.MaxUint64 {
-		wait = min(wait, max(until(removal), removeEvery-time.Since(lastRemoval)))
+	if removalMS != math.MaxUint64 {
+		wait = min(wait, max(until(removalMS), removeEvery-time.Since(lastRemoval)))
 	}
 	return nil, wait
 }
 
-// recover proves after a pause that this node still leads. Then it lets renewals in before it ends
-// any lease: they arrived while the process stood still.
-func (w *leaderWork) recover(ctx context.Context, mb *member) bool {
+// resumeAfterPause confirms with a majority that this node still leads after a pause of its process. It then
+// waits for renewalIntake, so that renewals which arrived during the pause are processed before any lease expires.
+// It returns false if leadership could not be confirmed, or ctx is done.
+func (w *leaderWork) resumeAfterPause(ctx context.Context, mb *member) bool {
 	w.cfg.Logger.Warn("leadership must be proved again: this process stood still for longer than the leader lease")
-	return mb.transport.ConfirmLeader(ctx, w.lead.ready.term()) == nil && await.Sleep(ctx, renewIntake)
+	return mb.transport.ConfirmLeader(ctx, w.lead.ready.term()) == nil && await.Sleep(ctx, renewalIntake)
 }

@@ -24,7 +24,7 @@ func (s *sim) renewAnywhere(ctx context.Context, name string, token uint64) (*fs
 	for {
 		for _, n := range s.nodes {
 			attempt, cancel := context.WithTimeout(ctx, time.Second)
-			r, err := n.now.Load().Renew(attempt, []*fsmpb.Renewal{{Name: name, Token: token}})
+			r, err := n.now.Load().Renew(attempt, []*fsmpb.Renewal{{Name: name, Token: token}}, RenewOptions{})
 			cancel()
 			if err == nil {
 				return r.Outcome[0], nil
@@ -39,8 +39,8 @@ func (s *sim) renewAnywhere(ctx context.Context, name string, token uint64) (*fs
 // seen is what this node's own state says, without asking anybody.
 func (n *simNode) seen(name string) (live bool, token uint64, left time.Duration) {
 	n.machine.View(func(st *fsm.State) {
-		if l, ok := st.Lease(name); ok && l.Live() {
-			h := l.First()
+		if l, ok := st.Lease(name); ok && l.HasHolders() {
+			h := l.FirstToExpire()
 			live, token, left = true, h.Token, time.Duration(h.ExpiresInMS(st.ClockMS()))*time.Millisecond
 		}
 	})
@@ -75,7 +75,7 @@ func TestP7_P10_ADeposedLeaderAnswersNoRenewals(t *testing.T) {
 			sent := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
-			r, err := old.Renew(ctx, []*fsmpb.Renewal{{Name: "db", Token: token}})
+			r, err := old.Renew(ctx, []*fsmpb.Renewal{{Name: "db", Token: token}}, RenewOptions{})
 			switch {
 			case err != nil:
 				failed++

@@ -148,7 +148,7 @@ func TestP15_EveryLimitIsNamedShownAndHasAWayOut(t *testing.T) {
 			l := s.leader()
 			flag, principal, _ := strings.Cut(limit, " per ")
 			try := func(name string) error {
-				_, err := l.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", Principal: principal, TtlMs: 1000, Request: &fsmpb.Request{Key: name, Path: "/p"}})
+				_, err := l.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", Principal: principal, TtlMs: 1000, Request: &fsmpb.Request{Key: name, Path: "/p"}}, AcquireOptions{})
 				return err
 			}
 			wayOut := func() { time.Sleep(10*time.Minute + 10*time.Second) }
@@ -218,5 +218,5 @@ func TestP15_ARestoreThatDoesNotFitIsRefused(t *testing.T) {
 
 // setLimits changes limits of a running node, which reads them while it views its state.
 func (n *Node) setLimits(change func(*Config)) {
-	n.machine.Lock(func(*fsm.State) { change(&n.cfg) })
+	n.machine.ViewExclusive(func(*fsm.State) { change(&n.cfg) })
 }

@@ -114,7 +114,7 @@ func TestALeaderThatMustGoPassesOverAStalledFollower(t *testing.T) {
 	for why, leave := range map[string]func(*simNode){
 		"transfer": func(l *simNode) { _, _ = l.Transfer(l.s.t.Context(), "") },
 		"removal":  func(l *simNode) { _ = l.Remove(l.s.t.Context(), l.cfg.Name, true) },
-		"shutdown": func(l *simNode) { l.transfers.handOver(l.life.member.Load()) },
+		"shutdown": func(l *simNode) { l.transfers.handOverBeforeStop(l.life.member.Load()) },
 		"full disk": func(l *simNode) {
 			for tried := map[string]int{}; len(tried) < 2 && l.Status().IsLeader && l.transfers.yield(l.s.t.Context(), l.life.member.Load(), "full", tried); {
 			}
@@ -142,7 +142,7 @@ func TestALeaderWhoseEntriesAreLostGivesWay(t *testing.T) {
 		g := l.mustAcquire("db", 4*time.Second)
 		network.lose(func(from, _ string, m any) bool { return from == l.cfg.Name && entryBytes(m) > 0 })
 		s.servesWithin(8*time.Second, l)
-		if lease, _, err := s.leader(l).lease("db"); err != nil || !lease.Live() || lease.LastToken != g.Token {
+		if lease, _, err := s.leader(l).lease("db"); err != nil || !lease.HasHolders() || lease.LastToken != g.Token {
 			t.Errorf("the lease afterwards: %+v, %v", lease, err)
 		}
 		s.sameEverywhere()

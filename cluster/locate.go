@@ -60,7 +60,7 @@ func (l location) answerAt(at raft.ServerAddress) (process, error) {
 // processes it chooses the one with the newest log, or else the first, and tells the others that they are copies.
 func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints ...raft.ServerAddress) location {
 	routes, _ := mb.transport.Routes()
-	known := knownOf(mb, s.ID)
+	known := knowledgeOf(mb, s.ID)
 	found := lo.probeAll(ctx, mb, s.ID, append([]raft.ServerAddress{s.Address, routes[s.ID]}, hints...))
 	if len(found.answers) == 0 {
 		// A route stays: the process there may have acknowledged entries, and only be restarting.
@@ -123,7 +123,7 @@ type knowledge struct {
 	acknowledged uint64
 }
 
-func knownOf(mb *member, id raft.ServerID) (k knowledge) {
+func knowledgeOf(mb *member, id raft.ServerID) (k knowledge) {
 	k.ownLog = mb.logEnd()
 	k.server, _ = mb.server(string(id))
 	k.acknowledged = min(mb.raft.CommitIndex(), mb.transport.Matched(id, mb.raft.CurrentTerm()))
@@ -148,9 +148,13 @@ func (k knowledge) staleness(p process) string {
 	return ""
 }
 
-// mayCatchUp says whether this node may send a member's entries to a stale copy that abstains. Only a
-// leader has all that the copy lacks. The copy's answers count for nothing while it abstains.
-func (lo *locator) mayCatchUp(mb *member, id raft.ServerID, begun bool) bool {
+// mayCatchUp reports whether this node may send a member's entries to an outdated copy that abstains. Only a
+// leader may, because only it has everything that the copy lacks. The copy's answers count for nothing while it
+// abstains.
+//
+// If the entries already go to the copy (alreadyRouted), they may continue to. Otherwise this node must have led for
+// takeOverAfter, and the member must have answered no append for as long.
+func (lo *locator) mayCatchUp(mb *member, id raft.ServerID, alreadyRouted bool) bool {
 	term := mb.raft.CurrentTerm()
 	if !mb.leads(term) {
 		return false
@@ -161,7 +165,7 @@ func (lo *locator) mayCatchUp(mb *member, id raft.ServerID, begun bool) bool {
 	}
 	waited := time.Since(lo.ledSince) >= takeOverAfter
 	lo.mu.Unlock()
-	return begun || waited && !mb.transport.Replicates(id, takeOverAfter)
+	return alreadyRouted || waited && !mb.transport.Replicates(id, takeOverAfter)
 }
 
 func (lo *locator) choose(mb *member, s raft.Server, p process, formerRoute raft.ServerAddress) {
@@ -205,14 +209,14 @@ func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, don
 	}
 	s, member := mb.server(string(id))
 	lo.mu.Lock()
-	known := !member || from == s.Address || from == lo.speakers[id] // Raft decides about strangers
+	allowed := !member || from == s.Address || from == lo.speakers[id] // Raft itself decides about non-members
 	busy := lo.checking[id]
-	if !known {
+	if !allowed {
 		lo.checking[id] = true
 	}
 	lo.mu.Unlock()
 	switch {
-	case known:
+	case allowed:
 		done(nil)
 	case busy:
 		done(fmt.Errorf("its address %s is being checked", from))

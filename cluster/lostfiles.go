@@ -11,8 +11,8 @@ import (
 	"fencepost/cluster/internal/await"
 )
 
-// filesLook is how often a node looks whether its files are still there.
-const filesLook = time.Second
+// filesCheckEvery is how often a node checks that its files still exist.
+const filesCheckEvery = time.Second
 
 // lostFiles notices files that were deleted or truncated under a running node. The node only reports that, and
 // goes on serving and leading: its memory may have the only copy of the data.
@@ -26,7 +26,7 @@ type lostFiles struct {
 // watch looks in the background, so that a hung disk does not block the status.
 func (l *lostFiles) watch(ctx context.Context, mb *member) {
 	var log problemLog
-	for await.Sleep(ctx, filesLook) {
+	for await.Sleep(ctx, filesCheckEvery) {
 		problem := lostFilesProblem(mb.store.Missing())
 		if l.life.removed.Load() { // it is meant to be emptied
 			return

@@ -70,7 +70,7 @@ func (f *listFindings) set(id string, own memberList) {
 	if f.byID == nil {
 		f.byID = map[string]memberList{}
 	}
-	maps.DeleteFunc(f.byID, func(_ string, then memberList) bool { return then.differs(own) })
+	maps.DeleteFunc(f.byID, func(_ string, ownAtFinding memberList) bool { return ownAtFinding.differs(own) })
 	f.byID[id] = own
 }
 
@@ -84,8 +84,8 @@ func (f *listFindings) clear(id string) {
 func (f *listFindings) has(id string, own memberList) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	then, found := f.byID[id]
-	return found && !then.differs(own)
+	ownAtFinding, found := f.byID[id]
+	return found && !ownAtFinding.differs(own)
 }
 
 // checkFollowersList reports whether a follower, which has just answered, may have another list than
@@ -97,7 +97,7 @@ func (ro *roster) checkFollowersList(ctx context.Context, mb *member, url string
 	theirs := ro.peers.memberListOf(ctx, url, answer, own)
 	if !theirs.differs(own) {
 		if theirs.voters != nil {
-			ro.report.rule.otherLists.clear(answer.ID)
+			ro.report.rule.differingLists.clear(answer.ID)
 		}
 		return false
 	}
@@ -109,21 +109,24 @@ func (ro *roster) checkFollowersList(ctx context.Context, mb *member, url string
 	if err != nil || again.ID != answer.ID {
 		return true
 	}
-	now := ro.peers.memberListOf(ctx, url, again, own)
-	if now.differs(own) && !now.differs(theirs) && !mb.memberList().differs(own) && mb.leads(term) {
-		ro.report.rule.otherLists.set(answer.ID, own)
+	theirsAgain := ro.peers.memberListOf(ctx, url, again, own)
+	// Record a finding only if neither list, nor the leader, has changed between the two answers.
+	if theirsAgain.differs(own) && !theirsAgain.differs(theirs) && !mb.memberList().differs(own) && mb.leads(term) {
+		ro.report.rule.differingLists.set(answer.ID, own)
 	}
-	return now.voters == nil || now.differs(mb.memberList())
+	// The lists may differ if the second answer is incomplete, or differs from this leader's current list.
+	return theirsAgain.voters == nil || theirsAgain.differs(mb.memberList())
 }
 
-// markOtherLists marks the followers whose list is known to differ, also if they don't answer now.
-func (ro *roster) markOtherLists(mb *member, members []Member) {
+// markDifferingLists marks each member that has a finding as unhealthy and unfit to lead, even if it does not answer
+// now. It does nothing unless this node leads.
+func (ro *roster) markDifferingLists(mb *member, members []Member) {
 	if mb.raft.State() != raft.Leader {
 		return
 	}
 	own := mb.memberList()
 	for i := range members {
-		if m := &members[i]; ro.report.rule.otherLists.has(m.ID, own) {
+		if m := &members[i]; ro.report.rule.differingLists.has(m.ID, own) {
 			m.Healthy = false
 			m.Unfit = true
 			m.Problem = otherMembersProblem
@@ -135,27 +138,29 @@ func (ro *roster) markOtherLists(mb *member, members []Member) {
 // older version compares none, but it hands over to no follower that reports a problem.
 func (ro *roster) checkOwnList(ctx context.Context, mb *member) {
 	self := ro.identity.get().ID
-	for pause := time.Duration(0); await.Sleep(ctx, pause); pause = min(pause+moverLook, tendEvery) {
+	// Check immediately, and then with pauses that grow by 50 ms up to a second.
+	for pause := time.Duration(0); await.Sleep(ctx, pause); pause = min(pause+catchUpPollEvery, tendEvery) {
 		status := ro.report.Status()
 		if status.IsLeader {
-			ro.report.rule.otherLists.clear(self)
+			ro.report.rule.differingLists.clear(self)
 			continue
 		}
 		own := mb.memberList()
-		leaders, ok := ro.leadersList(ctx, status, own)
+		leaderList, ok := ro.leadersList(ctx, status, own)
 		if !ok {
 			continue
 		}
-		if !own.differs(leaders) {
-			ro.report.rule.otherLists.clear(self)
+		if !own.differs(leaderList) {
+			ro.report.rule.differingLists.clear(self)
 			return
 		}
-		if ro.report.rule.otherLists.has(self, own) || !ro.catchUp(ctx) {
+		if ro.report.rule.differingLists.has(self, own) || !ro.catchUp(ctx) {
 			continue
 		}
 		again, ok := ro.leadersList(ctx, status, own)
-		if ok && !again.differs(leaders) && !mb.memberList().differs(own) && mb.raft.CurrentTerm() == status.Term {
-			ro.report.rule.otherLists.set(self, own)
+		// Record a finding only if neither list, nor the term, has changed while this node caught up.
+		if ok && !again.differs(leaderList) && !mb.memberList().differs(own) && mb.raft.CurrentTerm() == status.Term {
+			ro.report.rule.differingLists.set(self, own)
 			ro.cfg.Logger.Error("this node needs a repair: "+otherMembersProblem, "voters", own.voters)
 		}
 	}

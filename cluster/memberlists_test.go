@@ -107,7 +107,7 @@ func TestP9_ANodeWithAnotherMemberListRefusesTheHandOverOfALeaderThatCannotAsk(t
 			t.Fatalf("the leader's first choice is %q, want %s", first.ID, wrong.id)
 		}
 
-		l.transfers.handOver(mb)
+		l.transfers.handOverBeforeStop(mb)
 
 		if got := s.leader(); got != sound {
 			t.Errorf("%s leads, want %s", got.id, sound.id)

@@ -54,10 +54,10 @@ type membership struct {
 
 // registered says that the state has a node as it is.
 func registered(m *machine.Machine, want *fsmpb.Node) bool {
-	var have *fsmpb.Node
-	m.View(func(s *fsm.State) { have, _ = s.Node(want.Name) })
-	return have != nil && have.Id == want.Id && have.RaftAddr == want.RaftAddr && have.HttpAddr == want.HttpAddr &&
-		have.Voter == want.Voter && have.Version == want.Version && have.Understands == want.Understands
+	var record *fsmpb.Node
+	m.View(func(s *fsm.State) { record, _ = s.Node(want.Name) })
+	return record != nil && record.Id == want.Id && record.RaftAddr == want.RaftAddr && record.HttpAddr == want.HttpAddr &&
+		record.Voter == want.Voter && record.Version == want.Version && record.Understands == want.Understands
 }
 
 // Join makes a node a member, or corrects its record. It is called on the
@@ -80,10 +80,10 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 	if err := ms.awaitRecords(ctx); err != nil {
 		return err
 	}
-	if err := ms.proven(ctx, node); err != nil {
+	if err := ms.proveAddresses(ctx, node); err != nil {
 		return err
 	}
-	done, err := ms.changingMembers(ctx)
+	done, err := ms.lockMembership(ctx) // done unlocks
 	if err != nil {
 		return err
 	}
@@ -102,15 +102,17 @@ func (ms *membership) awaitRecords(ctx context.Context) error {
 }
 
 func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node) error {
-	formers, displaced := ms.predecessors(mb, node)
-	for _, id := range formers {
+	formerIDs, displaced := ms.predecessors(mb, node)
+	for _, id := range formerIDs {
 		// Nobody sends heartbeats to what is not in the configuration any more.
 		if _, member := mb.server(id); member && mb.healthy(id) {
 			return ErrNameInUse
 		}
 	}
-	// A request can arrive late, when its sender has been wiped again and this voter has replaced it.
-	if slices.ContainsFunc(formers, mb.votes) {
+	// Before a voter is replaced, check that the joining node still answers under this id. Suppose that it asked to
+	// join, was wiped again, and has since become a voter under a newer id. Its delayed first request must not remove
+	// that voter.
+	if slices.ContainsFunc(formerIDs, mb.votes) {
 		if _, err := ms.answersAPI(ctx, node); err != nil {
 			return err
 		}
@@ -122,33 +124,36 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 		}
 		steps++
 	}
-	err := ms.joinSteps(ctx, mb, node, formers, &steps)
+	err := ms.joinSteps(ctx, mb, node, formerIDs, &steps)
 	if err != nil && steps > 0 && !errors.Is(err, ErrOutcomeUnknown) {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	}
 	return err
 }
 
-// predecessors returns the ids that this node had before it was wiped, and another member whose
-// recorded Raft address it has taken. The address tells who a node was only if neither its id nor
-// its name is known.
-func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formers []string, displaced raft.Server) {
+// predecessors returns the members that a joining node conflicts with.
+//
+// formerIDs are the ids that the node had before it was wiped. They are found by its name. If neither its name
+// nor its id is known, the member at its Raft address is taken for its former identity.
+//
+// displaced is a different member whose recorded Raft address the node now has. Its ID is "" if there is none.
+func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formerIDs []string, displaced raft.Server) {
 	for _, m := range ms.machine.Members() {
 		if m.Name == node.Name && m.Id != node.Id {
-			formers = append(formers, m.Id)
+			formerIDs = append(formerIDs, m.Id)
 		}
 	}
 	_, member := mb.server(node.Id)
 	for _, s := range mb.configuration().Servers {
 		switch id := string(s.ID); {
-		case string(s.Address) != node.RaftAddr || id == node.Id || slices.Contains(formers, id):
-		case member || len(formers) > 0:
+		case string(s.Address) != node.RaftAddr || id == node.Id || slices.Contains(formerIDs, id): // no new conflict
+		case member || len(formerIDs) > 0: // the node is known by its id or name, so s is a different node
 			displaced = s
 		default:
-			formers = append(formers, id)
+			formerIDs = append(formerIDs, id)
 		}
 	}
-	return formers, displaced
+	return formerIDs, displaced
 }
 
 // displace takes the address from the member that had it before node. That one keeps its vote,
@@ -169,8 +174,11 @@ func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node
 	return awaitRaft(ctx, nil, update(other.ID, transport.NoAddress(other.ID), 0, gate.Bound))
 }
 
-func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Node, formers []string, steps *int) error {
-	for _, id := range formers {
+// joinSteps removes the node's former identities, writes its member record, and puts its address into Raft's
+// configuration. A new member is added as a non-voter. It increments *steps after each step that another may follow,
+// so that after an error the caller knows whether anything has changed.
+func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Node, formerIDs []string, steps *int) error {
+	for _, id := range formerIDs {
 		ms.cfg.Logger.Info("a member came back wiped: its former identity is removed", "name", node.Name, "former", id, "new", node.Id)
 		if err := awaitRaft(ctx, nil, mb.raft.RemoveServer(raft.ServerID(id), 0, gate.Bound)); err != nil {
 			return err
@@ -179,7 +187,7 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 	}
 	var commands []*fsmpb.Command
 	for _, m := range ms.machine.Members() {
-		if slices.Contains(formers, m.Id) && m.Name != node.Name { // it had another name
+		if slices.Contains(formerIDs, m.Id) && m.Name != node.Name { // SetNode replaces only a record of the same name
 			commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: m.Name, Id: m.Id}}})
 		}
 	}
@@ -214,7 +222,7 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 // began.
 func (ms *membership) tendMembers(ctx context.Context, mb *member) {
 	for await.Sleep(ctx, tendEvery) {
-		done, err := ms.changingMembers(ctx)
+		done, err := ms.lockMembership(ctx)
 		if err != nil {
 			return
 		}
@@ -230,21 +238,23 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 		if s.Suffrage != raft.Nonvoter {
 			continue
 		}
-		want := ms.machine.Member(string(s.ID))
-		if !want.GetVoter() || !mb.healthy(want.Id) { // asking a silent node would hold up other changes
+		record := ms.machine.Member(string(s.ID))
+		if !record.GetVoter() || !mb.healthy(record.Id) { // waiting for an unresponsive node would delay other changes
 			continue
 		}
-		own := ms.report.Status().Index // before the question, so that its round trip doesn't count as lag
-		f, err := ms.peers.ask(ctx, ms.cfg.url(want.HttpAddr))
-		if err != nil || f.ID != want.Id || f.Removed || f.Index+transport.CaughtUp < own ||
+		leaderIndex := ms.report.Status().Index // read first, so that the request's round trip doesn't count as lag
+		status, err := ms.peers.ask(ctx, ms.cfg.url(record.HttpAddr))
+		// Skip the node unless its API answers as this member, it does not consider itself removed, it is at most 100
+		// entries (transport.CaughtUp) behind, and it answers at its Raft address.
+		if err != nil || status.ID != record.Id || status.Removed || status.Index+transport.CaughtUp < leaderIndex ||
 			ms.answersRaft(mb, s.ID, s.Address) != nil {
 			continue
 		}
 		if err := awaitRaft(ctx, nil, mb.raft.AddVoter(s.ID, s.Address, 0, gate.Bound)); err != nil {
-			ms.cfg.Logger.Warn("promoting a member failed", "name", want.Name, "error", err)
+			ms.cfg.Logger.Warn("promoting a member failed", "name", record.Name, "error", err)
 			continue
 		}
-		ms.cfg.Logger.Info("promoted a member that has caught up", "name", want.Name, "id", want.Id)
+		ms.cfg.Logger.Info("promoted a member that has caught up", "name", record.Name, "id", record.Id)
 	}
 }
 
@@ -279,9 +289,9 @@ func (ro *roster) knownMembers(ctx context.Context, mb *member) []*fsmpb.Node {
 	answers = append(answers, ro.report.PeerStatus())
 	for _, s := range missing {
 		node := &fsmpb.Node{Name: string(s.ID), Id: string(s.ID), RaftAddr: string(s.Address)}
-		for _, f := range answers {
-			if f.ID == node.Id {
-				node.Name, node.HttpAddr = f.Name, f.HTTPAddr
+		for _, answer := range answers {
+			if answer.ID == node.Id {
+				node.Name, node.HttpAddr = answer.Name, answer.HTTPAddr
 			}
 		}
 		nodes = append(nodes, node)
@@ -330,28 +340,31 @@ func (ro *roster) Members(ctx context.Context) []Member {
 		}
 		wg.Go(func() {
 			url := cmp.Or(ro.foundAt(node.Id), ro.cfg.url(node.HttpAddr))
-			f, err := ro.peers.ask(ctx, url)
-			if err != nil || f.ID != node.Id || f.Removed {
+			answer, err := ro.peers.ask(ctx, url)
+			if err != nil || answer.ID != node.Id || answer.Removed {
 				_, list[i].Unfit = errors.AsType[*tls.CertificateVerificationError](err)
-				list[i].Problem = cmp.Or(list[i].Problem, apiProblem(mb, status.ClusterID, node, f, err), ro.otherClusterProblem(node.Id, f))
+				list[i].Problem = cmp.Or(list[i].Problem, apiProblem(mb, status.ClusterID, node, answer, err), ro.otherClusterProblem(node.Id, answer))
 				if list[i].Unfit && list[i].Problem == "" {
 					list[i].Problem = "the other nodes refuse its certificate (" + whyNoAnswer("", err) + "). Replace it, which needs no restart"
 				}
 				return
 			}
-			list[i].Problem = cmp.Or(f.Problem, list[i].Problem, raftProblem(mb, s, f))
-			list[i].AppliedIndex, list[i].LastContact = f.Index, time.Duration(f.LastContactMS)*time.Millisecond
-			list[i].Unfit, list[i].Permissions, list[i].Condition = f.Unfit, f.Permissions, f.Condition
-			lately := 3 * ro.cfg.Heartbeat
-			list[i].Healthy = s.ID != "" && !f.Unfit && !f.NoLeaderYet && f.LastContactMS <= lately.Milliseconds() &&
-				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, lately)) // else it could not stand in for another
-			if status.IsLeader && ro.checkFollowersList(ctx, mb, url, f) {
+			list[i].Problem = cmp.Or(answer.Problem, list[i].Problem, raftProblem(mb, s, answer))
+			list[i].AppliedIndex, list[i].LastContact = answer.Index, time.Duration(answer.LastContactMS)*time.Millisecond
+			list[i].Unfit, list[i].Permissions, list[i].Condition = answer.Unfit, answer.Permissions, answer.Condition
+			recently := 3 * ro.cfg.Heartbeat
+			// A member is healthy if it is in Raft's configuration, is fit to lead, and has heard from a leader
+			// recently. A leader also requires it to be up to date, since one that lags could not make up for the
+			// loss of another.
+			list[i].Healthy = s.ID != "" && !answer.Unfit && !answer.NoLeaderYet && answer.LastContactMS <= recently.Milliseconds() &&
+				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, recently))
+			if status.IsLeader && ro.checkFollowersList(ctx, mb, url, answer) { // true if its member list may differ
 				list[i].Unfit = true
 			}
 		})
 	}
 	wg.Wait()
-	ro.markOtherLists(mb, list)
+	ro.markDifferingLists(mb, list) // applies earlier findings, also to members that did not answer
 	return list
 }
 

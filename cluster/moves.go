@@ -13,23 +13,25 @@ import (
 )
 
 const (
-	// moverWait is how long one request of a node that has moved waits for it to catch up. It asks again.
-	moverWait = 2 * time.Second
-	moverLook = 50 * time.Millisecond
+	// moverTimeout is how long the leader waits for a moved node to catch up, within one request to record that node.
+	// After that, the node has to retry.
+	moverTimeout = 2 * time.Second
+	// catchUpPollEvery is how often a node's progress is checked during such a wait.
+	catchUpPollEvery = 50 * time.Millisecond
 )
 
 // ErrUnproven says that a member did not answer at the addresses that it is to have.
 // Nothing has changed.
 var ErrUnproven = errors.New("the member itself does not answer at these addresses")
 
-// proven refuses to change a member's record unless it answers at the new addresses, no other process
-// has the better claim to its id, and it has caught up. False addresses for two of three nodes would
-// leave the cluster without a leader for good, and a stale copy would lose writes (P9). A node that is
-// no member yet proves nothing here: it gets no vote before it answers (promote).
+// proveAddresses allows a change of a member's record only if the member answers at the new addresses, no other
+// process has a better claim to its id, and it has caught up. Wrong addresses for two of three nodes would leave the
+// cluster without a leader for good, and an outdated copy would lose writes (P9). A node that is not a member yet needs
+// no proof here, because it gets no vote until it answers (see promote).
 //
-// It is called on the leader, and before changingMembers, since an address may take long not to
-// answer.
-func (ms *membership) proven(ctx context.Context, node *fsmpb.Node) error {
+// It is called on the leader, before the lock for changes of members is taken, because a probe of a dead address may
+// take long to time out.
+func (ms *membership) proveAddresses(ctx context.Context, node *fsmpb.Node) error {
 	mb := ms.life.member.Load()
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return ErrNoLeader
@@ -39,9 +41,10 @@ func (ms *membership) proven(ctx context.Context, node *fsmpb.Node) error {
 	case !member || registered(ms.machine, node) && string(server.Address) == node.RaftAddr:
 		return nil
 	case node.Id == ms.identity.get().ID:
-		return ms.provenLeader(ctx, mb, server, node)
+		return ms.proveLeaderAddresses(ctx, mb, server, node)
 	}
-	err := ms.provenFollower(ctx, mb, server, node)
+	// The result sets or clears the member's notice: a warning that the status shows for a while.
+	err := ms.proveFollowerAddresses(ctx, mb, server, node)
 	switch {
 	case err == nil:
 		ms.notices.clear(node.Id)
@@ -57,7 +60,9 @@ func addressNotice(httpAddr, raftAddr string, why error) string {
 	return fmt.Sprintf("its addresses %s and %s are not recorded: %v. Check its --advertise-http and --advertise-raft", httpAddr, raftAddr, why)
 }
 
-func (ms *membership) provenFollower(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
+// proveFollowerAddresses is proveAddresses for a member other than this leader. server is the member's current entry in
+// Raft's configuration, and node is the record that it asks for.
+func (ms *membership) proveFollowerAddresses(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
 	at := raft.ServerAddress(node.RaftAddr)
 	var found location
 	if at == server.Address {
@@ -65,13 +70,13 @@ func (ms *membership) provenFollower(ctx context.Context, mb *member, server raf
 	} else {
 		found = ms.locator.locate(ctx, mb, server, at)
 	}
-	asking, err := found.answerAt(at)
+	requester, err := found.answerAt(at)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
 	case found.stale != nil:
 		return fmt.Errorf("%w: %w. It takes over once the member has been silent for %s", ErrNameInUse, found.stale, takeOverAfter)
-	case found.speaker != nil && !found.speaker.is(asking):
+	case found.speaker != nil && !found.speaker.is(requester): // a twin has the better claim
 		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(found.speaker.at))
 	}
 	status, err := ms.answersAPI(ctx, node)
@@ -79,7 +84,7 @@ func (ms *membership) provenFollower(ctx context.Context, mb *member, server raf
 		return err
 	}
 	if at == server.Address {
-		return ms.aloneAtAPI(ctx, node, status, asking)
+		return ms.checkSameProcess(ctx, node, status, requester)
 	}
 	return ms.awaitMover(ctx, node, status)
 }
@@ -90,18 +95,20 @@ func (ms *membership) answersAPI(ctx context.Context, node *fsmpb.Node) (PeerSta
 	if err != nil {
 		return status, fmt.Errorf("%w: %w", ErrUnproven, err)
 	}
-	return status, describes(status, node)
+	return status, checkDescribes(status, node)
 }
 
-func describes(f PeerStatus, node *fsmpb.Node) error {
-	if f.ID != node.Id || f.Name != node.Name || f.RaftAddr != node.RaftAddr || f.HTTPAddr != node.HttpAddr {
-		return fmt.Errorf("%w: node %s at %s has the Raft address %s", ErrUnproven, f.Name, f.HTTPAddr, f.RaftAddr)
+// checkDescribes returns ErrUnproven unless status has the id, name and addresses of node.
+func checkDescribes(status PeerStatus, node *fsmpb.Node) error {
+	if status.ID != node.Id || status.Name != node.Name || status.RaftAddr != node.RaftAddr || status.HTTPAddr != node.HttpAddr {
+		return fmt.Errorf("%w: node %s at %s has the Raft address %s", ErrUnproven, status.Name, status.HTTPAddr, status.RaftAddr)
 	}
 	return nil
 }
 
-// aloneAtAPI refuses a copy that advertises the member's Raft address, and an API of its own.
-func (ms *membership) aloneAtAPI(ctx context.Context, node *fsmpb.Node, atAPI PeerStatus, atRaft process) error {
+// checkSameProcess checks that one and the same process has answered at the node's API (atAPI) and at its Raft address
+// (atRaft). It refuses a copy that advertises the member's Raft address, but has an API address of its own.
+func (ms *membership) checkSameProcess(ctx context.Context, node *fsmpb.Node, atAPI PeerStatus, atRaft process) error {
 	if atAPI.Boot != atRaft.Boot {
 		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(atRaft.at))
 	}
@@ -121,7 +128,7 @@ func (ms *membership) aloneAtAPI(ctx context.Context, node *fsmpb.Node, atAPI Pe
 func (ms *membership) awaitMover(ctx context.Context, node *fsmpb.Node, status PeerStatus) (err error) {
 	target := ms.report.Status().Index
 	for began := time.Now(); status.Index < target; {
-		if time.Since(began) >= moverWait || !await.Sleep(ctx, moverLook) {
+		if time.Since(began) >= moverTimeout || !await.Sleep(ctx, catchUpPollEvery) {
 			return fmt.Errorf("%w: it has applied entry %d of %d", ErrCatchingUp, status.Index, target)
 		}
 		if status, err = ms.answersAPI(ctx, node); err != nil {
@@ -131,11 +138,11 @@ func (ms *membership) awaitMover(ctx context.Context, node *fsmpb.Node, status P
 	return nil
 }
 
-// provenLeader checks that the leader's own new addresses lead to this process. Whether they do so
-// from other machines, only the followers can tell (eligibility.go).
-func (ms *membership) provenLeader(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
+// proveLeaderAddresses is proveAddresses for the leader itself. It checks that its new addresses lead to this process.
+// Only the followers can tell whether they also work from other machines (eligibility.go).
+func (ms *membership) proveLeaderAddresses(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
 	own := ms.report.PeerStatus()
-	if err := describes(own, node); err != nil {
+	if err := checkDescribes(own, node); err != nil {
 		return err
 	}
 	if len(mb.configuration().Servers) == 1 { // nobody else can prove them, and nobody is misled

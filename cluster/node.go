@@ -91,8 +91,9 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.identity.formerClusterID, n.identity.formerID = recoveredFrom(dir, n.identity.id, n.cfg.Logger)
-	record := n.machine.History.Open(n.identity.id.ClusterID == "")
-	n.wg.Go(func() { record(n.life.closed) })
+	// Open the history of past holders. A node without a cluster has no log, so it discards any old history.
+	writeHistory := n.machine.History.Open(n.identity.id.ClusterID == "")
+	n.wg.Go(func() { writeHistory(n.life.closed) })
 	n.start()
 	cfg.warnOfOpenPort()
 	if n.identity.id.Removed {
@@ -134,9 +135,11 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	p.deliver = waiting.Deliver
 	n.machine, n.lead, n.proposer, n.waits = m, lead, p, waiting
 
-	n.renewals = batch.New(gate.Leader, batch.JoinRenewals, p.gate, p.handOver, &p.inFlight, p.appendGap)
-	n.writes = batch.New(gate.Write, batch.JoinWrites, p.gate, p.handOver, &p.inFlight, p.appendGap)
-	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.handOver, &p.inFlight, p.appendGap)
+	// The first argument is the batcher's priority at the gate. Renewals share the highest one with the leader's
+	// Ticks. The second argument joins several commands into one.
+	n.renewals = batch.New(gate.Leader, batch.JoinRenewals, p.gate, p.passToRaft, &p.inFlight, p.appendGap)
+	n.writes = batch.New(gate.Write, batch.JoinWrites, p.gate, p.passToRaft, &p.inFlight, p.appendGap)
+	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.passToRaft, &p.inFlight, p.appendGap)
 	n.reader = &reader{life: life, machine: m, lead: lead, timeout: cfg.peerTimeout()}
 	n.quotas = &quotas{cfg: cfg, machine: m}
 	notices := new(notices)
@@ -265,39 +268,46 @@ func (n *Node) run(p *parts) error {
 			return fmt.Errorf("form cluster: %w", err)
 		}
 	}
-	var at atomic.Pointer[raft.Raft]
-	follows := func() bool {
-		r := at.Load()
+	// The transport needs the Raft instance, which in turn needs the transport. So the instance is filled in
+	// below.
+	var runningRaft atomic.Pointer[raft.Raft]
+	isFollower := func() bool {
+		r := runningRaft.Load()
 		return r != nil && r.State() == raft.Follower
 	}
 	n.copies.load(p.store)
-	peers := transport.New(n.life.closed, p.transport, transport.Node{
+	raftTransport := transport.New(n.life.closed, p.transport, transport.Node{
 		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.copies, n.locator},
-		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.raftTimeout(),
-		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
+		// CommitLimit keeps the leader from announcing a commit that depends on its own unfinished write.
+		// HandleHeartbeat lets a heartbeat bypass Raft's main goroutine when that is safe.
+		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: runningRaft.Load, SnapshotIdle: n.cfg.raftTimeout(),
+		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, isFollower, handle) },
 		RefusesHandOver: n.rule.refusesHandOver,
 	})
 	var state raft.FSM = n.machine
 	if p.inspector != nil {
 		state = p.inspector.WrapFSM(state)
 	}
-	n.rule.noteRestart(p.store, peers.EncodePeer(conf.LocalID, peers.LocalAddr()))
+	// A node that was a candidate or a new leader when it stopped may be in a crash loop, so it abstains at first.
+	n.rule.noteRestart(p.store, raftTransport.EncodePeer(conf.LocalID, raftTransport.LocalAddr()))
 	snapshots := stoppableSnapshots{p.store.Snapshots, n.life.closed}
-	r, err := raft.NewRaft(conf, state, ruledLog{p.store, n.rule}, election.CrashSafeVotes(p.store), snapshots, ruledTransport{peers, n.rule})
+	// ruledLog and ruledTransport connect Raft to the leadership rule (rafthooks.go).
+	r, err := raft.NewRaft(conf, state, ruledLog{p.store, n.rule}, election.CrashSafeVotes(p.store), snapshots, ruledTransport{raftTransport, n.rule})
 	if err != nil {
-		peers.Close()
+		raftTransport.Close()
 		return fmt.Errorf("start raft: %w", err)
 	}
 	if p.inspector != nil {
 		p.inspector.Started(r)
 	}
-	at.Store(r)
-	var of string
-	n.machine.View(func(s *fsm.State) { of = s.ClusterID() })
-	if own := n.identity.get().ClusterID; of != "" && of != own {
-		return errors.Join(fmt.Errorf("the data directory's snapshot is of cluster %s, its node.json of %s", of, own), r.Shutdown().Error())
+	runningRaft.Store(r)
+	// Raft has loaded the latest snapshot by now. Refuse one that belongs to another cluster.
+	var snapshotCluster string
+	n.machine.View(func(s *fsm.State) { snapshotCluster = s.ClusterID() })
+	if own := n.identity.get().ClusterID; snapshotCluster != "" && snapshotCluster != own {
+		return errors.Join(fmt.Errorf("the data directory's snapshot is of cluster %s, its node.json of %s", snapshotCluster, own), r.Shutdown().Error())
 	}
-	mb := &member{raft: r, transport: peers, store: p.store, notify: notify, backoff: election.NewBackoff(r), close: p.close}
+	mb := &member{raft: r, transport: raftTransport, store: p.store, notify: notify, backoff: election.NewBackoff(r), close: p.close}
 	n.life.member.Store(mb)
 	n.observe(mb)
 	n.startLeadingLoops(mb)
@@ -343,12 +353,12 @@ func (n *Node) Close() error { return n.closeOnce() }
 func (n *Node) shutDown() error {
 	n.life.closing.Store(true)
 	n.machine.Feed.End(ErrShuttingDown)
-	bound := time.AfterFunc(closeBound, func() { n.cfg.Exit("stopping has taken longer than " + closeBound.String()) })
-	defer bound.Stop()
+	exitTimer := time.AfterFunc(closeBound, func() { n.cfg.Exit("stopping has taken longer than " + closeBound.String()) })
+	defer exitTimer.Stop()
 	n.proposer.gate.Close(ErrShuttingDown)
 	mb := n.life.member.Load()
 	if mb != nil && mb.raft.State() == raft.Leader {
-		n.transfers.handOver(mb)
+		n.transfers.handOverBeforeStop(mb)
 	}
 	n.close()
 	n.wg.Wait()

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	// problemsLook is how often a node looks whether it has a leader, or a slow disk.
-	problemsLook = 250 * time.Millisecond
-	// electionsExpected is how many election timeouts may pass, and electionExpected how much time at
-	// least, before a reachable majority without a leader is a problem.
-	electionsExpected = 10
-	electionExpected  = 10 * time.Second
+	// problemsCheckEvery is how often a node checks whether it lacks a leader, or has a slow disk.
+	problemsCheckEvery = 250 * time.Millisecond
+	// Elections may take a while, so having no leader although a majority can be reached is not a problem at first.
+	// It becomes one after leaderlessTimeouts election timeouts, or after minLeaderlessTime if that is longer.
+	leaderlessTimeouts = 10
+	minLeaderlessTime  = 10 * time.Second
 	// problemsQuiet is how long the log keeps quiet about problems, and problemsReminder when it repeats them.
 	problemsQuiet    = 3 * time.Second
 	problemsReminder = 30 * time.Second
@@ -34,7 +34,8 @@ func (rp *reporter) electionProblems() []string {
 	if isCopy || mb == nil || rp.life.knowsLeader() || rp.life.stopped() {
 		return nil
 	}
-	electionTime := max(electionExpected, electionsExpected*rp.cfg.Election)
+	// electionTime is how long the monitor lets elections fail before it reports that as a problem.
+	electionTime := max(minLeaderlessTime, leaderlessTimeouts*rp.cfg.Election)
 	if rp.rule.verdict().notStand != "" || rp.rule.appendProblem() != "" {
 		electionTime = math.MaxInt64 // its own problem explains why a reachable majority elects nobody
 	}
@@ -47,7 +48,7 @@ func (rp *reporter) electionProblems() []string {
 // logElectionProblems logs why there is no leader, once that has lasted for a while.
 func (rp *reporter) logElectionProblems(ctx context.Context) {
 	log := problemLog{at: time.Now()}
-	for await.Sleep(ctx, problemsLook) {
+	for await.Sleep(ctx, problemsCheckEvery) {
 		if rp.life.knowsLeader() {
 			log = problemLog{at: time.Now()}
 		}
@@ -61,18 +62,18 @@ func (rp *reporter) logElectionProblems(ctx context.Context) {
 
 // problemLog decides when problems are logged.
 type problemLog struct {
-	said []string
-	at   time.Time
+	logged []string // the problems that were logged last
+	at     time.Time
 }
 
 func (l *problemLog) due(problems []string) bool {
 	pause := problemsQuiet
-	if slices.Equal(problems, l.said) {
+	if slices.Equal(problems, l.logged) {
 		pause = problemsReminder
 	}
 	if len(problems) == 0 || time.Since(l.at) < pause {
 		return false
 	}
-	l.said, l.at = problems, time.Now()
+	l.logged, l.at = problems, time.Now()
 	return true
 }

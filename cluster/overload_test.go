@@ -160,7 +160,7 @@ func TestP7_TenThousandDueInOneInstant(t *testing.T) {
 		}
 		l.machine.View(func(st *fsm.State) {
 			for i := range living {
-				if lease, ok := st.Lease(fmt.Sprint(i)); !ok || !lease.Live() || lease.LastToken != tokens[i] {
+				if lease, ok := st.Lease(fmt.Sprint(i)); !ok || !lease.HasHolders() || lease.LastToken != tokens[i] {
 					t.Errorf("living holder %d has lost its lease: %+v", i, lease)
 				}
 			}
@@ -215,7 +215,7 @@ func crowded(ctx context.Context, s *sim, l *simNode) (empty func(), outside <-c
 	empty = l.fill()
 	got := make(chan error, 2)
 	go func() {
-		_, err := l.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: "outside", Holder: "h", TtlMs: 60_000})
+		_, err := l.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: "outside", Holder: "h", TtlMs: 60_000}, AcquireOptions{})
 		got <- err
 	}()
 	go func() {
@@ -290,7 +290,7 @@ func TestP7_DeadTokensNeedNoEntry(t *testing.T) {
 			{Name: "released", Token: live}, {Name: "live", Token: 1 << 50},
 		}
 		before, _ := l.store.LastIndex()
-		r, err := l.Renew(t.Context(), ask)
+		r, err := l.Renew(t.Context(), ask, RenewOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -315,7 +315,7 @@ func TestP7_DeadTokensNeedNoEntry(t *testing.T) {
 		}
 
 		// Among dead ones a live one is renewed, and everybody gets the own answer.
-		r, err = l.Renew(t.Context(), append(ask, &fsmpb.Renewal{Name: "live", Token: live}))
+		r, err = l.Renew(t.Context(), append(ask, &fsmpb.Renewal{Name: "live", Token: live}), RenewOptions{})
 		if err != nil || len(r.Outcome) != 6 || r.Outcome[5].Code != fsmpb.Code_CODE_OK || r.Outcome[0].Name != "released" {
 			t.Errorf("got %v, %v", r.Outcome, err)
 		}
@@ -352,7 +352,7 @@ func TestP10_ADeposedLeaderRefusesNoNewToken(t *testing.T) {
 		if old.life.member.Load().raft.State() != raft.Leader {
 			t.Fatal("it knows already")
 		}
-		r, err := old.Renew(t.Context(), []*fsmpb.Renewal{{Name: "new", Token: 1 << 20}})
+		r, err := old.Renew(t.Context(), []*fsmpb.Renewal{{Name: "new", Token: 1 << 20}}, RenewOptions{})
 		if err == nil || errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("got %v, %v; want an error that says that nothing was done", r.Outcome, err)
 		}

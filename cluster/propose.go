@@ -38,115 +38,118 @@ type proposer struct {
 // proposeFunc is proposer.propose.
 type proposeFunc func(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error)
 
-// inFlightLimit is how many bytes may be in flight when a proposal joins them. Renewals,
-// ticks and Advances are few and have no limit; releases and cancels have as much again as
-// all others, which must not crowd them out.
-func (q *proposer) inFlightLimit(c gate.Class) int64 {
+// inFlightLimit returns how many bytes may be in flight, including a new command of class c. Renewals, Ticks and
+// Advances are few, and have no limit. Releases and cancels get twice the usual limit, so that other commands
+// can't crowd them out.
+func (pr *proposer) inFlightLimit(c gate.Class) int64 {
 	switch c {
 	case gate.Leader, gate.Advance:
 		return math.MaxInt64
 	case gate.Ending:
-		return 2 * q.cfg.MaxInFlightBytes
+		return 2 * pr.cfg.MaxInFlightBytes
 	}
-	return q.cfg.MaxInFlightBytes
+	return pr.cfg.MaxInFlightBytes
 }
 
 // stampBytes is how much the stamp can add to a command: two numbers and a
 // flag, with their tags.
 const stampBytes = 2*(1+10) + 2
 
-// reserve counts the bytes of a command as in flight. What waits for its turn counts as well, or it
-// would grow without a limit.
-func (q *proposer) reserve(c *fsmpb.Command) (size int64, err error) {
+// reserve adds the size of a command to inFlight, or returns ErrOverloaded. The caller must subtract size when
+// the command ends. Commands count while they wait at the gate, too, or that queue could grow without limit.
+func (pr *proposer) reserve(c *fsmpb.Command) (size int64, err error) {
 	size = int64(proto.Size(c)) + stampBytes
-	if q.inFlight.Add(size) > q.inFlightLimit(gate.ClassOf(c)) {
-		q.inFlight.Add(-size)
+	if pr.inFlight.Add(size) > pr.inFlightLimit(gate.ClassOf(c)) {
+		pr.inFlight.Add(-size)
 		return 0, ErrOverloaded
 	}
 	return size, nil
 }
 
-// mayPropose is nil if this node leads and every member understands the command.
-func (q *proposer) mayPropose(c *fsmpb.Command) error {
-	if q.life.closing.Load() {
+// mayPropose returns nil if this node leads, and every member understands the command.
+func (pr *proposer) mayPropose(c *fsmpb.Command) error {
+	if pr.life.closing.Load() {
 		return ErrShuttingDown
 	}
-	mb := q.life.member.Load()
-	if mb == nil || q.lead.reading.Load() == nil || q.life.stopped() {
+	mb := pr.life.member.Load()
+	if mb == nil || pr.lead.reading.Load() == nil || pr.life.stopped() {
 		return ErrNoLeader
 	}
-	return q.understoodByAll(mb, c)
+	return pr.understoodByAll(mb, c)
 }
 
-// propose waits for the command's turn, hands it to Raft and waits for the outcome. The
-// command must not be used again.
-func (q *proposer) propose(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+// propose waits for a slot at the gate, passes the command to Raft, and waits for the outcome. It modifies the
+// command, which the caller must not use again.
+func (pr *proposer) propose(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
 	var none Reply[*fsmpb.Outcome]
-	if err := q.mayPropose(c); err != nil {
+	if err := pr.mayPropose(c); err != nil {
 		return none, err
 	}
-	size, err := q.reserve(c)
+	size, err := pr.reserve(c)
 	if err != nil {
 		return none, err
 	}
-	if err := q.gate.Enter(ctx, gate.ClassOf(c), gate.Bound); err != nil {
-		q.inFlight.Add(-size)
+	if err := pr.gate.Enter(ctx, gate.ClassOf(c), gate.Bound); err != nil { // waits for at most gate.Bound
+		pr.inFlight.Add(-size)
 		return none, err
 	}
 	done := make(chan batch.Verdict, 1)
-	q.handOver(c, func(v batch.Verdict) {
-		q.inFlight.Add(-size)
+	pr.passToRaft(c, func(v batch.Verdict) {
+		pr.inFlight.Add(-size)
 		done <- v
 	})
-	return q.await(ctx, received, done)
+	return pr.await(ctx, received, done)
 }
 
-// handOver stamps a command, which has a slot of the gate, with the cluster clock and gives it to
-// Raft. ended is called when Raft no longer has it, be it long after everybody has given up.
-func (q *proposer) handOver(c *fsmpb.Command, ended func(batch.Verdict)) {
-	q.begun.Add(1)
-	q.atRaft.Add(1)
+// passToRaft stamps a command with the cluster clock and the term, and passes it to Raft. The caller must hold a
+// gate slot. When the command has been applied or has failed, passToRaft frees the slot and calls ended. That may
+// be long after the request has timed out.
+func (pr *proposer) passToRaft(c *fsmpb.Command, ended func(batch.Verdict)) {
+	pr.begun.Add(1)
+	pr.atRaft.Add(1)
 	end := func(v batch.Verdict) {
-		q.atRaft.Add(-1)
-		q.gate.Leave()
+		pr.atRaft.Add(-1)
+		pr.gate.Leave()
 		ended(v)
 	}
-	r := q.lead.reading.Load() // only now: the wait may have been long
-	if r == nil || q.lead.leaving.Load() > 0 {
+	r := pr.lead.reading.Load()                 // loaded only now, because the wait at the gate may have been long
+	if r == nil || pr.lead.leaving.Load() > 0 { // leaving: a hand-over or resignation is in progress
 		end(batch.Verdict{Err: ErrNoLeader})
 		return
 	}
 	stamped := time.Now() // first: what was waited must not count time after the stamp
 	c.NowMs, c.Term = r.NowMS(), r.Term
-	c.OpenLanes = fsm.NamesLane(c) && q.allUnderstand(fsm.SinceLanes)
+	// A request may start a new lane only if all members understand lanes.
+	c.OpenLanes = fsm.NamesLane(c) && pr.allUnderstand(fsm.SinceLanes)
 	data, err := fsm.Encode(c)
 	if err != nil {
 		end(batch.Verdict{Err: err})
 		return
 	}
-	f := q.life.member.Load().raft.Apply(data, gate.Bound)
+	future := pr.life.member.Load().raft.Apply(data, gate.Bound)
 	// In a goroutine of its own, because nothing bounds the wait: a hung disk may keep the entry for as
 	// long as it hangs.
 	go func() {
-		if err := f.Error(); err != nil {
+		if err := future.Error(); err != nil {
 			end(batch.Verdict{Err: proposalError(err)})
 			return
 		}
-		a, ok := f.Response().(machine.Applied)
+		applied, ok := future.Response().(machine.Applied)
 		if !ok {
 			end(batch.Verdict{Err: fmt.Errorf("%w: the entry is committed, but this node could not apply it", ErrOutcomeUnknown)})
 			return
 		}
-		if len(a.Decided) > 0 {
-			q.deliver(a.Decided, a.Index, stamped)
+		if len(applied.Decided) > 0 {
+			pr.deliver(applied.Decided, applied.Index, stamped)
 		}
-		q.commitSeconds.Observe(time.Since(stamped).Seconds())
-		end(batch.Verdict{Outcome: a.Outcome, Index: a.Index, Stamped: stamped})
+		pr.commitSeconds.Observe(time.Since(stamped).Seconds())
+		end(batch.Verdict{Outcome: applied.Outcome, Index: applied.Index, Stamped: stamped})
 	}()
 }
 
-// await waits for the verdict on a request that came in at received.
-func (q *proposer) await(ctx context.Context, received time.Time, done <-chan batch.Verdict) (Reply[*fsmpb.Outcome], error) {
+// await waits for a proposal's result on done, and turns it into a Reply. If ctx is done or the node stops first,
+// the outcome is unknown.
+func (pr *proposer) await(ctx context.Context, received time.Time, done <-chan batch.Verdict) (Reply[*fsmpb.Outcome], error) {
 	var none Reply[*fsmpb.Outcome]
 	select {
 	case v := <-done:
@@ -156,7 +159,7 @@ func (q *proposer) await(ctx context.Context, received time.Time, done <-chan ba
 		return Reply[*fsmpb.Outcome]{Outcome: v.Outcome, Index: v.Index, Waited: max(0, v.Stamped.Sub(received))}, nil
 	case <-ctx.Done():
 		return none, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
-	case <-q.life.serving.Done(): // Raft's shutdown leaves some proposals without a verdict
+	case <-pr.life.serving.Done(): // Raft's shutdown leaves some proposals unanswered
 		return none, fmt.Errorf("%w: the node is going down", ErrOutcomeUnknown)
 	}
 }
@@ -200,37 +203,41 @@ func awaitRaft(ctx context.Context, closed <-chan struct{}, f raft.Future) error
 	}
 }
 
-// proposeShared is propose for a command that can share its entry.
-func (q *proposer) proposeShared(ctx context.Context, received time.Time, s *batch.Batcher, u batch.Urgency, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
-	size, err := q.reserve(c)
+// proposeShared is like propose, but lets the command share a log entry with others in the batcher. urgency decides
+// its place in the batcher's queue. The caller must have checked mayPropose.
+func (pr *proposer) proposeShared(ctx context.Context, received time.Time, batcher *batch.Batcher, urgency batch.Urgency, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+	size, err := pr.reserve(c)
 	if err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
-	p := s.Propose(c, u, size)
-	reply, err := q.await(ctx, received, p.Done)
-	if err != nil && s.Withdraw(p) {
-		q.inFlight.Add(-size)
+	proposal := batcher.Propose(c, urgency, size)
+	reply, err := pr.await(ctx, received, proposal.Done)
+	// If the proposal can still be withdrawn, it has never reached Raft. Its outcome is then known: nothing was
+	// applied.
+	if err != nil && batcher.Withdraw(proposal) {
+		pr.inFlight.Add(-size)
 		err = gate.GivenUp(ctx)
-		if q.life.closing.Load() {
+		if pr.life.closing.Load() {
 			err = ErrShuttingDown
 		}
 	}
 	if err != nil {
-		reply.Key = p.Key()
+		reply.Key = proposal.Key() // a write's idempotency key, so that the client can retry under it
 	}
 	return reply, err
 }
 
-// appendGap is how soon after one entry the next can be sent; zero: only after its commit.
-func (q *proposer) appendGap() time.Duration {
-	if mb := q.life.member.Load(); mb != nil {
+// appendGap returns how soon after one entry the next can be sent to the followers. Zero means that it must wait
+// until the first is committed.
+func (pr *proposer) appendGap() time.Duration {
+	if mb := pr.life.member.Load(); mb != nil {
 		return mb.transport.AppendGap()
 	}
 	return 0
 }
 
-// submit is propose for a caller that needs no outcome.
-func (q *proposer) submit(ctx context.Context, c *fsmpb.Command) error {
-	_, err := q.propose(ctx, time.Now(), c)
+// submit is like propose, but discards the outcome.
+func (pr *proposer) submit(ctx context.Context, c *fsmpb.Command) error {
+	_, err := pr.propose(ctx, time.Now(), c)
 	return err
 }

@@ -66,23 +66,27 @@ func (q *quotas) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
 func (q *quotas) checkWrite(s *fsm.State, w *fsmpb.Write) error {
 	dataBytes := s.Counts().DataBytes
 	var noRoom *QuotaError
-	if overfills(s, w, dataBytes, q.cfg.MaxDataBytes) {
+	// A write has no room if it would exceed the limit on data, or if it stores a value while memory is too full for
+	// values.
+	if exceedsDataLimit(s, w, dataBytes, q.cfg.MaxDataBytes) {
 		noRoom = &QuotaError{"keys", q.cfg.MaxDataBytes, limitData}
-	} else if used, limit := q.memoryUse(s); limit > 0 && used >= valueMemory(limit) && grows(s, w) > 0 {
+	} else if used, limit := q.memoryUse(s); limit > 0 && used >= valueMemory(limit) && maxGrowth(s, w) > 0 {
 		noRoom = &QuotaError{"values in memory", valueMemory(limit), limitMemory}
 		if used > limit {
 			noRoom = &QuotaError{"data in memory", limit, limitMemory}
 		}
 	}
-	noRecord := q.requestsFull(s, w.Principal, w.Request)
+	cannotRemember := q.requestsFull(s, w.Principal, w.Request)
 	switch {
-	case noRoom == nil && noRecord == nil, s.Remembers(w.Principal, w.Request):
+	case noRoom == nil && cannotRemember == nil, s.Remembers(w.Principal, w.Request): // there is capacity, or it is a retry
 		return nil
 	case noRoom != nil:
 		q.refusedValue.Store(&refusedValue{noRoom.name, time.Now(), dataBytes})
 		return noRoom
-	case w.Request != nil && (q.reserveFull(s, w.Principal) || grows(s, w) > 0):
-		return noRecord // without a record it would be applied again when it is repeated (P11)
+	// Only the limit on remembered requests is reached, which matters only with an idempotency key. Such a write is
+	// refused if the reserve is used up too, or if it stores a value, and so may not use the reserve.
+	case w.Request != nil && (q.reserveFull(s, w.Principal) || maxGrowth(s, w) > 0):
+		return cannotRemember // if it were not remembered, a retry would apply it again (P11)
 	}
 	return nil
 }
@@ -99,12 +103,12 @@ func principalShare(limit int) int { return limit/2 + 1 }
 
 func (q *quotas) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
 	_, exists := s.Lease(a.Name)
-	switch most := q.cfg.MaxLeases; {
+	switch limit := q.cfg.MaxLeases; {
 	case exists:
-	case s.Counts().Leases >= most:
-		return &QuotaError{"leases", uint64(most), limitLeases}
-	case s.UseOf(a.Principal).Leases >= principalShare(most):
-		return &QuotaError{"leases of one principal", uint64(principalShare(most)), limitPrincipalLeases}
+	case s.Counts().Leases >= limit:
+		return &QuotaError{"leases", uint64(limit), limitLeases}
+	case s.UseOf(a.Principal).Leases >= principalShare(limit):
+		return &QuotaError{"leases of one principal", uint64(principalShare(limit)), limitPrincipalLeases}
 	}
 	return nil
 }
@@ -112,11 +116,11 @@ func (q *quotas) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
 // requestsFull refuses a request that needs a new record where there is no room for one.
 func (q *quotas) requestsFull(s *fsm.State, principal string, id *fsmpb.Request) error {
 	var full error
-	switch most := q.cfg.MaxRequests; {
-	case s.Counts().Requests >= most:
-		full = &QuotaError{"requests", uint64(most), limitRequests}
-	case s.UseOf(principal).Requests >= principalShare(most):
-		full = &QuotaError{"requests of one principal", uint64(principalShare(most)), limitPrincipalRequests}
+	switch limit := q.cfg.MaxRequests; {
+	case s.Counts().Requests >= limit:
+		full = &QuotaError{"requests", uint64(limit), limitRequests}
+	case s.UseOf(principal).Requests >= principalShare(limit):
+		full = &QuotaError{"requests of one principal", uint64(principalShare(limit)), limitPrincipalRequests}
 	}
 	if full != nil && s.HasLane(principal, id) {
 		return nil
@@ -131,13 +135,13 @@ func (q *quotas) canRemember(s *fsm.State, c *fsmpb.Release) bool {
 
 // reserveFull says that there is no room even for what makes room: in all, or for this principal.
 func (q *quotas) reserveFull(s *fsm.State, principal string) bool {
-	most := q.cfg.MaxRequests + q.cfg.ReservedRequests
-	return s.Counts().Requests >= most || s.UseOf(principal).Requests > most/2
+	limit := q.cfg.MaxRequests + q.cfg.ReservedRequests
+	return s.Counts().Requests >= limit || s.UseOf(principal).Requests > limit/2
 }
 
 // queueFull refuses a request that would have to wait where too many do.
 func (q *quotas) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error {
-	if a.WaitMs == 0 || s.Free(a) {
+	if a.WaitMs == 0 || s.CanGrant(a) {
 		return nil
 	}
 	if s.QueueLength(a.Name) >= q.cfg.MaxQueue {
@@ -149,21 +153,22 @@ func (q *quotas) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error {
 	return nil
 }
 
-// overfills says whether the write would take the keys above the limit.
-func overfills(s *fsm.State, w *fsmpb.Write, have, limit uint64) bool {
-	var most uint64
+// exceedsDataLimit reports whether the write would take the size of the stored data from used to above limit.
+func exceedsDataLimit(s *fsm.State, w *fsmpb.Write, used, limit uint64) bool {
+	var upperBound uint64
 	for _, op := range w.Ops {
-		most += opBytes(op) + fsm.MaxNameBytes
+		upperBound += opBytes(op) + fsm.MaxNameBytes
 	}
-	if have+most <= limit {
+	if used+upperBound <= limit {
 		return false // without looking up the name of each lease
 	}
-	more := grows(s, w)
-	return more > 0 && have+more > limit
+	growth := maxGrowth(s, w)
+	return growth > 0 && used+growth > limit
 }
 
-// grows is by how much the keys grow with the write, at the most; 0 if it puts none.
-func grows(s *fsm.State, w *fsmpb.Write) (bytes uint64) {
+// maxGrowth returns an upper bound on the bytes that the write adds to the stored data. It is 0 if the write puts
+// no key.
+func maxGrowth(s *fsm.State, w *fsmpb.Write) (bytes uint64) {
 	for _, op := range w.Ops {
 		if op.Kind == fsmpb.WriteOp_KIND_PUT {
 			bytes += opBytes(op) + uint64(len(s.LeaseOf(fsm.TokenAt(w, op.By))))
@@ -201,29 +206,29 @@ func (q *quotas) memoryUse(s *fsm.State) (used, limit uint64) {
 	if limit == 0 {
 		return 0, 0
 	}
-	b, now, snapshots := &q.memory, keyBytes(s), q.machine.Restored.Load()
+	b, keyBytesNow, snapshots := &q.memory, keyBytes(s), q.machine.Restored.Load()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if measured != b.measured || snapshots != b.snapshots {
-		b.measured, b.keyBytes, b.snapshots = measured, now, snapshots
+		b.measured, b.keyBytes, b.snapshots = measured, keyBytesNow, snapshots
 	}
-	return max(measured+now, b.keyBytes) - b.keyBytes, limit
+	return max(measured+keyBytesNow, b.keyBytes) - b.keyBytes, limit // measured plus the change in keys, but not below 0
 }
 
 // watchMemory measures memory again while it is full, and after the keys have changed much. A node
 // that refuses requests makes little garbage, so it would be slow to notice that there is room again.
 func (q *quotas) watchMemory(ctx context.Context) {
-	var before uint64
+	var keyBytesBefore uint64
 	for pause := time.Second; await.Sleep(ctx, pause); {
-		var used, limit, now uint64
+		var used, limit, keyBytesNow uint64
 		q.machine.View(func(s *fsm.State) {
 			used, limit = q.memoryUse(s)
-			now = keyBytes(s)
+			keyBytesNow = keyBytes(s)
 		})
 		began := time.Now()
-		if limit > 0 && (used >= valueMemory(limit) || max(now, before)-min(now, before) > limit/32) {
+		if limit > 0 && (used >= valueMemory(limit) || max(keyBytesNow, keyBytesBefore)-min(keyBytesNow, keyBytesBefore) > limit/32) {
 			q.cfg.MeasureMemory()
-			before = now
+			keyBytesBefore = keyBytesNow
 		}
 		pause = min(max(time.Second, 20*time.Since(began)), time.Minute) // about 5% of the time at most
 	}
@@ -248,7 +253,7 @@ type cleanupReserve struct {
 func (r *cleanupReserve) admit(s *fsm.State, lease string) bool {
 	held := func(name string) bool {
 		l, ok := s.Lease(name)
-		return ok && l.Live()
+		return ok && l.HasHolders()
 	}
 	if !s.MayDeleteValues(lease) || held(lease) {
 		return false

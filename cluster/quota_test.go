@@ -68,7 +68,8 @@ func TestQuota(t *testing.T) {
 	acquire := func(name, key string) (Reply[*fsmpb.Outcome], error) {
 		return n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{
 			Name: name, Holder: "h", TtlMs: 60000, Request: &fsmpb.Request{Key: key, Path: name},
-		})
+		}, AcquireOptions{})
+
 	}
 	g, err := acquire("a", "k1")
 	if err != nil {
@@ -107,7 +108,7 @@ func TestQuota(t *testing.T) {
 	if err := write(put); err != nil {
 		t.Fatal(err)
 	}
-	n.machine.Lock(func(s *fsm.State) { n.cfg.MaxDataBytes = s.Counts().DataBytes + opBytes(put) }) // no room for the name of the lease
+	n.machine.ViewExclusive(func(s *fsm.State) { n.cfg.MaxDataBytes = s.Counts().DataBytes + opBytes(put) }) // no room for the name of the lease
 	if _, ok := write(put).(*QuotaError); !ok {
 		t.Fatal("a put above the quota went through")
 	}
@@ -161,7 +162,7 @@ func TestP15_APrincipalGetsHalf(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		acquire := func(principal, name string) error {
-			_, err := l.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", Principal: principal, TtlMs: 1000, Request: &fsmpb.Request{Key: name, Path: "/p"}})
+			_, err := l.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", Principal: principal, TtlMs: 1000, Request: &fsmpb.Request{Key: name, Path: "/p"}}, AcquireOptions{})
 			return err
 		}
 		const half = 5

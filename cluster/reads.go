@@ -18,27 +18,27 @@ type reader struct {
 	timeout time.Duration
 }
 
-// Read runs see on the applied state. see must not block; records that it takes
-// from the state are immutable and may be kept. What it saw counts only
-// if Read returns no error.
+// Read calls visit with the applied state. visit must not block. The records that it takes from the state are
+// immutable, and may be kept. What visit saw is valid only if Read returns no error.
 //
-// A linearizable read first reads and then proves, with a quorum that answers
-// to a question asked after the read, that this node was still the leader. A
-// stale read proves nothing and says how old it may be.
-func (n *Node) Read(ctx context.Context, stale bool, see func(*fsm.State)) (ReadInfo, error) {
+// A linearizable read first reads the state, and then confirms that this node was still the leader: a majority
+// must accept messages that were sent after the read. A stale read confirms nothing, and reports in ReadInfo.Lag
+// how old the state may be.
+func (n *Node) Read(ctx context.Context, stale bool, visit func(*fsm.State)) (ReadInfo, error) {
 	if !stale {
-		return n.reader.read(ctx, see)
+		return n.reader.read(ctx, visit)
 	}
 	if err := n.life.whyStopped(); err != nil {
 		return ReadInfo{}, err
 	}
 	lag := n.report.lag() // first: the state can only get newer
-	info := n.reader.look(see)
+	info := n.reader.readLocal(visit)
 	info.Lag = lag
 	return info, nil
 }
 
-func (q *reader) read(ctx context.Context, see func(*fsm.State)) (ReadInfo, error) {
+// read performs a linearizable read.
+func (q *reader) read(ctx context.Context, visit func(*fsm.State)) (ReadInfo, error) {
 	if q.life.closing.Load() {
 		return ReadInfo{}, ErrShuttingDown
 	}
@@ -52,19 +52,19 @@ func (q *reader) read(ctx context.Context, see func(*fsm.State)) (ReadInfo, erro
 	if err != nil {
 		return ReadInfo{}, err
 	}
-	info := q.look(see)
+	info := q.readLocal(visit)
 	if err := mb.transport.ConfirmLeader(ctx, term); err != nil {
 		return ReadInfo{}, ErrNoLeader // a read changes nothing, so this is no lie
 	}
 	return info, nil
 }
 
-// look reads the state that is applied here, which may be old.
-func (q *reader) look(see func(*fsm.State)) ReadInfo {
+// readLocal calls visit with the state that this node has applied, which may be outdated.
+func (q *reader) readLocal(visit func(*fsm.State)) ReadInfo {
 	var info ReadInfo
 	q.machine.View(func(s *fsm.State) {
 		info.Index = s.Index()
-		see(s)
+		visit(s)
 	})
 	return info
 }

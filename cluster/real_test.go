@@ -70,7 +70,7 @@ func freeAddrs(t testing.TB, count int) (addrs []string) {
 // process, real disks, 64 proposers.
 func BenchmarkCommit(b *testing.B) {
 	n := realCluster(b)
-	g, err := n.Acquire(b.Context(), time.Now(), &fsmpb.Acquire{Name: "a", Holder: "h", TtlMs: 3600_000})
+	g, err := n.Acquire(b.Context(), time.Now(), &fsmpb.Acquire{Name: "a", Holder: "h", TtlMs: 3600_000}, AcquireOptions{})
 	if err != nil {
 		b.Fatal(err)
 	}

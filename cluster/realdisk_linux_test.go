@@ -364,7 +364,7 @@ func onLeader(t *testing.T, nodes []*Node, what string, do func(context.Context,
 func mustHold(t *testing.T, nodes []*Node, name string) (token uint64) {
 	t.Helper()
 	onLeader(t, nodes, "acquire", func(ctx context.Context, n *Node) error {
-		r, err := n.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", TtlMs: 3_600_000})
+		r, err := n.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", TtlMs: 3_600_000}, AcquireOptions{})
 		if err == nil {
 			token = r.Outcome.Token
 		}

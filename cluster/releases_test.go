@@ -46,7 +46,7 @@ func (n *simNode) waitFor(name string) <-chan uint64 {
 	token := make(chan uint64, 1)
 	go func() {
 		c := &fsmpb.Acquire{Name: name, Holder: "waiter", TtlMs: 60_000, WaitMs: 60_000, Request: &fsmpb.Request{Key: "waits", Path: name}}
-		r, err := n.Acquire(n.s.t.Context(), time.Now(), c)
+		r, err := n.Acquire(n.s.t.Context(), time.Now(), c, AcquireOptions{})
 		if err != nil {
 			n.s.t.Error(err)
 		}

@@ -27,9 +27,9 @@ var (
 	ErrHandedOver = errors.New("leadership was handed over: the new leader can do it")
 )
 
-// changingMembers lets one change of the members run at a time, so that what was checked still
-// holds when the change is made. Nothing has changed if it returns an error.
-func (ms *membership) changingMembers(ctx context.Context) (done func(), err error) {
+// lockMembership waits until no other change of members runs, and takes the lock for one. So what a change has
+// checked still holds when it is made. Unless there is an error, the caller must call done to unlock.
+func (ms *membership) lockMembership(ctx context.Context) (done func(), err error) {
 	select {
 	case ms.changing <- struct{}{}:
 		return func() { <-ms.changing }, nil
@@ -56,7 +56,7 @@ func (n *Node) Remove(ctx context.Context, name string, force bool) error {
 // between still has the name that it is finished by: by a repetition, or by a leader
 // that finds it so (tendMembers).
 func (ms *membership) Remove(ctx context.Context, name string, force bool) error {
-	done, err := ms.changingMembers(ctx)
+	done, err := ms.lockMembership(ctx)
 	if err != nil {
 		return err
 	}

@@ -91,7 +91,7 @@ func TestP7_OneLostLeaseIsOneLostLease(t *testing.T) {
 			t.Fatal(r, err)
 		}
 		for began := time.Now(); time.Since(began) < 5*ttl; time.Sleep(ttl / 3) {
-			r, err := l.Renew(t.Context(), all)
+			r, err := l.Renew(t.Context(), all, RenewOptions{})
 			if err != nil || len(r.Outcome) != count {
 				t.Fatal(r, err)
 			}
@@ -145,7 +145,7 @@ func TestP7_AnEndedLeaseIsNotRenewed(t *testing.T) {
 // renewalTime is how long a renewal takes. It also returns the index of its entry.
 func (n *simNode) renewalTime(name string, token uint64, options RenewOptions) (time.Duration, uint64) {
 	began := time.Now()
-	r, err := n.RenewWith(n.s.t.Context(), []*fsmpb.Renewal{{Name: name, Token: token}}, options)
+	r, err := n.Renew(n.s.t.Context(), []*fsmpb.Renewal{{Name: name, Token: token}}, options)
 	if err != nil || r.Outcome[0].Code != fsmpb.Code_CODE_OK {
 		n.s.t.Errorf("renewing %s: %v %v", name, r, err)
 	}

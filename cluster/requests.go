@@ -13,14 +13,6 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Acquire proposes an acquisition. If it is queued, Acquire waits until it is granted, refused or
-// cancelled, or ctx ends. received is when the request came in. If ctx ends before the answer, the
-// place in the queue or the lease is cancelled after the waiter grace, unless the request was
-// repeated.
-func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (Reply[*fsmpb.Outcome], error) {
-	return n.AcquireWith(ctx, received, c, AcquireOptions{})
-}
-
 // AcquireOptions connect an acquisition to the client that waits for it. All are optional.
 type AcquireOptions struct {
 	// Queued is called if the request begins to wait in a queue: from then on it is no work.
@@ -32,15 +24,18 @@ type AcquireOptions struct {
 	Forwarded bool
 }
 
-// AcquireWith is Acquire with options.
-func (n *Node) AcquireWith(ctx context.Context, received time.Time, c *fsmpb.Acquire, o AcquireOptions) (Reply[*fsmpb.Outcome], error) {
-	o = o.withContextOptions(ctx)
+// Acquire proposes an acquisition. If the request is queued, Acquire waits until it is granted, refused or
+// cancelled, or ctx is done. received is when the request arrived.
+//
+// If ctx is done before the answer, the place in the queue or the grant is cancelled after the waiter grace,
+// unless the client retries in time.
+func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, o AcquireOptions) (Reply[*fsmpb.Outcome], error) {
 	command := &fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: c}}
 	if c.Request == nil {
-		return n.mutate(ctx, received, command)
+		return n.proposeWithinQuota(ctx, received, command)
 	}
-	w, ended := n.waits.Attach(c)
-	reply, err := n.mutate(ctx, received, command)
+	wait, leadershipEnded := n.waits.Attach(c)
+	reply, err := n.proposeWithinQuota(ctx, received, command)
 	var attempt uint64
 	if err == nil {
 		attempt = reply.Outcome.Attempt
@@ -49,19 +44,20 @@ func (n *Node) AcquireWith(ctx context.Context, received time.Time, c *fsmpb.Acq
 		if o.Queued != nil {
 			o.Queued()
 		}
-		reply, err = n.awaitGrant(ctx, ended, w, reply.Index, received)
+		reply, err = n.awaitGrant(ctx, leadershipEnded, wait, reply.Index, received)
 	}
-	if o.Disconnected != nil && howLeft(ctx, reply.Outcome, err) == waits.Answered && o.Disconnected() {
+	// Just before a grant is returned, check that the client is still there.
+	if o.Disconnected != nil && howAttemptEnded(ctx, reply.Outcome, err) == waits.Answered && o.Disconnected() {
 		reply, err = Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: the client has disconnected", ErrOutcomeUnknown)
 	}
-	how := howLeft(ctx, reply.Outcome, err)
-	if how == waits.Answered && o.Forwarded {
-		how = waits.PassedOn
+	ending := howAttemptEnded(ctx, reply.Outcome, err)
+	if ending == waits.Answered && o.Forwarded {
+		ending = waits.PassedOn
 	}
-	if n.waits.Detach(w, how) {
+	if n.waits.Detach(wait, ending) { // true if the forwarding node has to claim the grant
 		reply.Claim = attempt
 	}
-	if how == waits.Unanswered && err == nil {
+	if ending == waits.Unanswered && err == nil {
 		// It will be cancelled, so it must not be answered either, should the
 		// client still be there to read.
 		return Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
@@ -83,7 +79,9 @@ func (n *Node) Unclaim(c *fsmpb.Acquire, attempt uint64) {
 	n.waits.Unclaim(c, attempt)
 }
 
-func howLeft(ctx context.Context, o *fsmpb.Outcome, err error) waits.Leaving {
+// howAttemptEnded classifies the result of an acquire attempt for Waits.Detach. Answered means that there is a
+// grant, and the client is still waiting for it.
+func howAttemptEnded(ctx context.Context, o *fsmpb.Outcome, err error) waits.Leaving {
 	switch {
 	case errors.Is(err, ErrOutcomeUnknown):
 		return waits.Unanswered
@@ -95,21 +93,23 @@ func howLeft(ctx context.Context, o *fsmpb.Outcome, err error) waits.Leaving {
 	return waits.Answered
 }
 
-// awaitGrant waits for the entry that decides a request in the queue. queued is the index of the
-// entry that put the request there, or found it there. Earlier decisions don't count: the answer
-// must rest on this attempt or a later one, so that no Cancel of an earlier attempt can undo it.
-func (n *Node) awaitGrant(ctx context.Context, ended <-chan struct{}, w *waits.Wait, queued uint64, received time.Time) (Reply[*fsmpb.Outcome], error) {
+// awaitGrant waits for the entry that decides a queued request. queuedIndex is the index of this attempt's entry,
+// which queued the request or found it in the queue.
+//
+// Decisions before that index are ignored, so the answer always comes from this attempt's entry or a later one. The
+// client may have abandoned an earlier attempt, and the leader's Cancel of that attempt could undo an earlier grant.
+func (n *Node) awaitGrant(ctx context.Context, leadershipEnded <-chan struct{}, wait *waits.Wait, queuedIndex uint64, received time.Time) (Reply[*fsmpb.Outcome], error) {
 	var none Reply[*fsmpb.Outcome]
 	for {
-		d, changed := n.waits.DecisionAfter(w, queued)
-		if d != nil {
-			return Reply[*fsmpb.Outcome]{Outcome: d.Outcome, Index: d.Index, Waited: max(0, d.Stamped.Sub(received))}, nil
+		decision, changed := n.waits.DecisionAfter(wait, queuedIndex)
+		if decision != nil {
+			return Reply[*fsmpb.Outcome]{Outcome: decision.Outcome, Index: decision.Index, Waited: max(0, decision.Stamped.Sub(received))}, nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
 			return none, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
-		case <-ended:
+		case <-leadershipEnded:
 			return none, fmt.Errorf("%w: this node leads no longer; the place in the queue is kept", ErrOutcomeUnknown)
 		case <-n.life.closed.Done():
 			return none, fmt.Errorf("%w: the node is going down; the place in the queue is kept", ErrOutcomeUnknown)
@@ -119,10 +119,7 @@ func (n *Node) awaitGrant(ctx context.Context, ended <-chan struct{}, w *waits.W
 
 // Cancel proposes the end of a wait, or of a grant that nobody picked up.
 func (n *Node) Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) (Reply[*fsmpb.Outcome], error) {
-	if isWithdrawing(ctx) {
-		return n.Withdraw(ctx, c)
-	}
-	return n.mutate(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
+	return n.proposeWithinQuota(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
 }
 
 // Withdraw ends an acquisition though its client has not asked for that. It does at once what the end of the
@@ -164,16 +161,16 @@ func (n *Node) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (R
 // Releases share an entry, which grants nothing. So one that somebody waits for gets its own, and hands the
 // lease over at once. If a waiter arrives after this check, the next Advance grants it.
 func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release) (Reply[*fsmpb.Outcome], error) {
-	var awaited bool
+	var hasWaiters bool
 	n.machine.View(func(s *fsm.State) {
 		if !n.quotas.canRemember(s, c) {
 			c.Request = nil // a token is released once, however often it is asked for
 		}
-		awaited = s.QueueLength(c.Name) > 0
+		hasWaiters = s.QueueLength(c.Name) > 0
 	})
 	c.Forced = c.Forced && n.proposer.allUnderstand(fsm.SinceForcedRelease)
 	command := &fsmpb.Command{Op: &fsmpb.Command_Release{Release: c}}
-	if awaited || !n.proposer.allUnderstand(fsm.SinceSharedReleases) {
+	if hasWaiters || !n.proposer.allUnderstand(fsm.SinceSharedReleases) {
 		return n.proposer.propose(ctx, received, command)
 	}
 	if err := n.proposer.mayPropose(command); err != nil {
@@ -182,7 +179,7 @@ func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release
 	return n.proposer.proposeShared(ctx, received, n.releases, batch.Urgency{}, command)
 }
 
-func (n *Node) mutate(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+func (n *Node) proposeWithinQuota(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
 	if err := n.quotas.checkQuota(c); err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
@@ -193,13 +190,6 @@ func (n *Node) mutate(ctx context.Context, received time.Time, c *fsmpb.Command)
 type renewCall struct {
 	renewals []*fsmpb.Renewal
 	leftMS   uint64 // of the lease among them that ends first
-}
-
-// Renew extends leases; each is answered by itself, in the order given. Only tokens that
-// hold their lease get into the log, so that nobody can fill it with others. A node that doesn't
-// lead answers, too, if all that is asked is refused for good.
-func (n *Node) Renew(ctx context.Context, rs []*fsmpb.Renewal) (Reply[[]*fsmpb.Outcome], error) {
-	return n.RenewWith(ctx, rs, RenewOptions{})
 }
 
 // RenewOptions are the optional arguments of RenewWith.
@@ -213,8 +203,12 @@ type RenewOptions struct {
 // minLeftToWaitMS is how much time each lease of a call must have left for CanWait to count.
 const minLeftToWaitMS = 1000
 
-// RenewWith is Renew with options.
-func (n *Node) RenewWith(ctx context.Context, rs []*fsmpb.Renewal, options RenewOptions) (Reply[[]*fsmpb.Outcome], error) {
+// Renew extends leases, and returns one outcome for each renewal, in the same order.
+//
+// Only renewals whose token holds its lease enter the log, so that nobody can fill the log with dead tokens. The
+// others are refused from the local state. If all renewals of a call can be refused in that way, even a follower
+// answers it.
+func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal, options RenewOptions) (Reply[[]*fsmpb.Outcome], error) {
 	var none Reply[[]*fsmpb.Outcome]
 	if n.life.closing.Load() {
 		return none, ErrShuttingDown
@@ -222,19 +216,22 @@ func (n *Node) RenewWith(ctx context.Context, rs []*fsmpb.Renewal, options Renew
 	if why := n.life.replaced.Load(); why != nil {
 		return none, why
 	}
-	answer := Reply[[]*fsmpb.Outcome]{Outcome: make([]*fsmpb.Outcome, len(rs))}
+	answer := Reply[[]*fsmpb.Outcome]{Outcome: make([]*fsmpb.Outcome, len(renewals))}
 	call := &renewCall{}
-	later := false // a token is above this node's index: a newer leader may have issued it
-	n.machine.View(func(s *fsm.State) { later = call.sift(s, rs, &answer, false) })
+	hasNewerToken := false
+	// The first pass reads the local state, which may be outdated, so stateIsCurrent is false. hasNewerToken says
+	// whether a token is above the state's index.
+	n.machine.View(func(s *fsm.State) { hasNewerToken = call.refuseDead(s, renewals, &answer, false) })
 	if len(call.renewals) == 0 {
 		return answer, nil
 	}
 	if err := n.proposer.mayPropose(batch.RenewalsOf(call.renewals)); err != nil {
 		return none, err
 	}
-	if later {
-		// Nobody has such a token if this node still leads.
-		if _, err := n.Read(ctx, false, func(s *fsm.State) { call.sift(s, rs, &answer, true) }); err != nil {
+	if hasNewerToken {
+		// A newer leader may have issued that token. If a linearizable read (stale is false) confirms that this node
+		// still leads, the token was never issued. So the second pass, with stateIsCurrent true, refuses it.
+		if _, err := n.Read(ctx, false, func(s *fsm.State) { call.refuseDead(s, renewals, &answer, true) }); err != nil {
 			return none, err
 		}
 	}
@@ -244,8 +241,8 @@ func (n *Node) RenewWith(ctx context.Context, rs []*fsmpb.Renewal, options Renew
 	if !n.waits.Renewing(call.renewals) {
 		return none, fmt.Errorf("%w: a lease is being cancelled, because its acquire was abandoned", ErrOverloaded)
 	}
-	if queued := orContextQueued(ctx, options.Queued); queued != nil {
-		queued()
+	if options.Queued != nil {
+		options.Queued()
 	}
 	urgency := batch.Urgency{Rank: call.leftMS, CanWait: options.CanWait && call.leftMS >= minLeftToWaitMS}
 	reply, err := n.proposer.proposeShared(ctx, time.Now(), n.renewals, urgency, batch.RenewalsOf(call.renewals))
@@ -262,21 +259,23 @@ func (n *Node) RenewWith(ctx context.Context, rs []*fsmpb.Renewal, options Renew
 	return answer, nil
 }
 
-// sift answers the renewals whose tokens hold nothing and never will again, and leaves the
-// others in the call. It says whether there is a token above the state's index, which is
-// refused only if the state is current.
-func (c *renewCall) sift(s *fsm.State, rs []*fsmpb.Renewal, answer *Reply[[]*fsmpb.Outcome], current bool) (later bool) {
+// refuseDead fills answer with a refusal for each renewal whose token does not hold its lease, and never will
+// again. It leaves the outcomes of the other renewals nil, and stores those renewals in c.
+//
+// A token above the state's index is refused only if stateIsCurrent, because an outdated state may lack its
+// grant. The result reports whether there is such a token.
+func (c *renewCall) refuseDead(s *fsm.State, renewals []*fsmpb.Renewal, answer *Reply[[]*fsmpb.Outcome], stateIsCurrent bool) (hasNewerToken bool) {
 	c.renewals, c.leftMS, answer.Index = nil, math.MaxUint64, s.Index()
-	for i, r := range rs {
-		left := s.TimeLeftMS(r.GetName(), r.GetToken())
-		unknown := r.GetToken() > s.Index()
-		later = later || unknown
+	for i, r := range renewals {
+		leftMS := s.TimeLeftMS(r.GetName(), r.GetToken()) // 0 if the token does not hold the lease
+		isNewer := r.GetToken() > s.Index()
+		hasNewerToken = hasNewerToken || isNewer
 		answer.Outcome[i] = nil
-		if left == 0 && (current || !unknown) {
-			answer.Outcome[i] = s.Lost(r.GetName(), r.GetToken())
+		if leftMS == 0 && (stateIsCurrent || !isNewer) {
+			answer.Outcome[i] = s.LeaseLostOutcome(r.GetName(), r.GetToken())
 			continue
 		}
-		c.renewals, c.leftMS = append(c.renewals, r), min(c.leftMS, left)
+		c.renewals, c.leftMS = append(c.renewals, r), min(c.leftMS, leftMS)
 	}
-	return later
+	return hasNewerToken
 }

@@ -24,8 +24,8 @@ const (
 	chunkBytes = 256 << 10
 	// stagingTTL is how long the state keeps a staged backup whose leader is gone.
 	stagingTTL = time.Minute
-	// chunkTries bounds how often a chunk is offered to a leader that is busy.
-	chunkTries = 30
+	// chunkAttempts is how many times a chunk is proposed while the leader is overloaded.
+	chunkAttempts = 30
 )
 
 // What a restore is refused with, beside a QuotaError and what a write is. Nothing
@@ -75,76 +75,83 @@ type restores struct {
 	backups   chan struct{} // a place for each backup that is being written
 }
 
-// Restore replaces the guarded keys by those of a verified backup, on all nodes by
-// one entry, which jumps the index above every token that was issued before, here
-// or where the backup is from (P1, P5): all leases are over, and names are free
-// again when their holders' time and grace would have been. It is called on the
-// leader. An error but ErrOutcomeUnknown means that the old contents are served on.
-func (n *Node) Restore(ctx context.Context, s *backup.Spool, o RestoreOptions) (Restored, error) {
-	return n.restores.Restore(ctx, s, o)
+// Restore replaces all stored keys with those of a verified backup. It is called on the leader. After any error
+// other than ErrOutcomeUnknown, the old keys are still being served.
+//
+// The replacement is one entry on all nodes. That entry also makes the index jump above every token that was issued
+// before, by this cluster or by the backup's (P1, P5). The jump's target depends on the wall clock, the backup's
+// index and o.Above. All leases end. Nobody can acquire one of them until its former holders' TTL and grace would
+// have passed.
+func (n *Node) Restore(ctx context.Context, spool *backup.Spool, o RestoreOptions) (Restored, error) {
+	return n.restores.Restore(ctx, spool, o)
 }
 
-func (rs *restores) Restore(ctx context.Context, s *backup.Spool, o RestoreOptions) (Restored, error) {
+func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreOptions) (Restored, error) {
 	end, err := rs.restoring.begin(ctx, rs.life.closed, o.Request)
 	if err != nil {
 		return Restored{}, err
 	}
 	defer end()
-	h := s.Backup.Header
-	done := Restored{ClusterID: h.ClusterId, BackupIndex: h.Index, TakenUnixMS: h.TakenUnixMs, Keys: h.Keys, DataBytes: h.DataBytes}
-	if err := rs.mayRestore(ctx, s, &o, &done); err != nil || done.Index != 0 {
-		return done, err
+	header := spool.Backup.Header
+	result := Restored{ClusterID: header.ClusterId, BackupIndex: header.Index, TakenUnixMS: header.TakenUnixMs, Keys: header.Keys, DataBytes: header.DataBytes}
+	// If mayRestore sets result.Index, an earlier attempt has already done the restore.
+	if err := rs.mayRestore(ctx, spool, &o, &result); err != nil || result.Index != 0 {
+		return result, err
 	}
-	id := datadir.RandomHex(16)
+	stagingID := datadir.RandomHex(16)
 	began := time.Now()
-	rs.cfg.Logger.Info("restoring a backup", "staging", id, "of_cluster", h.ClusterId, "at_index", h.Index, "keys", h.Keys, "bytes", h.DataBytes)
-	if err := rs.stage(ctx, id, s); err != nil {
-		rs.cfg.Logger.Warn("restore failed: nothing was replaced", "staging", id, "error", err)
-		return done, err
+	rs.cfg.Logger.Info("restoring a backup", "staging", stagingID, "of_cluster", header.ClusterId, "at_index", header.Index, "keys", header.Keys, "bytes", header.DataBytes)
+	if err := rs.stage(ctx, stagingID, spool); err != nil {
+		rs.cfg.Logger.Warn("restore failed: nothing was replaced", "staging", stagingID, "error", err)
+		return result, err
 	}
 	c := &fsmpb.RestoreCommit{
-		Id: id, Keys: h.Keys, Checksum: s.Backup.Checksum, BackupIndex: h.Index,
+		Id: stagingID, Keys: header.Keys, Checksum: spool.Backup.Checksum, BackupIndex: header.Index,
 		SinceMs: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), Above: o.Above, Request: o.Request,
 	}
 	rs.machine.View(func(s *fsm.State) { c.Base = s.Base() })
 	r, err := rs.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
 	if err != nil {
-		rs.cfg.Logger.Warn("restore outcome unknown", "staging", id, "error", err)
-		return done, err
+		rs.cfg.Logger.Warn("restore outcome unknown", "staging", stagingID, "error", err)
+		return result, err
 	}
 	if err := commitError(r.Outcome); err != nil {
-		return done, err
+		return result, err
 	}
-	done.Index = min(r.Index, r.Outcome.Index) // less if it was done before, under the same key
-	rs.cfg.Logger.Info("restored a backup", "staging", id, "floor", done.Index, "took", time.Since(began))
-	return done, nil
+	result.Index = min(r.Index, r.Outcome.Index) // the outcome's index is lower if an earlier attempt did the restore
+	rs.cfg.Logger.Info("restored a backup", "staging", stagingID, "floor", result.Index, "took", time.Since(began))
+	return result, nil
 }
 
-// mayRestore says why not. It sets the index if it was done before, under the same
-// key.
-func (rs *restores) mayRestore(ctx context.Context, s *backup.Spool, o *RestoreOptions, done *Restored) error {
+// mayRestore returns the reason to refuse a restore, or nil. If an earlier attempt with the same idempotency key was
+// already decided, it repeats that attempt's result instead: it returns its error, or nil, and sets result.Index to
+// its index.
+func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *RestoreOptions, result *Restored) error {
 	mb := rs.life.member.Load()
 	if mb == nil || rs.lead.reading.Load() == nil || rs.lead.ready.term() == 0 {
 		return ErrNoLeader
 	}
-	h := s.Backup.Header
+	header := spool.Backup.Header
 	var decided *fsmpb.Outcome
 	var counts fsm.Counts
 	var tooFar error
 	rs.machine.View(func(st *fsm.State) {
 		decided, counts = st.Decided("", o.Request), st.Counts()
-		jump := fsm.Jump{SinceMS: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), BackupIndex: h.Index, Above: o.Above, Confirmed: o.ConfirmJump}
+		jump := fsm.Jump{SinceMS: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), BackupIndex: header.Index, Above: o.Above, Confirmed: o.ConfirmJump}
 		_, tooFar = jump.To(st.Index())
 	})
 	if decided != nil { // it comes first: what a repetition lacks does not undo the restore
-		done.Index = decided.Index
+		result.Index = decided.Index
 		return commitError(decided)
 	}
-	if !s.Kept() {
+	// Spool did not save the upload, because the state remembered this request at that time. The state has forgotten
+	// it since, so there is neither an outcome to repeat nor a file to restore. ErrOverloaded tells the client that
+	// it may retry, with a new upload.
+	if !spool.Kept() {
 		return fmt.Errorf("%w: %w: its key was known, and is no more", ErrBrokenOff, ErrOverloaded)
 	}
-	if h.ClusterId != rs.identity.get().ClusterID && !o.Force {
-		return fmt.Errorf("%w, %s, and this is %s", ErrForeignBackup, h.ClusterId, rs.identity.get().ClusterID)
+	if header.ClusterId != rs.identity.get().ClusterID && !o.Force {
+		return fmt.Errorf("%w, %s, and this is %s", ErrForeignBackup, header.ClusterId, rs.identity.get().ClusterID)
 	}
 	if o.Request != nil && counts.Requests >= rs.cfg.MaxRequests {
 		return &QuotaError{"requests", uint64(rs.cfg.MaxRequests), limitRequests}
@@ -152,12 +159,13 @@ func (rs *restores) mayRestore(ctx context.Context, s *backup.Spool, o *RestoreO
 	if tooFar != nil {
 		return tooFar
 	}
-	return rs.checkRoom(ctx, mb, s)
+	return rs.checkRoom(ctx, mb, spool)
 }
 
-// stage brings the keys of a backup into the state, beside those that are served.
-func (rs *restores) stage(ctx context.Context, id string, s *backup.Spool) error {
-	begin := &fsmpb.RestoreBegin{Id: id, BackupIndex: s.Backup.Header.Index, TtlMs: uint64(stagingTTL.Milliseconds())}
+// stage proposes the backup's keys in chunks. id is a random name that ties the chunks to their commit. The state
+// keeps the staged keys apart from the keys that it serves.
+func (rs *restores) stage(ctx context.Context, id string, spool *backup.Spool) error {
+	begin := &fsmpb.RestoreBegin{Id: id, BackupIndex: spool.Backup.Header.Index, TtlMs: uint64(stagingTTL.Milliseconds())}
 	if err := rs.stageStep(ctx, &fsmpb.Command{Op: &fsmpb.Command_RestoreBegin{RestoreBegin: begin}}); err != nil {
 		return err
 	}
@@ -171,14 +179,14 @@ func (rs *restores) stage(ctx context.Context, id string, s *backup.Spool) error
 		chunk, size = &fsmpb.RestoreChunk{Id: id, First: sent}, 0
 		return err
 	}
-	err := s.Each(func(k *fsmpb.KeyRecord) error {
-		own := proto.Size(k) + 8
-		if size+own > chunkBytes {
+	err := spool.Each(func(k *fsmpb.KeyRecord) error {
+		keySize := proto.Size(k) + 8 // 8 allows for the key's protobuf tag and length
+		if size+keySize > chunkBytes {
 			if err := flush(); err != nil {
 				return err
 			}
 		}
-		chunk.Keys, size = append(chunk.Keys, k), size+own
+		chunk.Keys, size = append(chunk.Keys, k), size+keySize
 		return nil
 	})
 	if err != nil {
@@ -193,7 +201,7 @@ func (rs *restores) stageStep(ctx context.Context, c *fsmpb.Command) error {
 	for tries := 1; ; tries++ {
 		r, err := rs.propose(ctx, time.Now(), proto.CloneOf(c))
 		switch {
-		case errors.Is(err, ErrOverloaded) && tries < chunkTries && await.Sleep(ctx, 10*time.Millisecond):
+		case errors.Is(err, ErrOverloaded) && tries < chunkAttempts && await.Sleep(ctx, 10*time.Millisecond):
 			continue
 		case errors.Is(err, ErrOutcomeUnknown):
 			return fmt.Errorf("%w: %w: %v", ErrBrokenOff, ErrNoLeader, err)
@@ -253,7 +261,7 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 		return nil, ErrTooManyBackups
 	}
 	var snapshot *fsm.Snapshot
-	rs.machine.Lock(func(s *fsm.State) { snapshot = s.Snapshot() })
+	rs.machine.ViewExclusive(func(s *fsm.State) { snapshot = s.Snapshot() })
 	return backup.New(snapshot, id, rs.wall(), func() { <-rs.backups }), nil
 }
 
@@ -293,11 +301,11 @@ type oneRestore struct {
 // refused if that one succeeds (P10). If another restore runs, the error is ErrRestoreRunning.
 func (o *oneRestore) begin(ctx, closed context.Context, id *fsmpb.Request) (end func(), err error) {
 	for {
-		ended, same := o.enter(id)
+		ended, sameKey := o.enter(id)
 		switch {
 		case ended == nil:
 			return o.leave, nil
-		case !same:
+		case !sameKey:
 			return nil, ErrRestoreRunning
 		}
 		select {
@@ -310,9 +318,9 @@ func (o *oneRestore) begin(ctx, closed context.Context, id *fsmpb.Request) (end 
 	}
 }
 
-// enter returns nil if no restore runs. Else it returns what is closed at its end, and whether it
-// has this key.
-func (o *oneRestore) enter(id *fsmpb.Request) (ended chan struct{}, same bool) {
+// enter marks a restore as running, and returns a nil channel. If one is running already, it instead returns a
+// channel that is closed when that restore ends, and whether that restore has the idempotency key of id.
+func (o *oneRestore) enter(id *fsmpb.Request) (ended chan struct{}, sameKey bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.ended == nil {
@@ -336,8 +344,9 @@ func (o *oneRestore) runs(id *fsmpb.Request) bool {
 	return o.ended != nil && o.key != "" && o.key == id.GetKey()
 }
 
-// knowsRestore says that this node has applied the outcome of a restore under this request's key.
-func (rs *restores) knowsRestore(id *fsmpb.Request) (was bool) {
-	rs.machine.View(func(s *fsm.State) { was = s.Remembers("", id) })
-	return was
+// knowsRestore reports whether this node's state remembers the outcome of a restore with the idempotency key of
+// id.
+func (rs *restores) knowsRestore(id *fsmpb.Request) (known bool) {
+	rs.machine.View(func(s *fsm.State) { known = s.Remembers("", id) })
+	return known
 }

@@ -187,7 +187,7 @@ func TestP5_P8_RestoreOfARunningCluster(t *testing.T) {
 		waited := make(chan error, 1)
 		go func() {
 			c := &fsmpb.Acquire{Name: "held", Holder: "w", TtlMs: 1000, WaitMs: 60_000, Request: &fsmpb.Request{Key: "w", Path: "acquire held", Digest: []byte("w")}}
-			r, err := l.Acquire(t.Context(), time.Now(), c)
+			r, err := l.Acquire(t.Context(), time.Now(), c, AcquireOptions{})
 			if err == nil && r.Outcome.Code != fsmpb.Code_CODE_CANCELLED {
 				err = fmt.Errorf("the wait ended with %v", r.Outcome)
 			}

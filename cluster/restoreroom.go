@@ -10,8 +10,13 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// roomTries is how often a member that answers heartbeats is asked for its room.
-const roomTries = 2
+// This file checks, before a restore, that the backup fits on every member. Each member reports a Room: its memory in
+// use, its limits on memory and data, and its free disk space. The backup is in a spool, a temporary file on the
+// leader.
+
+// roomAttempts is how many times a member is asked for its Room at most. A failed request is repeated only if the
+// member still answers heartbeats.
+const roomAttempts = 2
 
 // A shortage is a QuotaError of a restore that says what is needed.
 type shortage struct {
@@ -55,11 +60,11 @@ func (rs *restores) checkRoom(ctx context.Context, mb *member, s *backup.Spool) 
 // roomOf asks a member for its room; nil: unknown.
 func (rs *restores) roomOf(ctx context.Context, mb *member, m *fsmpb.Node) *Room {
 	for try := 1; ; try++ {
-		f, err := rs.askPeer(ctx, rs.cfg.url(m.HttpAddr))
-		if err == nil && f.ID == m.Id && f.Condition != nil {
-			return &f.Condition.Room
+		status, err := rs.askPeer(ctx, rs.cfg.url(m.HttpAddr))
+		if err == nil && status.ID == m.Id && status.Condition != nil { // old versions send no Condition
+			return &status.Condition.Room
 		}
-		if err == nil || try == roomTries || !mb.healthy(m.Id) {
+		if err == nil || try == roomAttempts || !mb.healthy(m.Id) {
 			rs.cfg.Logger.Warn("cannot check whether the backup fits on a member: it does not answer, or runs an older version", "name", m.Name, "error", err)
 			return nil
 		}

@@ -157,7 +157,7 @@ func inSimOn(t *testing.T, setUp func(s *sim), run func(t *testing.T, s *sim)) {
 // do that in the background, at any point of a test. A test of older members uses inMixedSim.
 func (n *simNode) settleFormat() {
 	n.s.t.Helper()
-	done, err := n.members.changingMembers(n.s.t.Context())
+	done, err := n.members.lockMembership(n.s.t.Context())
 	if err != nil {
 		n.s.t.Fatal(err)
 	}
@@ -288,7 +288,7 @@ func (n *simNode) acquire(name string, ttl time.Duration, key string) (*fsmpb.Ou
 	}
 	ctx, cancel := context.WithTimeout(n.s.t.Context(), 10*time.Second)
 	defer cancel()
-	r, err := n.now.Load().Acquire(ctx, time.Now(), c)
+	r, err := n.now.Load().Acquire(ctx, time.Now(), c, AcquireOptions{})
 	return r.Outcome, err
 }
 
@@ -304,7 +304,7 @@ func (n *simNode) mustAcquire(name string, ttl time.Duration) *fsmpb.Outcome {
 func (n *simNode) renew(name string, token uint64) (*fsmpb.Outcome, error) {
 	ctx, cancel := context.WithTimeout(n.s.t.Context(), 10*time.Second)
 	defer cancel()
-	r, err := n.now.Load().Renew(ctx, []*fsmpb.Renewal{{Name: name, Token: token}})
+	r, err := n.now.Load().Renew(ctx, []*fsmpb.Renewal{{Name: name, Token: token}}, RenewOptions{})
 	if err != nil {
 		return nil, err
 	}
@@ -327,7 +327,7 @@ func (n *simNode) lease(name string) (l *fsm.Lease, left time.Duration, err erro
 		l, left = nil, 0
 		if found, ok := s.Lease(name); ok {
 			l = found
-			if h := found.First(); h != nil {
+			if h := found.FirstToExpire(); h != nil {
 				left = time.Duration(h.ExpiresInMS(s.ClockMS())) * time.Millisecond
 			}
 		}

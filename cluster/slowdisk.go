@@ -14,7 +14,7 @@ import (
 // logSlowDisk logs when this node's disk becomes slow, and when it recovers.
 func logSlowDisk(ctx context.Context, mb *member, log hclog.Logger) {
 	wasSlow := false
-	for await.Sleep(ctx, problemsLook) {
+	for await.Sleep(ctx, problemsCheckEvery) {
 		flush := mb.store.Flushes().Slow
 		switch {
 		case flush > 0 && !wasSlow:

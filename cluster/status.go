@@ -263,7 +263,7 @@ func (rp *reporter) Ready() error {
 		return errors.New("no leader is known")
 	case s.IsLeader && rp.lead.ready.term() == 0:
 		return errors.New("leading, but not caught up yet")
-	case s.IsLeader && rp.clockStands():
+	case s.IsLeader && rp.clockIsStopped():
 		return errors.New("the cluster clock stands still: nothing commits")
 	case !s.IsLeader && s.LastContact > 3*rp.cfg.Heartbeat:
 		return fmt.Errorf("the leader was last heard of %s ago", s.LastContact.Round(time.Millisecond))
@@ -276,11 +276,11 @@ func (rp *reporter) Ready() error {
 	return nil
 }
 
-// clockStands says that this leader has seen no commit for so long that it
-// counts no further, though something has a deadline.
-func (rp *reporter) clockStands() bool {
+// clockIsStopped reports whether the cluster clock has stopped although something has a deadline. The clock stops
+// when this leader has seen no commit for two seconds (clock.Standstill).
+func (rp *reporter) clockIsStopped() bool {
 	r := rp.lead.reading.Load()
-	needed := false
-	rp.machine.View(func(s *fsm.State) { needed = s.HasDeadline() })
-	return needed && r != nil && r.Age() > clock.Standstill
+	hasDeadline := false
+	rp.machine.View(func(s *fsm.State) { hasDeadline = s.HasDeadline() })
+	return hasDeadline && r != nil && r.Age() > clock.Standstill
 }

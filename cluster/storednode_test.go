@@ -63,7 +63,7 @@ func started(t *testing.T, cfg Config) *Node {
 func killedNode(t *testing.T) (dir string, snapshot uint64, acknowledged map[uint64]string, n *Node) {
 	t.Helper()
 	n = lonelyNode(t)
-	g, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "job", Holder: "h", TtlMs: 60_000})
+	g, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "job", Holder: "h", TtlMs: 60_000}, AcquireOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,15 +111,20 @@ func copied(t *testing.T, dir string) string {
 // readLog reads the log of a stopped node, whose entries all can be decoded.
 func readLog(t *testing.T, dir string) (storage.Info, []storage.Entry) {
 	t.Helper()
+	log, err := storage.OpenLog(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
 	var entries []storage.Entry
-	info, err := storage.ReadLog(dir, func(e storage.Entry) error {
+	err = log.Each(0, 0, func(e storage.Entry) error {
 		entries = append(entries, e)
 		return e.Err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return info, entries
+	return log.Info(), entries
 }
 
 // checkStarted compares entries with those that a node has that starts from this disk. It changes
@@ -199,7 +204,7 @@ func TestP9_ReadLogOfAKilledNode(t *testing.T) {
 // runs, or starts meanwhile, is not disturbed.
 func TestReadLogAndARunningNode(t *testing.T) {
 	dir, _, _, n := killedNode(t)
-	if _, err := storage.ReadLog(n.cfg.DataDir, nil); err == nil || !strings.Contains(err.Error(), "in use: stop the node first") {
+	if _, err := storage.OpenLog(n.cfg.DataDir); err == nil || !strings.Contains(err.Error(), "in use: stop the node first") {
 		t.Fatalf("the log of a running node: %v", err)
 	}
 	if err := n.Close(); err != nil {
@@ -209,8 +214,12 @@ func TestReadLogAndARunningNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := storage.ReadLog(dir, nil); err != nil {
-		t.Errorf("a second reader: %v", err)
+	second, err := storage.OpenLog(dir)
+	if err != nil {
+		t.Fatalf("a second reader: %v", err)
+	}
+	if err := second.Close(); err != nil {
+		t.Fatal(err)
 	}
 	cfg := n.cfg
 	cfg.DataDir = dir
@@ -249,7 +258,7 @@ func TestP1_ReadLogOverRestores(t *testing.T) {
 			told := map[uint64]string{} // key that the entry with this index put
 			step := func(key string) {
 				t.Helper()
-				a, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "l/" + key, Holder: "h", TtlMs: 100_000})
+				a, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "l/" + key, Holder: "h", TtlMs: 100_000}, AcquireOptions{})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -340,11 +349,11 @@ func checkLog(t *testing.T, dir string, told map[uint64]string, floors []uint64)
 		t.Errorf("%d writes and %d restores in %d entries to %d; %+v", found, restores, entries, last, info)
 	}
 	floor := floors[len(floors)-1]
-	if first, _ := log.Range(floor, 0); first != floor {
-		t.Errorf("the entries from %d on begin at %d", floor, first)
+	if n := log.Count(floor, floor); n != 1 {
+		t.Errorf("there are %d entries at the floor %d, want 1", n, floor)
 	}
-	if first, end := log.Range(floor-1000, floor-1); first != 0 || end != 0 {
-		t.Errorf("between the restore and what came before it there are entries %d to %d", first, end)
+	if n := log.Count(floor-1000, floor-1); n != 0 {
+		t.Errorf("between the restore and what came before it there are %d entries", n)
 	}
 }
 
@@ -380,7 +389,7 @@ func TestP9_StartingEndsARecovery(t *testing.T) {
 		m := n.machine.Members()
 		return len(m) == 1 && m[0].Id == report.ID && m[0].RaftAddr == n.cfg.RaftAddr
 	})
-	reply, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "new", Holder: "h", TtlMs: 1000})
+	reply, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "new", Holder: "h", TtlMs: 1000}, AcquireOptions{})
 	if err != nil || reply.Outcome.Token <= report.Floor {
 		t.Errorf("%v, error %v: want a token above %d", reply.Outcome, err, report.Floor)
 	}

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// yieldLook is how often a node looks whether it should give way.
-	yieldLook = 250 * time.Millisecond
+	// handOverCheckEvery is how often a node checks whether the rule wants it to hand over.
+	handOverCheckEvery = 250 * time.Millisecond
 	// An attempt to hand over may pause proposals, so the pause after it doubles from yieldRetry
 	// to yieldRetryMax. That still lets an unreachable leader go within ten seconds (P8).
 	yieldRetry, yieldRetryMax = time.Second, 8 * time.Second
@@ -38,7 +38,7 @@ func (n *Node) Transfer(ctx context.Context, to string) (leader string, err erro
 }
 
 func (ms *membership) Transfer(ctx context.Context, to string) (leader string, err error) {
-	done, err := ms.changingMembers(ctx)
+	done, err := ms.lockMembership(ctx) // excludes changes of members; done unlocks
 	if err != nil {
 		return "", err
 	}
@@ -88,16 +88,16 @@ type transfers struct {
 // yieldWhenDue hands leadership over whenever the rule says so. If nobody can take it, this node leads on.
 func (tr *transfers) yieldWhenDue(ctx context.Context, mb *member) {
 	tried := map[string]int{}
-	for pause := yieldRetry; await.Sleep(ctx, yieldLook); {
+	for backoff := yieldRetry; await.Sleep(ctx, handOverCheckEvery); {
 		why := tr.rule.whyGiveWay(ctx, mb)
 		switch {
 		case why == "":
-			pause = yieldRetry
+			backoff = yieldRetry
 			clear(tried)
 		case mb.raft.State() != raft.Leader: // the pause stays, or unfit nodes would pass leadership round quickly
 		case tr.yield(ctx, mb, why, tried):
-			await.Sleep(ctx, pause)
-			pause = min(2*pause, yieldRetryMax)
+			await.Sleep(ctx, backoff)
+			backoff = min(2*backoff, yieldRetryMax)
 		default:
 			await.Sleep(ctx, yieldRetry)
 		}
@@ -149,12 +149,12 @@ func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
 func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string]int) (to Member, ok bool) {
 	list := tr.roster.Members(ctx)
 	servers, self := mb.configuration().Servers, tr.identity.get().ID
-	at := func(id string) int {
+	position := func(id string) int {
 		return slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 	}
-	next := func(m Member) int { return (at(m.ID) - at(self) + len(servers)) % len(servers) }
+	stepsAfterSelf := func(m Member) int { return (position(m.ID) - position(self) + len(servers)) % len(servers) }
 	list = slices.DeleteFunc(list, func(m Member) bool {
-		return !m.Voter || m.Unfit || m.ID == self || at(m.ID) < 0 || !mb.healthy(m.ID)
+		return !m.Voter || m.Unfit || m.ID == self || position(m.ID) < 0 || !mb.healthy(m.ID)
 	})
 	if len(list) == 0 {
 		return Member{}, false
@@ -166,7 +166,7 @@ func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string
 	}
 	return slices.MinFunc(list, func(a, b Member) int {
 		return cmp.Or(cmp.Compare(rank[a.Healthy], rank[b.Healthy]), cmp.Compare(tried[a.ID], tried[b.ID]),
-			cmp.Compare(rank[quick(a)], rank[quick(b)]), cmp.Compare(b.AppliedIndex, a.AppliedIndex), cmp.Compare(next(a), next(b)))
+			cmp.Compare(rank[quick(a)], rank[quick(b)]), cmp.Compare(b.AppliedIndex, a.AppliedIndex), cmp.Compare(stepsAfterSelf(a), stepsAfterSelf(b)))
 	}), true
 }
 
@@ -175,8 +175,10 @@ func (tr *transfers) handOverTo(ctx context.Context, mb *member, to Member) erro
 	if err := tr.stepDownFor(ctx, mb, to); err != nil {
 		return err
 	}
-	ownDisk := 2 * voteFlushes * mb.store.Flushes().Latest // it first stores its queued entries and its vote
-	if !await.Until(ctx, 4*tr.cfg.Election+ownDisk, func() bool { return mb.raft.State() != raft.Leader && tr.life.knowsLeader() }) {
+	// Allow extra time for this node's disk, which must first store its queued entries and its vote: twelve times the
+	// duration of its latest flush.
+	ownDiskTime := 2 * voteFlushes * mb.store.Flushes().Latest
+	if !await.Until(ctx, 4*tr.cfg.Election+ownDiskTime, func() bool { return mb.raft.State() != raft.Leader && tr.life.knowsLeader() }) {
 		return fmt.Errorf("%w: leadership was given up, and nobody is known to have it", ErrOutcomeUnknown)
 	}
 	return nil
@@ -192,16 +194,18 @@ func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) err
 		return ErrShuttingDown
 	}
 	term, last := mb.raft.CurrentTerm(), mb.raft.LastIndex()
-	has := func(index uint64) bool { return mb.transport.Matched(raft.ServerID(to.ID), term) >= index }
-	ready := await.Until(ctx, tr.cfg.Election, func() bool { return has(last) || !mb.leads(term) })
+	// Matched is the last index that the successor has acknowledged in this term.
+	successorHas := func(index uint64) bool { return mb.transport.Matched(raft.ServerID(to.ID), term) >= index }
+	ready := await.Until(ctx, tr.cfg.Election, func() bool { return successorHas(last) || !mb.leads(term) })
 	if ready {
 		defer tr.lead.leaving.Add(-1)
 		if tr.lead.leaving.Add(1) > 1 {
 			return ErrNoLeader // another transfer came first
 		}
-		// Proposals that finish here get a definite answer. A slow disk of our own is no reason to stay.
-		await.Until(ctx, tr.cfg.Election, func() bool { return tr.atRaft() == 0 && has(mb.raft.LastIndex()) || !mb.leads(term) })
-		ready = has(mb.raft.LastIndex())
+		// Give the proposals in flight time to finish, so that they get a definite answer. Go on even if they
+		// don't finish: this node's own slow disk is no reason to stay the leader.
+		await.Until(ctx, tr.cfg.Election, func() bool { return tr.atRaft() == 0 && successorHas(mb.raft.LastIndex()) || !mb.leads(term) })
+		ready = successorHas(mb.raft.LastIndex())
 	}
 	switch {
 	case !mb.leads(term):
@@ -215,12 +219,12 @@ func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) err
 // callElection tells a voter to start an election at once, and waits until that ends this term.
 func (tr *transfers) callElection(ctx context.Context, mb *member, term uint64, to Member) error {
 	tr.cfg.Logger.Info("handing leadership over", "to", to.Name)
-	ctx, failed := context.WithCancel(ctx)
-	defer failed()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	go func() { // ends by the transport's timeout, which is too long to pause proposals for
-		ask := &raft.TimeoutNowRequest{RPCHeader: mb.rpcHeader(tr.identity.get().ID)}
-		if mb.transport.TimeoutNow(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr), ask, new(raft.TimeoutNowResponse)) != nil {
-			failed()
+		request := &raft.TimeoutNowRequest{RPCHeader: mb.rpcHeader(tr.identity.get().ID)}
+		if mb.transport.TimeoutNow(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr), request, new(raft.TimeoutNowResponse)) != nil {
+			cancel()
 		}
 	}()
 	if !await.Until(ctx, tr.cfg.Election, func() bool { return !mb.leads(term) }) {
@@ -229,9 +233,9 @@ func (tr *transfers) callElection(ctx context.Context, mb *member, term uint64, 
 	return nil
 }
 
-// handOver gives leadership to a follower that has caught up, so that a planned
-// stop costs milliseconds and not an election.
-func (tr *transfers) handOver(mb *member) {
+// handOverBeforeStop is called when a leader is closed. It hands leadership to a follower that has caught up, so
+// that a planned stop costs milliseconds instead of a failover. It gives up after four election timeouts.
+func (tr *transfers) handOverBeforeStop(mb *member) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*tr.cfg.Election)
 	defer cancel()
 	if len(mb.configuration().Servers) == 1 { // nobody can take over, so only wait for what is in flight
@@ -240,9 +244,9 @@ func (tr *transfers) handOver(mb *member) {
 	}
 	tried := map[string]int{}
 	for mb.raft.State() == raft.Leader {
-		asking, done := context.WithTimeout(ctx, tr.cfg.Election) // of nodes that are down as well
-		to, ok := tr.successor(asking, mb, tried)
-		done()
+		askCtx, cancelAsk := context.WithTimeout(ctx, tr.cfg.Election) // successor also asks nodes that are down
+		to, ok := tr.successor(askCtx, mb, tried)
+		cancelAsk()
 		if ok {
 			tried[to.ID]++
 			if tr.stepDownFor(ctx, mb, to) == nil {

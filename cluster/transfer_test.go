@@ -70,7 +70,7 @@ func TestTransferMovesLeadership(t *testing.T) {
 			if took := time.Since(began); now != to || took > 200*time.Millisecond {
 				t.Fatalf("%s leads after %s, want %s", now.cfg.Name, took, to.cfg.Name)
 			}
-			if lease, _, err := now.lease(fmt.Sprint(i)); err != nil || !lease.Live() || lease.LastToken != g.Token {
+			if lease, _, err := now.lease(fmt.Sprint(i)); err != nil || !lease.HasHolders() || lease.LastToken != g.Token {
 				t.Fatalf("the lease on the next leader: %+v %v", lease, err)
 			}
 		}

@@ -95,7 +95,7 @@ func keysAndTokens(s *fsm.State) (keys map[string]string, tokens map[string]uint
 	}
 	leases, _ := s.Leases("", "", 1000)
 	for _, l := range leases {
-		if h := l.First(); h != nil {
+		if h := l.FirstToExpire(); h != nil {
 			tokens[l.Name] = h.Token
 		}
 	}
@@ -141,7 +141,7 @@ func work(t *testing.T, n *Node, name string) {
 		return len(m) == 1 && m[0].RaftAddr == n.cfg.RaftAddr
 	})
 	request := &fsmpb.Request{Key: name, Path: "acquire " + name, Digest: []byte(name)}
-	a, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", TtlMs: 3_600_000, Request: request})
+	a, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: name, Holder: "h", TtlMs: 3_600_000, Request: request}, AcquireOptions{})
 	if err != nil || a.Outcome.Code != fsmpb.Code_CODE_OK {
 		t.Fatal(a.Outcome, err)
 	}

@@ -16,10 +16,15 @@ import (
 
 // ask is one attempt at an acquisition that may wait.
 func (n *simNode) ask(ctx context.Context, name, key string, ttl, wait time.Duration) (Reply[*fsmpb.Outcome], error) {
+	return n.askWith(ctx, name, key, ttl, wait, AcquireOptions{})
+}
+
+func (n *simNode) askWith(ctx context.Context, name, key string, ttl, wait time.Duration, o AcquireOptions) (Reply[*fsmpb.Outcome], error) {
 	return n.now.Load().Acquire(ctx, time.Now(), &fsmpb.Acquire{
 		Name: name, Holder: key, TtlMs: uint64(ttl.Milliseconds()), WaitMs: uint64(wait.Milliseconds()),
 		Request: &fsmpb.Request{Key: key, Path: "acquire " + name, Digest: []byte(name)},
-	})
+	}, o)
+
 }
 
 // insist repeats an acquisition under its key, at whoever leads, until it is
@@ -206,7 +211,7 @@ func TestAGrantThatNobodyPickedUp(t *testing.T) {
 			t.Fatalf("got %v %v", r, err)
 		}
 		time.Sleep(10 * l.cfg.WaiterGrace)
-		if lease, left, err := l.lease("db"); err != nil || lease.First() == nil || lease.First().Token != r.Outcome.Token || left == 0 {
+		if lease, left, err := l.lease("db"); err != nil || lease.FirstToExpire() == nil || lease.FirstToExpire().Token != r.Outcome.Token || left == 0 {
 			t.Fatalf("P7: the lease that was picked up has gone: %+v %v", lease, err)
 		}
 	})
@@ -225,11 +230,11 @@ func TestAGrantToAClientThatLeftBeforeTheAnswer(t *testing.T) {
 		}
 		resume()
 		time.Sleep(time.Second)
-		if lease, _, err := l.lease("db"); err != nil || lease == nil || !lease.Live() {
+		if lease, _, err := l.lease("db"); err != nil || lease == nil || !lease.HasHolders() {
 			t.Fatalf("the fault did not land: %+v %v", lease, err)
 		}
 		time.Sleep(l.cfg.WaiterGrace)
-		if lease, _, err := l.lease("db"); err != nil || lease.Live() {
+		if lease, _, err := l.lease("db"); err != nil || lease.HasHolders() {
 			t.Fatalf("nobody has it, and it is held: %+v %v", lease, err)
 		}
 	})
@@ -259,7 +264,7 @@ func TestP7_AnAnsweredGrantIsNotCancelled(t *testing.T) {
 		held := func(when string) {
 			t.Helper()
 			time.Sleep(10 * l.cfg.WaiterGrace)
-			if lease, left, err := l.lease("db"); err != nil || lease.First() == nil || lease.First().Token != o.Token || left == 0 {
+			if lease, left, err := l.lease("db"); err != nil || lease.FirstToExpire() == nil || lease.FirstToExpire().Token != o.Token || left == 0 {
 				t.Fatalf("%s: %+v %v", when, lease, err)
 			}
 		}
@@ -433,7 +438,7 @@ func TestP7_AnAnswerAndACancelExcludeEachOther(t *testing.T) {
 			}
 			if name != "" {
 				defer func() {
-					if lease, _, err := l.lease(name); err != nil || !lease.Live() {
+					if lease, _, err := l.lease(name); err != nil || !lease.HasHolders() {
 						t.Errorf("%s was answered with a lease, and it was taken away", name)
 					}
 				}()
@@ -464,7 +469,8 @@ func TestP7_RepetitionsDoNotCancelWhatWasAnswered(t *testing.T) {
 			defer cancel()
 			_, err := l.Acquire(ctx, time.Now(), &fsmpb.Acquire{
 				Name: name, Holder: "k", TtlMs: 3_600_000, Request: &fsmpb.Request{Key: "k", Path: "acquire " + name, Digest: []byte(digest)},
-			})
+			}, AcquireOptions{})
+
 			if !errors.Is(err, ErrOutcomeUnknown) {
 				t.Fatalf("got %v", err)
 			}
@@ -474,7 +480,8 @@ func TestP7_RepetitionsDoNotCancelWhatWasAnswered(t *testing.T) {
 			t.Helper()
 			r, err := l.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{
 				Name: name, Holder: "k", TtlMs: 3_600_000, Request: &fsmpb.Request{Key: "k", Path: "acquire " + name, Digest: []byte("other")},
-			})
+			}, AcquireOptions{})
+
 			if err != nil || r.Outcome.Code != fsmpb.Code_CODE_KEY_REUSED {
 				t.Fatalf("got %v %v", r.Outcome, err)
 			}
@@ -490,7 +497,7 @@ func TestP7_RepetitionsDoNotCancelWhatWasAnswered(t *testing.T) {
 			}
 			repeat(name)
 			time.Sleep(3 * l.cfg.WaiterGrace)
-			if lease, _, err := l.lease(name); err != nil || !lease.Live() {
+			if lease, _, err := l.lease(name); err != nil || !lease.HasHolders() {
 				t.Errorf("%s: the lease is gone", name)
 			}
 		}
@@ -532,11 +539,11 @@ func TestAnInheritedWaiterThatIsDeadGivesItsGrantBack(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.grantInherited("dead")
 		time.Sleep(waits.NewLeaderGrace / 2)
-		if lease, _, err := l.lease("db"); err != nil || !lease.Live() {
+		if lease, _, err := l.lease("db"); err != nil || !lease.HasHolders() {
 			t.Fatalf("it was not granted: %+v %v", lease, err)
 		}
 		time.Sleep(waits.NewLeaderGrace/2 + l.cfg.WaiterGrace)
-		if lease, _, err := l.lease("db"); err != nil || lease.Live() {
+		if lease, _, err := l.lease("db"); err != nil || lease.HasHolders() {
 			t.Fatalf("nobody has it, and it is held: %+v %v", lease, err)
 		}
 	})

@@ -14,8 +14,8 @@ const (
 	// event goes out at once; under load each watcher is woken, and writes to its
 	// connection, at most a hundred times a second, and watchers take half the time at most.
 	announcePace = 10 * time.Millisecond
-	// lagLook is how often a node checks whether it is too far behind for watchers.
-	lagLook = 250 * time.Millisecond
+	// lagCheckEvery is how often a node checks whether it is too far behind for watchers.
+	lagCheckEvery = 250 * time.Millisecond
 )
 
 // Watch opens a watch of this node's events from a public index on, inclusive; 0:
@@ -65,7 +65,7 @@ func (n *Node) EventsSince(t time.Time, renewals bool) (from uint64, kept time.T
 
 // tendWatches tells watchers what is new, and ends their watches when checkLag fails.
 func tendWatches(ctx context.Context, events *feed.Feed, checkLag func() error) {
-	look := time.Tick(lagLook)
+	lagTicks := time.Tick(lagCheckEvery)
 	for {
 		select {
 		case <-ctx.Done():
@@ -76,7 +76,7 @@ func tendWatches(ctx context.Context, events *feed.Feed, checkLag func() error) 
 			if !await.Sleep(ctx, max(announcePace, time.Since(began))) {
 				return
 			}
-		case <-look:
+		case <-lagTicks:
 			if err := checkLag(); err != nil {
 				events.End(err)
 			}

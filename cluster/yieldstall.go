@@ -11,11 +11,12 @@ import (
 )
 
 const (
-	// minStallLook is the least time between two looks at a leader's progress. Half the election timeout replaces it, if that is longer.
-	minStallLook = 250 * time.Millisecond
-	// stallLooks is how often a leader may be seen with work and without progress: five seconds by
-	// default. Looks are counted, not time, so a process that was paused gets its chance to commit.
-	stallLooks = 20
+	// minStallCheckEvery is the least interval between two checks of a leader's progress. Half the election timeout is
+	// used instead, if that is longer.
+	minStallCheckEvery = 250 * time.Millisecond
+	// A leader resigns once stallChecks checks have found it with work but without progress: five seconds by default.
+	// Checks are counted instead of time, so that a process that was paused still gets its chance to commit.
+	stallChecks = 20
 	// stuckDiskBounds is how many times DiskBound Raft may take to step down after that.
 	stuckDiskBounds = 3
 )
@@ -24,42 +25,57 @@ const (
 // a leader as long as its heartbeats are answered, even if its entries don't get through, or one of
 // its goroutines is stuck. This takes no lock that such a goroutine could hold.
 func (w *leaderWork) watchCommits(ctx context.Context, mb *member, self string) {
-	look := max(minStallLook, w.cfg.Election/2)
+	interval := max(minStallCheckEvery, w.cfg.Election/2)
 	var term, applied, begun uint64
-	for stalled := 0; await.Sleep(ctx, look); {
+	// stalled counts the checks without progress. w.lead.ready.term() is 0 until this node is ready as leader.
+	for stalled := 0; await.Sleep(ctx, interval); {
 		nowApplied, nowBegun := w.machine.Entries.Load(), w.proposer.begun.Load()
 		if w.lead.ready.term() == 0 { // a new leader's first entries are Raft's own, and each takes two flushes
 			nowApplied += mb.raft.CommitIndex()
 		}
 		switch {
-		case mb.leads(term) && mb.store.Flushes().Slow >= stallLooks*look:
-			stalled += stallLooks / 2 // commits bypass a hung disk only until its queue is full
+		case mb.leads(term) && mb.store.Flushes().Slow >= stallChecks*interval:
+			// The disk hangs: a flush takes as long as all stallChecks checks together. Two such checks make the
+			// leader resign. That holds even while entries are applied, because commits can bypass the leader's disk
+			// only until its write queue is full.
+			stalled += stallChecks / 2
 		case !mb.leads(term) || nowApplied != applied:
 			stalled = 0
 		case nowBegun != begun || w.proposer.atRaft.Load() > 0 || w.lead.ready.term() == 0:
 			stalled++
 		}
-		if stalled >= stallLooks && !mb.anotherMayDoBetter(self, term, stallLooks/2*look) {
-			stalled = stallLooks / 2 // followers that have just caught up are no reason to resign
+		// If no other leader could do better, keep leading. Set the count back by half, so as not to resign just when
+		// the followers have caught up.
+		if stalled >= stallChecks && !mb.anotherMayDoBetter(self, term, stallChecks/2*interval) {
+			stalled = stallChecks / 2
 		}
-		if stalled >= stallLooks {
+		if stalled >= stallChecks {
 			w.resign(ctx, mb, term)
 		}
 		term, applied, begun = mb.raft.CurrentTerm(), nowApplied, nowBegun
 	}
 }
 
-// anotherMayDoBetter is false if there is no other voter, if no majority has room on its disks, or if
-// the leader's entries reach a majority that is still catching up. Every leader would have to wait.
-func (m *member) anotherMayDoBetter(self string, term uint64, lately time.Duration) bool {
-	majority := func(counts func(raft.ServerID) bool) bool {
-		others, counted := m.countVoters(self, func(id raft.ServerID) bool { return !m.transport.IsFull(id, lately) && counts(id) })
-		return others > 0 && counted+1 > (others+1)/2
+// anotherMayDoBetter reports whether another leader might commit where this one can't. It returns false in the cases
+// in which every leader would have to wait:
+//   - There is no other voter.
+//   - No majority has free disk space.
+//   - This leader's entries do reach a majority, which is still catching up.
+//
+// Only the followers' answers within the last window count.
+func (m *member) anotherMayDoBetter(self string, term uint64, window time.Duration) bool {
+	// majority reports whether this leader, and the followers that have disk space and satisfy matches, are a
+	// majority.
+	majority := func(matches func(raft.ServerID) bool) bool {
+		others, matching := m.countVoters(self, func(id raft.ServerID) bool { return !m.transport.IsFull(id, window) && matches(id) })
+		return others > 0 && matching+1 > (others+1)/2
 	}
 	withRoom := majority(func(raft.ServerID) bool { return true })
-	reached := majority(func(id raft.ServerID) bool { return m.transport.Receives(id, lately) })
-	complete := majority(func(id raft.ServerID) bool { return m.transport.Matched(id, term) >= m.raft.LastIndex() })
-	return withRoom && (!reached || complete)
+	reached := majority(func(id raft.ServerID) bool { return m.transport.Receives(id, window) })
+	caughtUp := majority(func(id raft.ServerID) bool { return m.transport.Matched(id, term) >= m.raft.LastIndex() })
+	// If a majority has room, this leader is at fault either because its entries don't reach a majority, or because a
+	// majority has its whole log, and still nothing is applied.
+	return withRoom && (!reached || caughtUp)
 }
 
 // resign gives up the leadership of a term. If Raft does not even notice that, the node exits.

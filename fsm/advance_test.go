@@ -162,8 +162,8 @@ func TestP2_AdvanceGrantsOne(t *testing.T) {
 		if e := events[len(events)-1]; e.Kind != EventGranted || e.Ticket != uint64(names+1+i) {
 			t.Fatalf("Advance %d ends with %v of ticket %d", i, e.Kind, e.Ticket)
 		}
-		if want := []int{names + 1, 1, 1}[i]; len(events) != want || s.Ready() != names-1-i {
-			t.Errorf("Advance %d made %d events, want %d; %d heads can be granted", i, len(events), want, s.Ready())
+		if want := []int{names + 1, 1, 1}[i]; len(events) != want || s.GrantableCount() != names-1-i {
+			t.Errorf("Advance %d made %d events, want %d; %d heads can be granted", i, len(events), want, s.GrantableCount())
 		}
 	}
 	// Those whose wait is over are not granted, though their lease is free.
@@ -172,8 +172,8 @@ func TestP2_AdvanceGrantsOne(t *testing.T) {
 			t.Fatalf("%v of ticket %d, want only waits that are over", e.Kind, e.Ticket)
 		}
 	}
-	if c := s.Counts(); c.Waiters != 0 || s.Ready() != 0 {
-		t.Errorf("%d wait, %d can be granted", c.Waiters, s.Ready())
+	if c := s.Counts(); c.Waiters != 0 || s.GrantableCount() != 0 {
+		t.Errorf("%d wait, %d can be granted", c.Waiters, s.GrantableCount())
 	}
 }
 
@@ -201,7 +201,7 @@ func TestAdvanceBoundsWaits(t *testing.T) {
 			t.Fatalf("with %d things left that are over the next Advance is due at %d, %v", left-maxAdvance, at, ok)
 		}
 	}
-	if l, _ := s.Lease("db"); !l.Live() || l.Holders[0].Holder != "last" || s.Counts().Waiters != 0 {
+	if l, _ := s.Lease("db"); !l.HasHolders() || l.Holders[0].Holder != "last" || s.Counts().Waiters != 0 {
 		t.Errorf("%d wait, %+v has the lease", s.Counts().Waiters, l.Holders)
 	}
 }

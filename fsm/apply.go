@@ -133,7 +133,7 @@ func (s *State) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []E
 	if o.Index == 0 { // a repetition carries the index of the entry that decided
 		o.Index = s.index
 	}
-	s.settle()
+	s.updateReady() // updates the list of queue heads that can be granted their lease now
 	s.raiseFloor()
 	return o, s.events, nil
 }
@@ -141,7 +141,8 @@ func (s *State) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []E
 // PublicIndex is the index that the world sees of an entry with this Raft index.
 func (s *State) PublicIndex(raftIndex uint64) uint64 { return s.base + raftIndex }
 
-func (s *State) event(e Event) {
+// emit adds an event to those that Apply returns for the current entry.
+func (s *State) emit(e Event) {
 	e.Index = s.index
 	s.events = append(s.events, e)
 }

@@ -55,34 +55,36 @@ func (p *Snapshot) WriteBackup(w io.Writer, clusterID string, takenUnixMS int64)
 	return out.n, nil
 }
 
-// ReadBackup reads a backup to its end, and calls see, if it is not nil, with each
-// key in ascending order; see may keep it, and its error ends the reading and is
-// returned. Unless the error is nil the backup is not whole, whatever
-// was seen: with ErrBadSnapshot in its chain that is the backup's fault.
-func ReadBackup(r io.Reader, see func(*fsmpb.KeyRecord) error) (*Backup, error) {
+// ReadBackup reads and verifies a whole backup. If visit is not nil, it is called with each key in ascending order, and
+// may keep the record. If visit returns an error, ReadBackup stops and returns that error, wrapped.
+//
+// The checksum comes last, so the keys that visit has received can be trusted only if ReadBackup returns no error. An
+// error that wraps ErrBadSnapshot means that the backup itself is at fault.
+func ReadBackup(r io.Reader, visit func(*fsmpb.KeyRecord) error) (*Backup, error) {
 	in := &frameReader{r: bufio.NewReaderSize(r, 256<<10), sum: sha256.New()}
-	b, err := in.backup(see)
+	b, err := in.backup(visit)
 	if err != nil {
 		return nil, fmt.Errorf("read backup: %w", err)
 	}
 	return b, nil
 }
 
-func (r *frameReader) backup(see func(*fsmpb.KeyRecord) error) (*Backup, error) {
+// backup does the work of ReadBackup.
+func (r *frameReader) backup(visit func(*fsmpb.KeyRecord) error) (*Backup, error) {
 	b, err := r.backupHeader()
 	if err != nil {
 		return nil, err
 	}
 	var dataBytes uint64
 	out := &renamer{emit: func(k *fsmpb.KeyRecord) error {
-		own := keyOf(k)
-		dataBytes += own.bytes()
-		b.Checksum += own.digest()
+		key := keyOf(k) // converts the protobuf message to a Key
+		dataBytes += key.bytes()
+		b.Checksum += key.digest()
 		b.NewestToken = max(b.NewestToken, k.Watermark)
-		if see == nil {
+		if visit == nil {
 			return nil
 		}
-		return see(k)
+		return visit(k)
 	}}
 	digest, ownerless, err := r.backupKeys(b.Header, out.add)
 	if err != nil {
@@ -93,14 +95,14 @@ func (r *frameReader) backup(see func(*fsmpb.KeyRecord) error) (*Backup, error) 
 	}
 	if digest != b.Checksum || len(out.renamed) > 0 {
 		if !ownerless {
-			return nil, bad("it is not complete")
+			return nil, badSnapshot("it is not complete")
 		}
 		b.Migration, b.Header.DataBytes = &Migration{Renamed: out.renamed}, dataBytes
 	}
 	if rec, err := r.record(); err != nil {
 		return nil, err
 	} else if rec != nil {
-		return nil, bad("records follow the trailer")
+		return nil, badSnapshot("records follow the trailer")
 	}
 	if err := r.end(); err != nil {
 		return nil, err
@@ -109,9 +111,10 @@ func (r *frameReader) backup(see func(*fsmpb.KeyRecord) error) (*Backup, error) 
 	return b, nil
 }
 
-// backupKeys reads the keys and the trailer. It returns the trailer's digest, and whether
-// that is the one that a version before 0.1.0 computed for these keys.
-func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, see func(*fsmpb.KeyRecord) error) (digest uint64, ownerless bool, err error) {
+// backupKeys reads and validates the keys, passes each to visit, and then reads the trailer. It returns the trailer's
+// digest. ownerless reports whether the backup is from before 0.1.0: no key has an owner, and the digest was computed
+// as those versions did.
+func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.KeyRecord) error) (digest uint64, ownerless bool, err error) {
 	var last string
 	var keys, bytes, ownerlessSum uint64
 	ownerless = true
@@ -122,24 +125,24 @@ func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, see func(*fsmpb.KeyRecor
 		}
 		if t := rec.GetTrailer(); t != nil {
 			if t.Records != keys+1 || h.Keys != keys || h.DataBytes != bytes {
-				return 0, false, bad("it is not complete")
+				return 0, false, badSnapshot("it is not complete")
 			}
 			return t.Digest, ownerless && t.Digest == ownerlessSum, nil
 		}
 		k := rec.GetKey()
 		if k == nil {
-			return 0, false, bad("its end is missing, or it has a record that is no key")
+			return 0, false, badSnapshot("its end is missing, or it has a record that is no key")
 		}
-		own, name := keyOf(k), k.Key
+		key, name := keyOf(k), k.Key
 		if ownerless = ownerless && k.Lease == ""; ownerless {
-			ownerlessSum += own.ownerlessDigest()
+			ownerlessSum += key.ownerlessDigest()
 			name = replaceOuterSpaces(name)
 		}
-		if wrong := badBackupKey(k, name, last, h.Index); wrong != "" {
-			return 0, false, bad("it has %s", wrong)
+		if problem := badBackupKey(k, name, last, h.Index); problem != "" {
+			return 0, false, badSnapshot("it has %s", problem)
 		}
-		last, keys, bytes = k.Key, keys+1, bytes+own.bytes()
-		if err := see(k); err != nil {
+		last, keys, bytes = k.Key, keys+1, bytes+key.bytes()
+		if err := visit(k); err != nil {
 			return 0, false, err
 		}
 	}
@@ -156,11 +159,11 @@ func (r *frameReader) backupHeader() (*Backup, error) {
 	h := rec.GetBackup()
 	switch {
 	case h == nil:
-		return nil, bad("its header is missing")
+		return nil, badSnapshot("its header is missing")
 	case h.Version != BackupVersion:
-		return nil, bad("format %d is unknown to this version of fencepost, which reads format %d", h.Version, BackupVersion)
+		return nil, badSnapshot("format %d is unknown to this version of fencepost, which reads format %d", h.Version, BackupVersion)
 	case h.Index > MaxToken || h.ClusterId == "":
-		return nil, bad("its header is of no cluster")
+		return nil, badSnapshot("its header is of no cluster")
 	}
 	return &Backup{Header: h}, nil
 }

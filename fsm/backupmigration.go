@@ -70,16 +70,16 @@ func (r *renamer) hold(name string, k *fsmpb.KeyRecord) error {
 		name += "_"
 	}
 	if r.bytes > maxRenameBytes || len(name) > MaxNameBytes {
-		return bad("keys that begin or end with a space, such as %.80q, are too large to rename (the limit is %d MiB): "+
+		return badSnapshot("keys that begin or end with a space, such as %q, are too large to rename (the limit is %d MiB): "+
 			"rename them with the version that saved the backup, and save another", k.Key, maxRenameBytes>>20)
 	}
 	r.waiting.Set(name, k)
 	return nil
 }
 
-// flushWhile emits waiting keys in order, as long as due accepts their new names.
-func (r *renamer) flushWhile(due func(name string) bool) error {
-	for name, k, ok := r.waiting.Min(); ok && due(name); name, k, ok = r.waiting.Min() {
+// flushWhile renames and emits the waiting keys in order, for as long as canEmit returns true for their new names.
+func (r *renamer) flushWhile(canEmit func(name string) bool) error {
+	for name, k, ok := r.waiting.Min(); ok && canEmit(name); name, k, ok = r.waiting.Min() {
 		r.waiting.Delete(name)
 		r.renamed = append(r.renamed, Rename{From: k.Key, To: name})
 		r.bytes -= len(k.ContentType) + len(k.Value)

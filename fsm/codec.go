@@ -34,10 +34,10 @@ func (d *Decoder) Decode(b []byte) (*fsmpb.Command, error) {
 		return nil, fmt.Errorf("decode command: %w", err)
 	}
 	if name, ok := d.schema.unknownIn(c.ProtoReflect().Descriptor(), b); ok {
-		return nil, fmt.Errorf("decode command: a field or value of %s is %w", name, ErrUnknown)
+		return nil, fmt.Errorf("decode command: a field or value of %s is %w", name, ErrUnsupported)
 	}
 	if c.Op == nil {
-		return nil, fmt.Errorf("decode command: it is empty, or %w", ErrUnknown)
+		return nil, fmt.Errorf("decode command: it is empty, or %w", ErrUnsupported)
 	}
 	if err := checkFormat(c.GetUseFormat().GetFormat()); err != nil {
 		return nil, fmt.Errorf("decode command: %w", err)

@@ -44,8 +44,8 @@ func TestP14_DecoderRefusesAFieldOfAnotherType(t *testing.T) {
 				t.Errorf("decoded %v, error %v, want %v", got, err, c)
 			}
 			m.SetUnknown(protowire.AppendFixed32(protowire.AppendTag(nil, 1, protowire.Fixed32Type), 1))
-			if _, err := d.Decode(encoded(t, c)); !errors.Is(err, ErrUnknown) {
-				t.Errorf("field 1 of %s with another type: got error %v, want %v", m.Descriptor().FullName(), err, ErrUnknown)
+			if _, err := d.Decode(encoded(t, c)); !errors.Is(err, ErrUnsupported) {
+				t.Errorf("field 1 of %s with another type: got error %v, want %v", m.Descriptor().FullName(), err, ErrUnsupported)
 			}
 			m.SetUnknown(nil)
 		})

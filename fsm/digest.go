@@ -18,8 +18,10 @@ const DigestVersion = 1
 // stored. It guards against faults, not against forgery.
 func (s *State) Digest() uint64 {
 	h := hashing().u64(s.sum+s.keySum+s.ownerSum, s.base, s.index, s.clockMS, s.floor, s.lastToken).str(s.clusterID)
-	if s.restored != 0 { // a state that never jumped has the digest it always had
-		h = h.u64(s.restored)
+	// The following fields are hashed only if they are set. So as long as they are unset, an older version that lacks
+	// them computes the same digest.
+	if s.restoreFloor != 0 { // the index to which the newest jump led
+		h = h.u64(s.restoreFloor)
 	}
 	if s.backupSavedMS != 0 {
 		h = h.str("backup").u64(s.backupSavedMS)
@@ -33,34 +35,35 @@ func (s *State) Digest() uint64 {
 	return h.sum()
 }
 
-// hashed collects the fields of a record, each so that no two records have the
-// same bytes.
-type hashed []byte
+// A hashInput collects the fields of a record, and its method sum hashes them. Strings and lists are prefixed with
+// their length, so that different records never give the same bytes.
+type hashInput []byte
 
-func hashing() hashed { return make(hashed, 0, 512) }
+// hashing returns an empty hashInput.
+func hashing() hashInput { return make(hashInput, 0, 512) }
 
-func (h hashed) u64(vs ...uint64) hashed {
+func (h hashInput) u64(vs ...uint64) hashInput {
 	for _, v := range vs {
 		h = binary.LittleEndian.AppendUint64(h, v)
 	}
 	return h
 }
 
-func (h hashed) str(vs ...string) hashed {
+func (h hashInput) str(vs ...string) hashInput {
 	for _, v := range vs {
 		h = append(h.u64(uint64(len(v))), v...)
 	}
 	return h
 }
 
-func (h hashed) flag(v bool) hashed {
+func (h hashInput) flag(v bool) hashInput {
 	if v {
 		return append(h, 1)
 	}
 	return append(h, 0)
 }
 
-func (h hashed) pairs(ps []*fsmpb.Pair) hashed {
+func (h hashInput) pairs(ps []*fsmpb.Pair) hashInput {
 	h = h.u64(uint64(len(ps)))
 	for _, p := range ps {
 		h = h.str(p.Key, p.Value)
@@ -68,7 +71,7 @@ func (h hashed) pairs(ps []*fsmpb.Pair) hashed {
 	return h
 }
 
-func (h hashed) sum() uint64 { return xxhash.Sum64(h) }
+func (h hashInput) sum() uint64 { return xxhash.Sum64(h) }
 
 func (l *Lease) digest() uint64 {
 	h := hashing().str("lease", l.Name).u64(l.Slots, l.LastToken, l.GraceUntilMS, uint64(l.ended), l.goneMS).flag(l.former != nil)
@@ -78,9 +81,11 @@ func (l *Lease) digest() uint64 {
 	return h.sum()
 }
 
-func (d *Holder) digest() uint64 {
-	return hashing().str("holder", d.Lease, d.Holder, d.Principal, d.requestKey.long()).
-		u64(d.Token, d.Take, d.TTLMS, d.DeadlineMS, d.GraceMS, d.Renewals, d.Previous).pairs(d.Metadata).sum()
+// digest hashes a holder. Its request key is stored compressed, and nodes may compress differently, so the uncompressed
+// form (long) is hashed. The same goes for a waiter.
+func (h *Holder) digest() uint64 {
+	return hashing().str("holder", h.Lease, h.Holder, h.Principal, h.requestKey.long()).
+		u64(h.Token, h.Take, h.TTLMS, h.DeadlineMS, h.GraceMS, h.Renewals, h.Previous).pairs(h.Metadata).sum()
 }
 
 func (w *Waiter) digest() uint64 {
@@ -102,24 +107,28 @@ func (k *Key) ownerDigest() uint64 {
 	return hashing().str("owner", k.Key).u64(k.ownerToken).sum()
 }
 
-func requestDigest(r *fsmpb.RequestRecord) uint64 {
+// requestRecordHash hashes a remembered request for the state digest.
+func requestRecordHash(r *fsmpb.RequestRecord) uint64 {
 	h := hashing().str("request", r.Principal, r.Request.Path, r.Request.Key, string(r.Request.Digest)).
 		u64(r.Request.UntilMs, r.Attempt, r.GoneMs).outcome(r.Outcome)
 	h = append(h, r.Asked...)
 	if r.Sequence != 0 || r.KeepUntilMs != 0 { // a record of format 1 keeps its digest
 		h = h.u64(r.Sequence, r.KeepUntilMs)
 	}
-	all := xxhash.New()
+	// A record that an entry's writes share has an outcome for each write. The hash covers the fields above, followed
+	// by those outcomes. To reuse the buffer h, each round passes its content to the hasher, and then refills it.
+	hasher := xxhash.New()
 	for _, o := range r.Outcome.Writes {
-		all.Write(h)
+		hasher.Write(h)
 		h = h[:0].outcome(o)
 	}
-	all.Write(h)
-	return all.Sum64()
+	hasher.Write(h)
+	return hasher.Sum64()
 }
 
-// outcome adds one that is remembered: its fields for renewals and malformed requests are not set.
-func (h hashed) outcome(o *fsmpb.Outcome) hashed {
+// outcome appends a remembered outcome. It omits the fields that such an outcome never has, like those for renewals and
+// invalid requests.
+func (h hashInput) outcome(o *fsmpb.Outcome) hashInput {
 	h = h.str(o.Name, o.Holder, o.Key).
 		u64(uint64(o.Code), uint64(o.Reason), o.Index, o.Token, o.LastToken, o.PreviousToken, o.TtlMs, o.ExpiresInMs).
 		u64(o.Watermark, o.Version, uint64(o.OpIndex)).

@@ -55,10 +55,10 @@ func derived(s *State) string {
 	var leaving, tokens, deadlines []string
 	s.deadlines.Ascend("", func(name, _ string) bool { deadlines = append(deadlines, name); return true })
 	s.tokens.Ascend(0, func(token uint64, lease string) bool { tokens = append(tokens, fmt.Sprint(token, lease)); return true })
-	s.leaving.Scan(func(r request) bool { leaving = append(leaving, string(r.key())); return true })
+	s.requestRemovals.Scan(func(r request) bool { leaving = append(leaving, string(r.key())); return true })
 	return fmt.Sprintln(
-		leaving, deadlines, tokens, s.expiries.Items(), s.removals.Items(), s.tombstones.Items(),
-		s.tickets.Keys(), s.tickets.Values(), s.queues.Keys(), s.queues.Values(), s.ready.Items(), s.held, s.besideLanes, s.dataBytes, s.sum, s.keySum, s.floor, s.Totals(),
+		leaving, deadlines, tokens, s.expiries.Items(), s.leaseRemovals.Items(), s.tombstones.Items(),
+		s.tickets.Keys(), s.tickets.Values(), s.queues.Keys(), s.queues.Values(), s.ready.Items(), s.held, s.outsideLanes, s.dataBytes, s.sum, s.keySum, s.floor, s.Totals(),
 	)
 }
 

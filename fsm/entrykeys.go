@@ -19,24 +19,26 @@ func KeyInEntry(key string, i int, untilMS uint64) string {
 	return key + "-" + strconv.Itoa(i) + ServerKeyMark + strconv.FormatUint(untilMS, 10)
 }
 
-// oneRecord reports whether the writes without an idempotency key can share a record: the entry's
-// idempotency key is usable, and no remembered request has it as a prefix.
-func (s *State) oneRecord(c *fsmpb.Writes) bool {
+// canShareRecord reports whether the writes without an idempotency key can share a record. The entry must have an
+// expiring idempotency key that can be used now. That key must also be unused: no remembered request may have an
+// idempotency key that begins with it, as the entry's own record and the derived keys would.
+func (s *State) canShareRecord(c *fsmpb.Writes) bool {
 	id := &fsmpb.Request{Key: c.Key, UntilMs: c.UntilMs}
-	if c.Key == "" || c.UntilMs == 0 || !s.usable(id) {
+	if c.Key == "" || c.UntilMs == 0 || !s.idempotencyKeyUsable(id) {
 		return false
 	}
-	first := true
+	unused := true
 	s.requests.Ascend(shorten(c.Key), func(key shortKey, _ request) bool {
-		first = !strings.HasPrefix(string(key), c.Key)
+		unused = !strings.HasPrefix(string(key), c.Key)
 		return false
 	})
-	return first
+	return unused
 }
 
-// withKeys derives an idempotency key for each write that has none.
-func withKeys(c *fsmpb.Writes) *fsmpb.Writes {
-	all := &fsmpb.Writes{}
+// withDerivedKeys returns a copy of c in which each write without an idempotency key has a derived one. It is the
+// fallback for writes that can't share a record: each is then remembered separately.
+func withDerivedKeys(c *fsmpb.Writes) *fsmpb.Writes {
+	keyed := &fsmpb.Writes{}
 	for i, w := range c.Writes {
 		if id := w.Request; id != nil && id.Key == "" && c.Key != "" {
 			w = &fsmpb.Write{
@@ -44,21 +46,27 @@ func withKeys(c *fsmpb.Writes) *fsmpb.Writes {
 				Request: &fsmpb.Request{Key: KeyInEntry(c.Key, i, c.UntilMs), Path: id.Path, Digest: id.Digest, UntilMs: c.UntilMs},
 			}
 		}
-		all.Writes = append(all.Writes, w)
+		keyed.Writes = append(keyed.Writes, w)
 	}
-	return all
+	return keyed
 }
 
-// rememberWrites stores one record with the outcomes of the writes that have no idempotency key.
-func (s *State) rememberWrites(c *fsmpb.Writes, all *fsmpb.Outcome) {
+// rememberWrites stores the shared record, with the outcomes of the writes that have no idempotency key. If there are
+// no such outcomes, it stores nothing.
+//
+// The record has two lists, in the order of the entry's writes. Outcome.Writes has each write's outcome, and Asked has
+// each write's fingerprint (see askedBy), of askedBytes bytes. A write that is not remembered here keeps its position
+// in both, with an empty outcome and a fingerprint of zeros.
+func (s *State) rememberWrites(c *fsmpb.Writes, outcome *fsmpb.Outcome) {
 	r := &fsmpb.RequestRecord{Request: &fsmpb.Request{Key: c.Key, UntilMs: c.UntilMs}, Outcome: &fsmpb.Outcome{Index: s.index}}
-	r.GoneMs = s.keepServerMade(r.Request)
+	r.GoneMs = s.expiringKeyGoneMS(r.Request) // when the record is forgotten: not before the entry's key expires
 	r.Asked, r.Outcome.Writes = make([]byte, len(c.Writes)*askedBytes), make([]*fsmpb.Outcome, 0, len(c.Writes))
-	any, none := false, &fsmpb.Outcome{}
+	any, empty := false, &fsmpb.Outcome{} // any: whether some write is remembered here
 	for i, w := range c.Writes {
-		o := none
-		if id := w.Request; id != nil && id.Key == "" && lasting(all.Writes[i]) {
-			o, any = all.Writes[i], true
+		o := empty
+		// Remember a write without an idempotency key, unless it was refused as invalid or forbidden.
+		if id := w.Request; id != nil && id.Key == "" && worthRemembering(outcome.Writes[i]) {
+			o, any = outcome.Writes[i], true
 			o.Attempt = 1
 			copy(r.Asked[i*askedBytes:], askedBy(w.Principal, id))
 		}
@@ -70,44 +78,52 @@ func (s *State) rememberWrites(c *fsmpb.Writes, all *fsmpb.Outcome) {
 }
 
 const (
-	whoseBytes = 8
-	askedBytes = whoseBytes + 8
+	senderHashBytes = 8                   // the size of a fingerprint's first hash, that of the path and principal
+	askedBytes      = senderHashBytes + 8 // the size of a whole fingerprint
 )
 
 // askedBy is all that is kept of a request beside its outcome: whose it is and what it was
 // sent to, and then its digest.
 func askedBy(principal string, id *fsmpb.Request) []byte {
-	asked := make([]byte, 0, askedBytes)
-	asked = binary.LittleEndian.AppendUint64(asked, xxhash.Sum64String(id.Path+"\x00"+principal))
-	return binary.LittleEndian.AppendUint64(asked, xxhash.Sum64(id.Digest))
+	fingerprint := make([]byte, 0, askedBytes)
+	fingerprint = binary.LittleEndian.AppendUint64(fingerprint, xxhash.Sum64String(id.Path+"\x00"+principal))
+	return binary.LittleEndian.AppendUint64(fingerprint, xxhash.Sum64(id.Digest))
 }
 
 // requestInEntry is the record of a request as if it had its own; nil: there is none.
 func (s *State) requestInEntry(principal string, id *fsmpb.Request) *fsmpb.RequestRecord {
-	place, _, made := strings.Cut(id.Key, ServerKeyMark)
-	entry, number, found := strings.Cut(place, "-")
+	// Split the derived key into the entry's key and the write's position i.
+	prefix, _, expiring := strings.Cut(id.Key, ServerKeyMark)
+	entryKey, number, found := strings.Cut(prefix, "-")
 	i, err := strconv.ParseUint(number, 10, 16)
-	if !made || !found || err != nil {
+	if !expiring || !found || err != nil {
 		return nil
 	}
-	kept, ok := s.requests.Get(requestKey("", &fsmpb.Request{Key: entry}))
+	packed, ok := s.requests.Get(requestKey("", &fsmpb.Request{Key: entryKey}))
 	if !ok {
 		return nil
 	}
-	all, asked := kept.record(), askedBy(principal, id)
-	if int(i) >= len(all.Outcome.Writes) || id.Key != KeyInEntry(entry, int(i), all.Request.UntilMs) {
+	shared, fingerprint := packed.record(), askedBy(principal, id)
+	// The entry must have a write at position i, and the idempotency key must be exactly the one derived for that
+	// write.
+	if int(i) >= len(shared.Outcome.Writes) || id.Key != KeyInEntry(entryKey, int(i), shared.Request.UntilMs) {
 		return nil
 	}
-	was := all.Asked[i*askedBytes:][:askedBytes]
-	if !bytes.Equal(was[:whoseBytes], asked[:whoseBytes]) {
+	stored := shared.Asked[i*askedBytes:][:askedBytes] // the fingerprint of the original write
+	// If the first hashes differ, the path or principal does. The request is then a separate one, although it has the
+	// same idempotency key.
+	if !bytes.Equal(stored[:senderHashBytes], fingerprint[:senderHashBytes]) {
 		return nil
 	}
 	r := &fsmpb.RequestRecord{
-		Principal: principal, Request: &fsmpb.Request{Key: id.Key, Path: id.Path, Digest: id.Digest, UntilMs: all.Request.UntilMs},
-		Attempt: 1, Outcome: all.Outcome.Writes[i], GoneMs: all.GoneMs,
+		Principal: principal, Request: &fsmpb.Request{Key: id.Key, Path: id.Path, Digest: id.Digest, UntilMs: shared.Request.UntilMs},
+		Attempt: 1, Outcome: shared.Outcome.Writes[i], GoneMs: shared.GoneMs,
 	}
-	if !bytes.Equal(was, asked) {
-		r.Request.Digest = was // which is not what is asked now
+	if !bytes.Equal(stored, fingerprint) {
+		// The second hashes differ, so the idempotency key is being reused for a different request. The caller detects
+		// that by comparing r.Request.Digest with id.Digest, and answers key_reused. The original request digest was
+		// not kept, so the fingerprint takes its place: any value other than id.Digest will do.
+		r.Request.Digest = stored
 	}
 	return r
 }

@@ -84,7 +84,7 @@ func badAcquire(c *fsmpb.Acquire) string {
 		return "slots"
 	case takeOf(c) > slotsOf(c):
 		return "take"
-	case c.WaitMs > 0 && !remembered(c.Request):
+	case c.WaitMs > 0 && !hasIdempotencyKey(c.Request):
 		return "request" // its place is found by it
 	}
 	for i, p := range c.Metadata {
@@ -127,16 +127,23 @@ func badWrite(c *fsmpb.Write) string {
 	return ""
 }
 
-func badOp(op *fsmpb.WriteOp, tokens uint32) string {
+// badOp validates one operation of a write that has tokenCount tokens.
+//
+// An operation refers to the write's tokens by their position. By is the token that acts on the key. A move either
+// gives the key to the lease of the token To, or sets Open, which leaves the key without an owner. A put may set Open
+// too, to create a key without an owner. Force lets a move act on a key that another lease than By's owns.
+func badOp(op *fsmpb.WriteOp, tokenCount uint32) string {
 	move := op.Kind == fsmpb.WriteOp_KIND_MOVE
 	switch {
 	case op.Kind < fsmpb.WriteOp_KIND_PUT || op.Kind > fsmpb.WriteOp_KIND_MOVE:
 		return "op"
 	case op.Kind == fsmpb.WriteOp_KIND_CHECK && op.IfVersion == nil:
 		return "if_version"
-	case op.By >= tokens:
+	case op.By >= tokenCount:
 		return "by"
-	case op.To != nil && (!move || *op.To >= tokens), move && op.Open == (op.To != nil):
+	// To is invalid if it is set on anything but a move, or is not the position of a token. It is also invalid if a
+	// move has both To and Open, or neither.
+	case op.To != nil && (!move || *op.To >= tokenCount), move && op.Open == (op.To != nil):
 		return "to"
 	case op.Open && !move && op.Kind != fsmpb.WriteOp_KIND_PUT:
 		return "open"

@@ -114,7 +114,7 @@ func TestP15_AtTheLimits(t *testing.T) {
 	if o := mustApply(t, s, 0, writeOf(token, putOf(name, "v"))); o.Code != fsmpb.Code_CODE_OK {
 		t.Errorf("write to the longest key: %v", o.Code)
 	}
-	if l, ok := s.Lease(name); !ok || l.First().ExpiresInMS(s.ClockMS()) != maxTTLMS {
+	if l, ok := s.Lease(name); !ok || l.FirstToExpire().ExpiresInMS(s.ClockMS()) != maxTTLMS {
 		t.Errorf("the longest lease: %v", ok)
 	}
 }

@@ -28,7 +28,7 @@ func (s *State) useFormat(c *fsmpb.UseFormat) *fsmpb.Outcome {
 // checkFormat refuses a format from a later version, even if all its fields are known.
 func checkFormat(format uint32) error {
 	if format > Understands {
-		return fmt.Errorf("the cluster uses log format %d, which is %w: install the version that the other nodes run", format, ErrUnknown)
+		return fmt.Errorf("the cluster uses log format %d, which is %w: install the version that the other nodes run", format, ErrUnsupported)
 	}
 	return nil
 }

@@ -15,13 +15,13 @@ func TestP14_ALaterFormatIsUnknown(t *testing.T) {
 	if got := Needs(later); got != Understands+1 {
 		t.Errorf("the entry needs format %d, want %d", got, Understands+1)
 	}
-	if _, err := Decode(encoded(t, later)); !errors.Is(err, ErrUnknown) {
-		t.Errorf("decoding the entry: got %v, want %v", err, ErrUnknown)
+	if _, err := Decode(encoded(t, later)); !errors.Is(err, ErrUnsupported) {
+		t.Errorf("decoding the entry: got %v, want %v", err, ErrUnsupported)
 	}
 	s := New()
 	s.format = Understands + 1
-	if _, err := ReadSnapshot(bytes.NewReader(snapshotBytes(t, s))); !errors.Is(err, ErrUnknown) {
-		t.Errorf("reading the snapshot: got %v, want %v", err, ErrUnknown)
+	if _, err := ReadSnapshot(bytes.NewReader(snapshotBytes(t, s))); !errors.Is(err, ErrUnsupported) {
+		t.Errorf("reading the snapshot: got %v, want %v", err, ErrUnsupported)
 	}
 }
 

@@ -108,15 +108,17 @@ type frameReader struct {
 	schema schemaCache // of fsmpb.Record
 }
 
-func bad(format string, args ...any) error {
+// badSnapshot formats an error that wraps ErrBadSnapshot, which means that the content of the snapshot or backup is at
+// fault, and not the reader.
+func badSnapshot(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrBadSnapshot}, args...)...)
 }
 
-// cut is for a read that failed: an end is the snapshot's fault, anything else
-// its reader's.
-func cut(err error) error {
+// readError classifies the error of a failed read. An early end of the input means that the snapshot or backup is
+// truncated. Any other error comes from the underlying reader, and is returned unchanged.
+func readError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return bad("it is cut short")
+		return badSnapshot("it is cut short")
 	}
 	return err
 }
@@ -125,14 +127,14 @@ func cut(err error) error {
 func (r *frameReader) magic(want string) error {
 	magic := make([]byte, len(want))
 	if _, err := io.ReadFull(r.r, magic); err != nil {
-		return cut(err)
+		return readError(err)
 	}
 	r.bytes += int64(len(magic))
 	if string(magic[:2]) == "\x1f\x8b" {
-		return bad("it is compressed with gzip: decompress it first")
+		return badSnapshot("it is compressed with gzip: decompress it first")
 	}
 	if string(magic) != want {
-		return bad("it does not begin with the right header")
+		return badSnapshot("it does not begin with the right header")
 	}
 	r.sum.Write(magic)
 	return nil
@@ -142,16 +144,16 @@ func (r *frameReader) magic(want string) error {
 func (r *frameReader) record() (*fsmpb.Record, error) {
 	n, err := binary.ReadUvarint(r)
 	if err != nil && r.err == nil {
-		return nil, bad("the length of a record: %v", err)
+		return nil, badSnapshot("the length of a record: %v", err)
 	}
 	if err != nil {
-		return nil, cut(r.err)
+		return nil, readError(r.err)
 	}
 	if n == 0 {
 		return nil, nil
 	}
 	if n > maxFrameBytes {
-		return nil, bad("a record of %d bytes", n)
+		return nil, badSnapshot("a record of %d bytes", n)
 	}
 	body, err := r.body(int(n))
 	if err != nil {
@@ -161,10 +163,10 @@ func (r *frameReader) record() (*fsmpb.Record, error) {
 	r.sum.Write(body)
 	rec := new(fsmpb.Record)
 	if err := proto.Unmarshal(r.buf, rec); err != nil {
-		return nil, bad("%v", err)
+		return nil, badSnapshot("%v", err)
 	}
 	if name, ok := r.schema.unknownIn(rec.ProtoReflect().Descriptor(), r.buf); ok {
-		return nil, bad("a field or value of %s is %w", name, ErrUnknown)
+		return nil, badSnapshot("a field or value of %s is %w", name, ErrUnsupported)
 	}
 	return rec, nil
 }
@@ -174,11 +176,11 @@ func (r *frameReader) body(n int) ([]byte, error) {
 	const step = 1 << 20
 	b := r.buf[:0]
 	for len(b) < n {
-		k := min(step, n-len(b))
+		size := min(step, n-len(b))
 		at := len(b)
-		b = append(b, make([]byte, k)...)
+		b = append(b, make([]byte, size)...)
 		if _, err := io.ReadFull(r.r, b[at:]); err != nil {
-			return nil, cut(err)
+			return nil, readError(err)
 		}
 	}
 	r.bytes += int64(n)
@@ -201,14 +203,14 @@ func (r *frameReader) end() error {
 	want := r.sum.Sum(nil)
 	got := make([]byte, len(want))
 	if _, err := io.ReadFull(r.r, got); err != nil {
-		return cut(err)
+		return readError(err)
 	}
 	r.bytes += int64(len(got))
 	if !bytes.Equal(got, want) {
-		return bad("its checksum differs")
+		return badSnapshot("its checksum differs")
 	}
 	if _, err := r.r.ReadByte(); err == nil {
-		return bad("something follows it")
+		return badSnapshot("something follows it")
 	} else if !errors.Is(err, io.EOF) {
 		return err
 	}

@@ -97,7 +97,7 @@ func sharedWrites(c *fsmpb.Command) []*fsmpb.Write {
 	if c.GetWrites() == nil {
 		return nil
 	}
-	return withKeys(c.GetWrites()).Writes
+	return withDerivedKeys(c.GetWrites()).Writes
 }
 
 func (g *generator) operation(t *rapid.T) *fsmpb.Command {

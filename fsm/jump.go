@@ -111,25 +111,25 @@ func (s *State) Jump(j Jump) error {
 		return err
 	}
 	s.base += to - s.index
-	s.index, s.floor, s.restored = to, to, to
+	s.index, s.floor, s.restoreFloor = to, to, to
 	s.blocked = s.held
 	s.ready.Scan(func(d due) bool { // none of them can be granted any more
 		s.touch(d.key)
 		return true
 	})
-	s.settle()
+	s.updateReady()
 	return nil
 }
 
-// RestoreFloor is the floor that the newest jump has set: what has a token or
-// ticket at or below it is from before. 0: the index has never jumped.
-func (s *State) RestoreFloor() uint64 { return s.restored }
+// RestoreFloor returns the floor that the newest jump has set, or 0 if the index has never jumped. Tokens and tickets
+// up to it are from before that jump.
+func (s *State) RestoreFloor() uint64 { return s.restoreFloor }
 
-// before says that a token or ticket is from before the newest jump.
-func (s *State) before(number uint64) bool { return number != 0 && number <= s.restored }
+// before reports whether a token or ticket is from before the newest jump.
+func (s *State) before(number uint64) bool { return number != 0 && number <= s.restoreFloor }
 
-// holder finds a holder who still is one: not from before a jump.
-func (s *State) holder(l *Lease, token uint64) *Holder {
+// holderSinceJump returns the holder of l with this token. It returns nil if there is none, or if a jump has ended it.
+func (s *State) holderSinceJump(l *Lease, token uint64) *Holder {
 	if s.before(token) {
 		return nil
 	}
@@ -159,27 +159,27 @@ func (s *State) asGrace(l *Lease) *Lease {
 	return &shown
 }
 
-// whyOver is why a wait is over: that it is has been found already.
-func (s *State) whyOver(w *Waiter) fsmpb.Reason {
+// whyWaitEnded returns the reason for a wait that the caller already knows to have ended: a jump, or else its timeout.
+func (s *State) whyWaitEnded(w *Waiter) fsmpb.Reason {
 	if s.before(w.Ticket) {
 		return fsmpb.Reason_REASON_RESTORED
 	}
 	return fsmpb.Reason_REASON_TIMEOUT
 }
 
-// waitsRestored says that there are waiters from before a jump.
-func (s *State) waitsRestored() bool {
+// hasWaitersBeforeJump reports whether any waiter is from before the newest jump.
+func (s *State) hasWaitersBeforeJump() bool {
 	ticket, _, ok := s.tickets.Min()
 	return ok && s.before(ticket)
 }
 
-// dropRestored ends waits from before a jump in the order of their tickets, so
-// many at most, and says how many more it could have ended.
-func (s *State) dropRestored(most int) (left int) {
-	for left = most; left > 0 && s.waitsRestored(); left-- {
+// dropWaitersBeforeJump removes up to limit waiters from before the newest jump, in the order of their tickets. It
+// returns the unused part of limit.
+func (s *State) dropWaitersBeforeJump(limit int) (remaining int) {
+	for remaining = limit; remaining > 0 && s.hasWaitersBeforeJump(); remaining-- {
 		ticket, name, _ := s.tickets.Min()
 		w, _ := s.waiters.Get(waiterAt(name, ticket))
 		s.leave(w, fsmpb.Reason_REASON_RESTORED)
 	}
-	return left
+	return remaining
 }

@@ -150,7 +150,7 @@ func TestP5_TokensFromBeforeAJump(t *testing.T) {
 	if o := mustApply(t, s, 20, acquireOf("ended", "i", 1000)); o.Token <= s.RestoreFloor() || o.PreviousToken != 0 {
 		t.Errorf("acquire of a free name: %v, floor %d", o, s.RestoreFloor())
 	}
-	if l, ok := s.Lease("plain"); !ok || l.Live() || l.GraceUntilMS != 1000 {
+	if l, ok := s.Lease("plain"); !ok || l.HasHolders() || l.GraceUntilMS != 1000 {
 		t.Errorf("a lease from before is shown as %+v", l)
 	}
 	for _, c := range []struct {

@@ -46,12 +46,12 @@ func laneKey(principal, key string) shortKey {
 // NamesLane says whether a request of the command has the key of a lane. Only then does
 // Command.OpenLanes make a difference.
 func NamesLane(c *fsmpb.Command) bool {
-	names := func(r *fsmpb.Request) bool { return sequenceOf(r.GetKey()) != 0 }
-	return names(c.GetAcquire().GetRequest()) || names(c.GetRelease().GetRequest()) ||
-		names(c.GetCancel().GetRequest()) || names(c.GetWrite().GetRequest()) ||
-		names(c.GetDeletePrefix().GetRequest()) || names(c.GetUnblock().GetRequest()) || names(c.GetBackupSaved().GetRequest()) ||
-		slices.ContainsFunc(c.GetWrites().GetWrites(), func(w *fsmpb.Write) bool { return names(w.GetRequest()) }) ||
-		slices.ContainsFunc(c.GetReleases().GetReleases(), func(r *fsmpb.Release) bool { return names(r.GetRequest()) })
+	namesLane := func(r *fsmpb.Request) bool { return sequenceOf(r.GetKey()) != 0 }
+	return namesLane(c.GetAcquire().GetRequest()) || namesLane(c.GetRelease().GetRequest()) ||
+		namesLane(c.GetCancel().GetRequest()) || namesLane(c.GetWrite().GetRequest()) ||
+		namesLane(c.GetDeletePrefix().GetRequest()) || namesLane(c.GetUnblock().GetRequest()) || namesLane(c.GetBackupSaved().GetRequest()) ||
+		slices.ContainsFunc(c.GetWrites().GetWrites(), func(w *fsmpb.Write) bool { return namesLane(w.GetRequest()) }) ||
+		slices.ContainsFunc(c.GetReleases().GetReleases(), func(r *fsmpb.Release) bool { return namesLane(r.GetRequest()) })
 }
 
 // lane is what the state has for the lane that a request names.
@@ -83,9 +83,13 @@ func (l lane) record(id *fsmpb.Request) *fsmpb.RequestRecord {
 // passed says that the lane has gone on to a later request.
 func (l lane) passed() bool { return l.latest != "" && l.latest.sequence() > l.sequence }
 
-// replaces says whether the request may take the place of the lane's latest one. That one keeps
-// its record while it waits in a queue: only a client that breaks the rules goes on before.
-func (l lane) replaces() bool {
+// canReplaceLatest reports whether the request may replace the lane's record. The lane must be open, the request must
+// have a greater sequence number than the recorded one, and the recorded request must not be waiting in a queue. A
+// waiter's goneMS is always 0, so only such a record has to be unpacked to check that.
+//
+// A waiter can't be replaced because it needs its record. Only a client that breaks the rules of lanes sends a new
+// request while the last one waits.
+func (l lane) canReplaceLatest() bool {
 	return l.latest != "" && l.latest.sequence() < l.sequence &&
 		(l.latest.goneMS() != 0 || l.latest.record().Outcome.Code != fsmpb.Code_CODE_QUEUED)
 }
@@ -93,7 +97,7 @@ func (l lane) replaces() bool {
 // enterLane makes a new record that of its request's lane, if it can be. It returns where to keep it.
 func (s *State) enterLane(r *fsmpb.RequestRecord) shortKey {
 	switch l := s.laneOf(r.Principal, r.Request); {
-	case l.replaces():
+	case l.canReplaceLatest():
 		// The lane refuses the earlier requests for as long as their own records would have stayed.
 		if r.KeepUntilMs = l.latest.goneMS(); r.KeepUntilMs == 0 {
 			r.KeepUntilMs = max(l.latest.record().KeepUntilMs, s.clockMS+KeepRequestMS)
@@ -116,5 +120,5 @@ func laneGoneMS(r *fsmpb.RequestRecord) uint64 {
 // that it replaces, or that refuses it.
 func (s *State) HasLane(principal string, id *fsmpb.Request) bool {
 	l := s.laneOf(principal, id)
-	return l.replaces() || l.passed()
+	return l.canReplaceLatest() || l.passed()
 }

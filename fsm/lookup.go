@@ -8,10 +8,10 @@ import (
 
 // Remembered is the outcome under a request's key, whatever its digest; nil: there is none.
 func (s *State) Remembered(principal string, id *fsmpb.Request) *fsmpb.Outcome {
-	if !remembered(id) {
+	if !hasIdempotencyKey(id) {
 		return nil
 	}
-	return s.request(principal, id).GetOutcome()
+	return s.findRequest(principal, id).GetOutcome()
 }
 
 // RememberedByPrefix lists the outcomes of a principal's requests to the path of id, whose keys begin
@@ -22,8 +22,8 @@ func (s *State) RememberedByPrefix(principal string, id *fsmpb.Request, limit in
 		if limit < 0 || !strings.HasPrefix(key.long(), id.Key) {
 			return false
 		}
-		if all := r.record(); all.Principal == principal && all.Request.GetPath() == id.Path {
-			outcomes = append(outcomes, all.Outcome)
+		if record := r.record(); record.Principal == principal && record.Request.GetPath() == id.Path {
+			outcomes = append(outcomes, record.Outcome)
 		}
 		return true
 	})
@@ -33,18 +33,18 @@ func (s *State) RememberedByPrefix(principal string, id *fsmpb.Request, limit in
 // RememberedFor lists the principals that have a record of this request's key and path. It looks at
 // no more than limit records under the key itself, and as many of the key's lane.
 func (s *State) RememberedFor(id *fsmpb.Request, limit int) (principals []string) {
-	if !remembered(id) {
+	if !hasIdempotencyKey(id) {
 		return nil
 	}
 	for _, prefix := range []shortKey{requestKey("", id), laneKey("", id.Key)} {
-		left := limit
+		remaining := limit
 		s.requests.Ascend(prefix, func(key shortKey, r request) bool {
-			if left == 0 || !strings.HasPrefix(string(key), string(prefix)) {
+			if remaining == 0 || !strings.HasPrefix(string(key), string(prefix)) {
 				return false
 			}
-			left--
-			if all := r.record(); all.Request.GetKey() == id.Key && all.Request.GetPath() == id.Path {
-				principals = append(principals, all.Principal)
+			remaining--
+			if record := r.record(); record.Request.GetKey() == id.Key && record.Request.GetPath() == id.Path {
+				principals = append(principals, record.Principal)
 			}
 			return true
 		})
@@ -58,12 +58,16 @@ func (h *Holder) AcquireKey() string {
 	return key
 }
 
-// Taken is the outcome lease_held that an acquire of one slot would get now. Nil: the lease is
-// free or shared, or its holder is overdue.
-func (s *State) Taken(name string) *fsmpb.Outcome {
+// LeaseHeldOutcome returns the lease_held refusal that an exclusive acquire would get now. It returns nil if only
+// applying the acquire can tell the outcome, which is so in three cases:
+//
+//   - The lease has holders, and is shared (Slots is not 1).
+//   - The lease has holders, but all of them have expired (there is no oldest live token).
+//   - The lease can be granted now.
+func (s *State) LeaseHeldOutcome(name string) *fsmpb.Outcome {
 	l, ok := s.leases.Get(name)
-	if ok && l.Live() && (l.Slots != 1 || l.oldest(s.clockMS) == 0) || s.Free(&fsmpb.Acquire{Name: name}) {
+	if ok && l.HasHolders() && (l.Slots != 1 || l.oldestLiveToken(s.clockMS) == 0) || s.CanGrant(&fsmpb.Acquire{Name: name}) {
 		return nil
 	}
-	return s.taken(name)
+	return s.leaseHeld(name)
 }

@@ -45,8 +45,8 @@ func TestP12_CrossingsLeaveNothingStuck(t *testing.T) {
 		}
 		// Nothing is left when all times are over.
 		x.advance(crossingMS * 1000)
-		if c := x.s.Counts(); c.Held != 0 || c.Waiters != 0 || x.s.Ready() != 0 || len(x.owns) != 0 {
-			x.fail("in the end: %+v, %d ready, held %v", c, x.s.Ready(), x.owns)
+		if c := x.s.Counts(); c.Held != 0 || c.Waiters != 0 || x.s.GrantableCount() != 0 || len(x.owns) != 0 {
+			x.fail("in the end: %+v, %d ready, held %v", c, x.s.GrantableCount(), x.owns)
 		}
 	}
 	if granted < 1500 || cancelled < 1000 {
@@ -166,7 +166,7 @@ func (x *crossing) advance(nowMS uint64) {
 			return
 		}
 	}
-	x.fail("after a hundred Advances something is still due, %d can be granted", x.s.Ready())
+	x.fail("after a hundred Advances something is still due, %d can be granted", x.s.GrantableCount())
 }
 
 func (x *crossing) check() {

@@ -83,7 +83,7 @@ func TestP14_WhateverEndsALeaseTwice(t *testing.T) {
 			}
 		}
 		outcomes[told] = true
-		if h, ok := straight.Lease("db"); !ok || h.Live() && h.First().Token == token {
+		if h, ok := straight.Lease("db"); !ok || h.HasHolders() && h.FirstToExpire().Token == token {
 			t.Fatalf("order %v: the lease is still there", order)
 		}
 	})

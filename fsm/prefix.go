@@ -21,7 +21,9 @@ func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outco
 		return nil, invalid("prefix")
 	case c.Limit == 0 || c.Limit > MaxDeletionLimit:
 		return nil, invalid("limit")
-	case c.AsOf > s.index, c.AsOf != 0 && c.AsOf < s.restored: // a restore brings back keys with old versions
+	// AsOf must be neither in the future, nor from before the last jump (restoreFloor is the index to which that led).
+	// A restore brings back keys with their old versions, so they would not count as written after such an AsOf.
+	case c.AsOf > s.index, c.AsOf != 0 && c.AsOf < s.restoreFloor:
 		return nil, invalid("as_of")
 	}
 	d := &fsmpb.Deletion{AsOf: cmp.Or(c.AsOf, s.index)}
@@ -49,7 +51,8 @@ func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outco
 // deletePrefix deletes values without a token. Each key keeps its watermark (P5) and its owner
 // (P16), so the same tokens can write it as before.
 func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
-	if o, _ := s.repeated(c.Principal, c.Request); o != nil {
+	// checkRetry returns nil for a new request. Otherwise it returns the remembered outcome, or a refusal.
+	if o, _ := s.checkRetry(c.Principal, c.Request); o != nil {
 		return o
 	}
 	keys, o := s.PlanDeletion(c)
@@ -59,7 +62,7 @@ func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
 		deleted := &Key{Key: name, Lease: lease, Watermark: k.Watermark}
 		s.keepOwner(deleted)
 		s.replaceKey(name, k, deleted)
-		s.event(Event{Kind: EventDeleted, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: lease})
+		s.emit(Event{Kind: EventDeleted, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: lease})
 	}
 	s.remember(c.Principal, c.Request, o, false)
 	return o

@@ -33,17 +33,16 @@ func newWaiterTree() table.Tree[*Waiter] {
 	return table.NewTree(before)
 }
 
-// Waiters lists those of a name in the order in which they will be granted, at
-// most limit.
-func (s *State) Waiters(name string, limit int) (ws []*Waiter) {
+// Waiters returns up to limit waiters of a lease, in the order in which they will be granted.
+func (s *State) Waiters(name string, limit int) (waiters []*Waiter) {
 	s.waiters.Ascend(waiterAt(name, 0), func(w *Waiter) bool {
-		if w.Acquire.Name != name || len(ws) == limit {
+		if w.Acquire.Name != name || len(waiters) == limit {
 			return false
 		}
-		ws = append(ws, w)
+		waiters = append(waiters, w)
 		return true
 	})
-	return ws
+	return waiters
 }
 
 // Waiter is the one with this ticket, if it still waits for the name.
@@ -51,8 +50,8 @@ func (s *State) Waiter(name string, ticket uint64) (*Waiter, bool) {
 	return s.waiters.Get(waiterAt(name, ticket))
 }
 
-// AllWaiters walks all waiters until see returns false.
-func (s *State) AllWaiters(see func(*Waiter) bool) { s.waiters.Scan(see) }
+// AllWaiters calls visit for each waiter of each lease, until visit returns false.
+func (s *State) AllWaiters(visit func(*Waiter) bool) { s.waiters.Scan(visit) }
 
 // QueueLength is how many wait for the name.
 func (s *State) QueueLength(name string) int {
@@ -60,8 +59,8 @@ func (s *State) QueueLength(name string) int {
 	return q.length
 }
 
-// Ready is how many names have a waiter that an Advance can grant.
-func (s *State) Ready() int { return s.ready.Len() }
+// GrantableCount returns how many leases have a waiter that an Advance can grant now.
+func (s *State) GrantableCount() int { return s.ready.Len() }
 
 func waiterAt(name string, ticket uint64) *Waiter {
 	return &Waiter{Ticket: ticket, Acquire: &fsmpb.Acquire{Name: name}}
@@ -107,23 +106,23 @@ func (s *State) touch(name string) {
 	}
 }
 
-// settle brings ready up to date with the names that were touched. It changes
-// nothing that replicas could see: what it finds follows from the rest.
-func (s *State) settle() {
+// updateReady brings State.ready up to date for the leases that were touched, and drops their queues if those are
+// empty. It changes only derived data, so it does not affect the state digest.
+func (s *State) updateReady() {
 	for _, name := range s.touched {
 		q, ok := s.queues.Get(name)
 		if !ok {
 			continue
 		}
-		was := q.ready
+		wasReady := q.ready // the ticket that was listed so far, or 0
 		q.ready = 0
 		if w := s.head(name); w != nil && !s.before(w.Ticket) && s.fits(name, w.Acquire) {
 			q.ready = w.Ticket
 		}
-		if was != q.ready && was != 0 {
-			s.ready.Delete(due{was, dueGrant, name, 0})
+		if wasReady != q.ready && wasReady != 0 {
+			s.ready.Delete(due{wasReady, dueGrant, name, 0})
 		}
-		if was != q.ready && q.ready != 0 {
+		if wasReady != q.ready && q.ready != 0 {
 			s.ready.Set(due{q.ready, dueGrant, name, 0})
 		}
 		if q.length == 0 {
@@ -157,14 +156,16 @@ func (s *State) fits(name string, c *fsmpb.Acquire) bool {
 		return true
 	case l.GraceUntilMS != 0 || s.before(l.firstToken()):
 		return false
-	case !l.Live():
+	case !l.HasHolders():
 		return true
 	}
 	return l.Slots == slotsOf(c) && l.Used()+takeOf(c) <= l.Slots
 }
 
-// Free says whether the request would be granted at once.
-func (s *State) Free(c *fsmpb.Acquire) bool { return s.QueueLength(c.Name) == 0 && s.fits(c.Name, c) }
+// CanGrant reports whether the request would be granted without waiting.
+func (s *State) CanGrant(c *fsmpb.Acquire) bool {
+	return s.QueueLength(c.Name) == 0 && s.fits(c.Name, c)
+}
 
 func slotsOf(c *fsmpb.Acquire) uint64 { return max(c.Slots, 1) }
 func takeOf(c *fsmpb.Acquire) uint64  { return max(c.Take, 1) }
@@ -179,9 +180,11 @@ func (s *State) enqueue(c *fsmpb.Acquire) *fsmpb.Outcome {
 	return o
 }
 
-// requeue is for a waiter that came back: it stands where it stood, and waits
-// for as long as it says now.
-func (s *State) requeue(c *fsmpb.Acquire, o *fsmpb.Outcome) *fsmpb.Outcome {
+// resumeWait handles the retry of a queued acquire, whose remembered outcome is o. The waiter keeps its place, its
+// timeout starts again with the retry's WaitMs, and resumeWait returns o.
+//
+// If the retry's WaitMs is 0, the wait times out immediately, and resumeWait returns the lease_held refusal.
+func (s *State) resumeWait(c *fsmpb.Acquire, o *fsmpb.Outcome) *fsmpb.Outcome {
 	w, ok := s.waiters.Get(waiterAt(c.Name, o.Ticket))
 	if !ok {
 		return o
@@ -195,15 +198,15 @@ func (s *State) requeue(c *fsmpb.Acquire, o *fsmpb.Outcome) *fsmpb.Outcome {
 	return o
 }
 
-// dropOverdue takes those out of a queue whose wait is over, up to the first
-// whose is not: a head is looked at only after this.
-func (s *State) dropOverdue(name string) {
+// dropEndedWaits removes waiters from the front of a queue as long as they have timed out or are from before a jump. It
+// must be called before the head is considered for a grant.
+func (s *State) dropEndedWaits(name string) {
 	for {
 		w := s.head(name)
 		if w == nil || w.UntilMS > s.clockMS && !s.before(w.Ticket) {
 			return
 		}
-		s.leave(w, s.whyOver(w))
+		s.leave(w, s.whyWaitEnded(w))
 	}
 }
 
@@ -213,11 +216,11 @@ func (s *State) leave(w *Waiter, why fsmpb.Reason) *fsmpb.Outcome {
 	o := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: w.Acquire.Name}
 	switch why {
 	case fsmpb.Reason_REASON_TIMEOUT:
-		o = s.taken(w.Acquire.Name)
+		o = s.leaseHeld(w.Acquire.Name)
 	case fsmpb.Reason_REASON_RESTORED:
 		o.Reason = why
 	}
-	s.decide(w.Acquire.Principal, w.Acquire.Request, o, s.clockMS+KeepRequestMS)
+	s.updateOutcome(w.Acquire.Principal, w.Acquire.Request, o, s.clockMS+KeepRequestMS)
 	s.queueEvent(EventDequeued, w, why, o)
 	return o
 }
@@ -231,13 +234,13 @@ func (s *State) queueEvent(kind EventKind, w *Waiter, why fsmpb.Reason, o *fsmpb
 	if o != nil {
 		e.Decided = &Decision{string(w.requestKey()), o, c}
 	}
-	s.event(e)
+	s.emit(e)
 }
 
 // grantHead grants the head of a queue if there is room for it, and nobody else:
 // an entry grants one (P2, P12).
 func (s *State) grantHead(name string) {
-	s.dropOverdue(name)
+	s.dropEndedWaits(name)
 	w := s.head(name)
 	if w == nil || !s.fits(name, w.Acquire) {
 		return
@@ -251,22 +254,25 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 	switch {
 	case !nameOK(c.Name):
 		return invalid("name")
-	case !remembered(c.Request):
+	case !hasIdempotencyKey(c.Request):
 		return invalid("request")
 	}
-	s.endDue(c.Name)
+	s.expireDue(c.Name) // removes the lease's expired holders
 	defer s.grantHead(c.Name)
 	o := &fsmpb.Outcome{Name: c.Name}
-	r := s.request(c.Principal, c.Request)
+	r := s.findRequest(c.Principal, c.Request) // the remembered acquire, or nil
 	switch {
 	case r == nil && c.Attempt != 0:
 		return o // the leader's own, of what is forgotten
-	case r == nil && (!s.usable(c.Request) || s.laneOf(c.Principal, c.Request).passed()):
+	// The acquire is not remembered. Also, its idempotency key is outside its time of validity, or its lane has moved
+	// on to a later request.
+	case r == nil && (!s.idempotencyKeyUsable(c.Request) || s.laneOf(c.Principal, c.Request).passed()):
 		return keyExpired() // what it has, if it has anything, cannot be found by it
 	case r == nil:
-		// It has overtaken its acquire, which will find this.
-		done := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: c.Name}
-		s.remember(c.Principal, &fsmpb.Request{Key: c.Request.Key, Path: c.Request.Path, UntilMs: c.Request.UntilMs}, done, false)
+		// The cancel has arrived before its acquire. Remember the acquire as cancelled, so that it is refused when it
+		// arrives.
+		cancelled := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: c.Name}
+		s.remember(c.Principal, &fsmpb.Request{Key: c.Request.Key, Path: c.Request.Path, UntilMs: c.Request.UntilMs}, cancelled, false)
 		o.Cancelled = true
 		return o
 	case c.Attempt != 0 && r.Attempt > c.Attempt:
@@ -286,9 +292,11 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 			break
 		}
 		granted := r.Outcome.Token == r.Outcome.Index // the outcome of a write or a release can name a live token, too
-		if h := s.canWrite(l, r.Outcome.Token); h != nil && granted && s.retire(l, h) {
-			done := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: c.Name, Token: h.Token}
-			s.decide(c.Principal, c.Request, done, s.clockMS+KeepRequestMS)
+		// If the request was a grant whose token is still on record, release that token. releaseHolder returns false if
+		// the holder had already expired, and the acquire then does not count as cancelled.
+		if h := s.canWrite(l, r.Outcome.Token); h != nil && granted && s.releaseHolder(l, h) {
+			cancelled := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: c.Name, Token: h.Token}
+			s.updateOutcome(c.Principal, c.Request, cancelled, s.clockMS+KeepRequestMS)
 			o.Cancelled = true
 		}
 	}

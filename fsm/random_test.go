@@ -243,14 +243,14 @@ func compareWithModel(t rapid.TB, s *State, m *model.Machine) {
 			t.Fatalf("lease %s: got %+v, want %+v", name, l, want)
 		}
 		shown, _ := s.Lease(name)
-		if shown.GraceUntilMS != m.GraceUntil(want) || shown.GraceUntilMS != 0 && m.GraceUntil(want) != want.GraceUntilMS && shown.Live() {
+		if shown.GraceUntilMS != m.GraceUntil(want) || shown.GraceUntilMS != 0 && m.GraceUntil(want) != want.GraceUntilMS && shown.HasHolders() {
 			t.Fatalf("lease %s: shown as %+v, grace until %d wanted", name, shown, m.GraceUntil(want))
 		}
 	}
 	compareQueues(t, s, m)
 	for id, want := range m.Requests {
-		r := s.request(id.Principal, &fsmpb.Request{Path: id.Path, Key: id.Key})
-		if r == nil || r.GoneMs != want.GoneMS || r.Attempt != want.Attempt || (r.Sequence != 0) != want.InLane() || !proto.Equal(r.Outcome, kept(want.Outcome)) {
+		r := s.findRequest(id.Principal, &fsmpb.Request{Path: id.Path, Key: id.Key})
+		if r == nil || r.GoneMs != want.GoneMS || r.Attempt != want.Attempt || (r.Sequence != 0) != want.InLane() || !proto.Equal(r.Outcome, outcomeToStore(want.Outcome)) {
 			t.Fatalf("request %v: got %+v, want %+v", id, r, want)
 		}
 	}
@@ -271,10 +271,10 @@ func requestsOf(s *State) map[string]bool {
 	s.requests.Scan(func(_ shortKey, kept request) bool {
 		r := kept.record()
 		if r.Asked == nil {
-			all[r.Request.Key+string(askedBy(r.Principal, r.Request)[:whoseBytes])] = true
+			all[r.Request.Key+string(askedBy(r.Principal, r.Request)[:senderHashBytes])] = true
 		}
 		for i := range len(r.Asked) / askedBytes {
-			if whose := r.Asked[i*askedBytes:][:whoseBytes]; !bytes.Equal(whose, make([]byte, whoseBytes)) {
+			if whose := r.Asked[i*askedBytes:][:senderHashBytes]; !bytes.Equal(whose, make([]byte, senderHashBytes)) {
 				all[KeyInEntry(r.Request.Key, i, r.Request.UntilMs)+string(whose)] = true
 			}
 		}
@@ -324,9 +324,9 @@ func compareQueues(t rapid.TB, s *State, m *model.Machine) {
 		t.Fatalf("%d wait, want %d", got, waiters)
 	}
 	for _, w := range m.Ready() {
-		ready = append(ready, due{at: w.Ticket, of: dueGrant, key: w.Acquire.Name})
+		ready = append(ready, due{at: w.Ticket, kind: dueGrant, key: w.Acquire.Name})
 	}
-	if got := s.ready.Items(); !slices.Equal(got, ready) || s.Ready() != len(ready) {
+	if got := s.ready.Items(); !slices.Equal(got, ready) || s.GrantableCount() != len(ready) {
 		t.Fatalf("heads that can be granted: %v, want %v", got, ready)
 	}
 	at, any := s.NextExpiryMS()

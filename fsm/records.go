@@ -51,18 +51,20 @@ type Grant struct {
 	requestKey shortKey // of the remembered request that acquired it; "": none that lives as long
 }
 
-// ExpiresInMS is what is left of the holder's time; 0 if it is over.
-func (h *Holder) ExpiresInMS(clockMS uint64) uint64 { return left(h.DeadlineMS, clockMS) }
+// ExpiresInMS returns the time until the holder expires, or 0 if it has expired.
+func (h *Holder) ExpiresInMS(clockMS uint64) uint64 { return remainingMS(h.DeadlineMS, clockMS) }
 
-func left(untilMS, clockMS uint64) uint64 { return max(untilMS, clockMS) - clockMS }
+// remainingMS returns the time from clockMS to untilMS, or 0 if untilMS has passed.
+func remainingMS(untilMS, clockMS uint64) uint64 { return max(untilMS, clockMS) - clockMS }
 
-// Live says whether the lease has holders, be it that their time is over.
-func (l *Lease) Live() bool { return len(l.Holders) > 0 }
+// HasHolders reports whether the lease has any holders. It does not check their deadlines: an expired holder counts
+// until a later entry removes it.
+func (l *Lease) HasHolders() bool { return len(l.Holders) > 0 }
 
 // principal is whose the lease is, or was last; of several holders, that of the first.
 func (l *Lease) principal() string {
 	switch {
-	case l.Live():
+	case l.HasHolders():
 		return l.Holders[0].Principal
 	case l.former != nil:
 		return l.former.Principal
@@ -80,14 +82,14 @@ func (l *Lease) Used() (n uint64) {
 
 // firstToken is the oldest of the holders'; 0: there is none.
 func (l *Lease) firstToken() uint64 {
-	if l.Live() {
+	if l.HasHolders() {
 		return l.Holders[0].Token
 	}
 	return 0
 }
 
-// First is the holder that ends first; nil if there is none.
-func (l *Lease) First() (first *Holder) {
+// FirstToExpire returns the holder with the earliest deadline, or nil if there are no holders.
+func (l *Lease) FirstToExpire() (first *Holder) {
 	for _, h := range l.Holders {
 		if first == nil || h.DeadlineMS < first.DeadlineMS {
 			first = h
@@ -96,8 +98,8 @@ func (l *Lease) First() (first *Holder) {
 	return first
 }
 
-// oldest is the oldest token whose time is not over; 0: there is none.
-func (l *Lease) oldest(clockMS uint64) uint64 {
+// oldestLiveToken returns the token of the oldest holder that has not expired, or 0 if there is none.
+func (l *Lease) oldestLiveToken(clockMS uint64) uint64 {
 	for _, h := range l.Holders {
 		if h.DeadlineMS > clockMS {
 			return h.Token
@@ -134,12 +136,13 @@ func (l *Lease) onRecord(token, clockMS uint64) *Holder {
 }
 
 func (l *Lease) formerOnRecord() bool {
-	return l.Slots == 1 && !l.Live() && l.former != nil && l.ended == fsmpb.Reason_REASON_EXPIRED
+	return l.Slots == 1 && !l.HasHolders() && l.former != nil && l.ended == fsmpb.Reason_REASON_EXPIRED
 }
 
-// previous is the token issued last for the name; 0: none on record.
-func (l *Lease) previous(clockMS uint64) uint64 {
-	if l.Live() || clockMS < l.goneMS {
+// previousToken returns the token that a new grant reports as the lease's previous one. That is LastToken, unless the
+// lease has no holders and the time to remove its record has come. Then it is 0, as if the record had been removed.
+func (l *Lease) previousToken(clockMS uint64) uint64 {
+	if l.HasHolders() || clockMS < l.goneMS {
 		return l.LastToken
 	}
 	return 0
@@ -152,16 +155,17 @@ func (l Lease) withHolder(h *Holder) *Lease {
 	return &l
 }
 
-// replacing is the lease with another version of one of its holders.
-func (l Lease) replacing(h *Holder) *Lease {
+// withReplacedHolder returns a copy of the lease in which h replaces the holder with the same token.
+func (l Lease) withReplacedHolder(h *Holder) *Lease {
 	l.Holders = slices.Clone(l.Holders)
 	i, _ := slices.BinarySearchFunc(l.Holders, h.Token, byToken)
 	l.Holders[i] = h
 	return &l
 }
 
-// without is the lease after one of its holders has ended.
-func (l Lease) without(h *Holder, why fsmpb.Reason, goneMS uint64) *Lease {
+// withoutHolder returns a copy of the lease in which h is no longer among the holders, but is the former holder. why is
+// the reason why h ended, and goneMS is when to remove the lease's record if it has no holders.
+func (l Lease) withoutHolder(h *Holder, why fsmpb.Reason, goneMS uint64) *Lease {
 	kept := make([]*Holder, 0, len(l.Holders))
 	for _, other := range l.Holders {
 		if other.Token != h.Token {

@@ -28,7 +28,7 @@ func (r *Replica) Apply(raftIndex, term uint64, c *fsmpb.Command) (*fsmpb.Outcom
 	if err != nil {
 		return nil, nil, err
 	}
-	r.note(r.Index(), r.Digest())
+	r.storeDigest(r.Index(), r.Digest())
 	return o, events, nil
 }
 
@@ -42,7 +42,7 @@ func (r *Replica) Tick() *fsmpb.Command {
 	return &fsmpb.Command{Op: &fsmpb.Command_Tick{Tick: t}}
 }
 
-func (r *Replica) note(index, digest uint64) {
+func (r *Replica) storeDigest(index, digest uint64) {
 	d := &r.digests[index%uint64(len(r.digests))]
 	d.index, d.digest = index, digest
 }

@@ -11,7 +11,7 @@ import (
 func TestP14_DigestRing(t *testing.T) {
 	r := NewReplica(New())
 	for i := uint64(1); i <= 1<<17; i++ {
-		r.note(i, i*7)
+		r.storeDigest(i, i*7)
 	}
 	if err := r.compare(&fsmpb.Tick{DigestVersion: DigestVersion, DigestIndex: 1 << 17, Digest: 7 << 17}); err != nil {
 		t.Fatalf("equal digests: %v", err)

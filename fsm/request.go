@@ -24,26 +24,28 @@ const sequenceTag = 7<<3 | byte(protowire.VarintType)
 
 // requestEncoder has the memory that encoding a request needs, to use it again.
 type requestEncoder struct {
-	part fsmpb.RequestRecord
+	rest fsmpb.RequestRecord // the part of the record that is encoded with protobuf
 	id   fsmpb.Request
 	buf  [1024]byte
 }
 
 func (e *requestEncoder) encode(key shortKey, r *fsmpb.RequestRecord) request {
-	e.part = fsmpb.RequestRecord{Attempt: r.Attempt, Outcome: r.Outcome, Asked: r.Asked, KeepUntilMs: r.KeepUntilMs}
-	if r.Sequence != 0 || unusual(r.Request.Key, r.Request.Path, r.Principal) {
-		e.part.Request, e.part.Principal = r.Request, r.Principal
+	e.rest = fsmpb.RequestRecord{Attempt: r.Attempt, Outcome: r.Outcome, Asked: r.Asked, KeepUntilMs: r.KeepUntilMs}
+	// Store the principal, path and idempotency key only if they can't be recovered from the request key: if this is
+	// the record of a lane (it has a Sequence), or if the request key can't be split into its parts.
+	if r.Sequence != 0 || ambiguousKeyParts(r.Request.Key, r.Request.Path, r.Principal) {
+		e.rest.Request, e.rest.Principal = r.Request, r.Principal
 	} else {
 		e.id = fsmpb.Request{Digest: r.Request.Digest, UntilMs: r.Request.UntilMs}
-		e.part.Request = &e.id
+		e.rest.Request = &e.id
 	}
 	b := binary.LittleEndian.AppendUint64(e.buf[:0], r.GoneMs)
-	b = binary.LittleEndian.AppendUint64(b, requestDigest(r))
+	b = binary.LittleEndian.AppendUint64(b, requestRecordHash(r))
 	b = append(binary.LittleEndian.AppendUint32(b, uint32(len(key))), key...)
 	if r.Sequence != 0 {
 		b = protowire.AppendVarint(append(b, sequenceTag), r.Sequence)
 	}
-	b, err := proto.MarshalOptions{}.MarshalAppend(b, &e.part)
+	b, err := proto.MarshalOptions{}.MarshalAppend(b, &e.rest)
 	if err != nil {
 		panic(err) // all of it was decoded from the log
 	}
@@ -87,10 +89,11 @@ func (r request) record() *fsmpb.RequestRecord {
 // encoded appends the whole record. What is there twice is read from the rest.
 func (r request) encoded(b []byte) []byte {
 	short, rest := r.parts()
-	key, names, _ := strings.Cut(short.long(), "\x00")
-	path, principal, _ := strings.Cut(names, "\x00")
-	// The numbers are those of the fields in fsm.proto.
-	if r.sequence() == 0 && !unusual(key, path, principal) {
+	key, pathAndPrincipal, _ := strings.Cut(short.long(), "\x00")
+	path, principal, _ := strings.Cut(pathAndPrincipal, "\x00")
+	// The condition is the opposite of the one in encode. The numbers are field numbers from fsm.proto. In Request, 1
+	// is key and 2 is path. In RequestRecord, 1 is principal, 2 is request, and 5 is gone_ms.
+	if r.sequence() == 0 && !ambiguousKeyParts(key, path, principal) {
 		request := appendText(appendText(make([]byte, 0, 256), 1, key), 2, path)
 		b = appendText(appendText(b, 1, principal), 2, string(request))
 	}
@@ -108,35 +111,36 @@ func appendText(b []byte, field protowire.Number, text string) []byte {
 	return protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), text)
 }
 
-// unusual says that the key of a request, which joins these three, doesn't tell them apart. No API lets such
-// names through.
-func unusual(key, path, principal string) bool {
+// ambiguousKeyParts reports whether a part of a request key has control characters, so that the request key could not
+// be split into its parts again. The API lets no such request through.
+func ambiguousKeyParts(key, path, principal string) bool {
 	return HasControl(key) || HasControl(path) || HasControl(principal)
 }
 
-func remembered(r *fsmpb.Request) bool { return r != nil && r.Key != "" }
+func hasIdempotencyKey(r *fsmpb.Request) bool { return r != nil && r.Key != "" }
 
-// repeated looks up what was decided about this request before (P11). It
-// returns nil if the request is new, and key_reused if it is another request
-// under a key that was used. Otherwise the attempt is counted.
-func (s *State) repeated(principal string, id *fsmpb.Request) (o *fsmpb.Outcome, attempt uint64) {
+// checkRetry returns a nil outcome if the request is new and should be applied. For a retry, it counts the attempt, and
+// returns the remembered outcome and the attempt's number (P11). It returns the refusal key_reused if the idempotency
+// key was used for a different request, and key_expired if that key can't be used now.
+func (s *State) checkRetry(principal string, id *fsmpb.Request) (o *fsmpb.Outcome, attempt uint64) {
 	o = s.Decided(principal, id)
 	switch {
-	case o == nil && !s.usable(id):
+	case o == nil && !s.idempotencyKeyUsable(id):
 		return keyExpired(), 0
 	case o == nil, o.Code == fsmpb.Code_CODE_KEY_REUSED, o.Code == fsmpb.Code_CODE_KEY_EXPIRED:
 		return o, 0
 	}
-	r := s.request(principal, id)
+	r := s.findRequest(principal, id)
 	r.Attempt++
 	s.setRequest(recordKey(r), r)
 	return o, r.Attempt
 }
 
-// usable says whether a key that has no record may have one. Of those that servers make
-// none is valid for as long as clients' are kept: whoever makes one up must not be able
-// to have it kept for longer.
-func (s *State) usable(id *fsmpb.Request) bool {
+// idempotencyKeyUsable reports whether a new request may use id's idempotency key. That is always so if the key is
+// client-chosen, or if there is none. An expiring key must not have expired yet, and must expire within the next ten
+// minutes (KeepRequestMS). Without that limit, a client could make up an expiring key that is remembered for longer
+// than a client-chosen one.
+func (s *State) idempotencyKeyUsable(id *fsmpb.Request) bool {
 	until := id.GetUntilMs()
 	return until == 0 || id.Key == "" || s.clockMS < until && until <= s.clockMS+KeepRequestMS
 }
@@ -147,11 +151,11 @@ func keyExpired() *fsmpb.Outcome { return &fsmpb.Outcome{Code: fsmpb.Code_CODE_K
 // it is another request under a key that was used, and key_expired if nobody can tell
 // any more whether it is new.
 func (s *State) Decided(principal string, id *fsmpb.Request) *fsmpb.Outcome {
-	if !remembered(id) {
+	if !hasIdempotencyKey(id) {
 		return nil
 	}
 	l := s.laneOf(principal, id)
-	r := s.requestWith(l, principal, id)
+	r := s.findRequestWithLane(l, principal, id)
 	if r == nil && (id.UntilMs != 0 && id.UntilMs <= s.clockMS || l.passed()) {
 		return keyExpired()
 	}
@@ -165,26 +169,34 @@ func (s *State) Decided(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 	return r.Outcome
 }
 
-// kept is what must be kept of an outcome. Of a grant, the lease has the rest.
-func kept(o *fsmpb.Outcome) *fsmpb.Outcome {
+// outcomeToStore returns the part of an outcome that must be remembered. For a grant, that is only the index and the
+// token, because a retry finds the rest in the lease.
+func outcomeToStore(o *fsmpb.Outcome) *fsmpb.Outcome {
 	if granted := o.Take > 0; granted {
 		return &fsmpb.Outcome{Index: o.Index, Token: o.Token}
 	}
 	return o
 }
 
-// remember keeps the outcome of a request. live: it granted a lease or a place
-// in a queue, whose life the record shares. It returns the key of the record; "": none.
-func (s *State) remember(principal string, id *fsmpb.Request, o *fsmpb.Outcome, live bool) (key shortKey) {
-	if !remembered(id) || !lasting(o) {
+// remember stores the outcome of a new request, and sets the outcome's Index and Attempt. It returns the request key of
+// the record, or "" if it has stored nothing.
+//
+// holdsOrWaits says that the request was granted a lease or was queued. When the record is forgotten depends on it:
+//
+//   - A queued request is remembered for as long as it waits.
+//   - Any other request with an expiring idempotency key is forgotten once that key has expired.
+//   - With a client-chosen key, a grant is remembered for as long as its holder lasts, and any other outcome for ten
+//     minutes.
+func (s *State) remember(principal string, id *fsmpb.Request, o *fsmpb.Outcome, holdsOrWaits bool) (key shortKey) {
+	if !hasIdempotencyKey(id) || !worthRemembering(o) {
 		return ""
 	}
 	o.Index, o.Attempt = s.index, 1
-	r := &fsmpb.RequestRecord{Principal: principal, Request: id, Attempt: 1, Outcome: kept(o)}
+	r := &fsmpb.RequestRecord{Principal: principal, Request: id, Attempt: 1, Outcome: outcomeToStore(o)}
 	switch {
 	case id.UntilMs != 0 && o.Code != fsmpb.Code_CODE_QUEUED:
-		r.GoneMs = s.keepServerMade(id)
-	case !live:
+		r.GoneMs = s.expiringKeyGoneMS(id)
+	case !holdsOrWaits:
 		r.GoneMs = s.clockMS + KeepRequestMS
 	}
 	key = s.enterLane(r)
@@ -192,58 +204,66 @@ func (s *State) remember(principal string, id *fsmpb.Request, o *fsmpb.Outcome, 
 	return key
 }
 
-// lasting says that the outcome is of the request, and not of one attempt only.
-func lasting(o *fsmpb.Outcome) bool {
+// worthRemembering reports whether an outcome applies to all attempts of the request. The refusal of an invalid or
+// forbidden attempt applies only to that attempt.
+func worthRemembering(o *fsmpb.Outcome) bool {
 	return o.Code != fsmpb.Code_CODE_INVALID_REQUEST && o.Code != fsmpb.Code_CODE_FORBIDDEN
 }
 
-// keepServerMade is when the record of a key that a server made leaves: not before the
-// key has expired, so that a repetition finds one or the other (P11).
-func (s *State) keepServerMade(id *fsmpb.Request) uint64 {
+// expiringKeyGoneMS returns when to forget a request with an expiring idempotency key: when that key expires, but at
+// least 30 seconds (KeepServerMadeMS) from now. So a retry either finds the record or gets key_expired (P11).
+func (s *State) expiringKeyGoneMS(id *fsmpb.Request) uint64 {
 	return max(id.UntilMs, s.clockMS+KeepServerMadeMS)
 }
 
-// decide gives a request that waited, or was granted, its outcome. goneMS is as
-// in request; a key that the server made is forgotten sooner. It returns the key of the record; "": none.
-func (s *State) decide(principal string, id *fsmpb.Request, o *fsmpb.Outcome, goneMS uint64) shortKey {
-	r := s.request(principal, id)
+// updateOutcome replaces the outcome of a request that is already remembered, as when a waiter is granted or a grant is
+// cancelled. It returns the request key of the record, or "" if there is no record.
+//
+// goneMS is when to forget the request, or 0 to keep it for as long as its holder lasts. For an expiring idempotency
+// key, expiringKeyGoneMS decides instead.
+func (s *State) updateOutcome(principal string, id *fsmpb.Request, o *fsmpb.Outcome, goneMS uint64) shortKey {
+	r := s.findRequest(principal, id)
 	if r == nil {
 		return "" // a key that the server made, of a lease that has outlived it
 	}
 	o.Index, o.Attempt = s.index, r.Attempt
-	r.Outcome, r.GoneMs = kept(o), goneMS
+	r.Outcome, r.GoneMs = outcomeToStore(o), goneMS
 	if r.Request.UntilMs != 0 {
-		r.GoneMs = s.keepServerMade(r.Request)
+		r.GoneMs = s.expiringKeyGoneMS(r.Request)
 	}
 	key := recordKey(r)
 	s.setRequest(key, r)
 	return key
 }
 
-// finish starts the time of a record that lived as long as the lease with this
-// token.
-func (s *State) finish(key shortKey, token, goneMS uint64) {
-	was, ok := s.requests.Get(key)
-	if !ok || was.goneMS() != 0 {
+// startRetention sets the time at which an acquire is forgotten, once its holder has ended. key is the acquire's
+// request key, and token is the holder's. It does nothing if the record already has such a time, or if the record is no
+// longer that of this grant, as when a later request of the same lane has replaced it.
+func (s *State) startRetention(key shortKey, token, goneMS uint64) {
+	packed, ok := s.requests.Get(key)
+	if !ok || packed.goneMS() != 0 {
 		return
 	}
-	if r := was.record(); r.Outcome.Code == fsmpb.Code_CODE_OK && r.Outcome.Token == token {
+	if r := packed.record(); r.Outcome.Code == fsmpb.Code_CODE_OK && r.Outcome.Token == token {
 		r.GoneMs = goneMS
 		s.setRequest(key, r)
 	}
 }
 
-// request is what is remembered of this request; nil: nothing.
-func (s *State) request(principal string, id *fsmpb.Request) *fsmpb.RequestRecord {
-	return s.requestWith(s.laneOf(principal, id), principal, id)
+// findRequest returns the record of a request, or nil if the request is not remembered.
+func (s *State) findRequest(principal string, id *fsmpb.Request) *fsmpb.RequestRecord {
+	return s.findRequestWithLane(s.laneOf(principal, id), principal, id)
 }
 
-// requestWith is request for a caller that has looked up the lane.
-func (s *State) requestWith(l lane, principal string, id *fsmpb.Request) *fsmpb.RequestRecord {
+// findRequestWithLane is findRequest for a caller that has already looked up the request's lane. It tries the lane's
+// record, then a record of the request's own, and then the shared record of an entry's writes.
+func (s *State) findRequestWithLane(l lane, principal string, id *fsmpb.Request) *fsmpb.RequestRecord {
 	if r := l.record(id); r != nil {
 		return r
 	}
-	if l.sequence != 0 && s.besideLanes == 0 {
+	// A shortcut: this request names a lane, and no request that names a lane has a record of its own (outsideLanes
+	// counts those). So the other lookups would find nothing.
+	if l.sequence != 0 && s.outsideLanes == 0 {
 		return nil
 	}
 	if r, ok := s.requests.Get(requestKey(principal, id)); ok {
@@ -274,26 +294,27 @@ func (s *State) setRequest(key shortKey, record *fsmpb.RequestRecord) {
 			return // leaving is ordered by time and key, so the old record can stand for the new one there
 		}
 		if old.goneMS() != 0 {
-			s.leaving.Delete(old)
+			s.requestRemovals.Delete(old)
 		}
 	}
 	if r.goneMS() != 0 {
-		s.leaving.Set(r)
+		s.requestRemovals.Set(r)
 	}
 }
 
-// removeRequest takes one of those that are leaving.
-func (s *State) removeRequest(due request) {
-	r, _ := s.requests.Delete(due.key())
-	s.leaving.Delete(due)
+// removeRequest forgets a request that was found in requestRemovals.
+func (s *State) removeRequest(listed request) {
+	r, _ := s.requests.Delete(listed.key())
+	s.requestRemovals.Delete(listed)
 	s.sum -= r.hash()
 	s.countRequest(r.key(), -1)
 }
 
-func (s *State) countRequest(key shortKey, add int) {
-	s.use(key.principal(), 0, add)
+// countRequest updates the counters when a record is added (delta 1) or removed (delta -1).
+func (s *State) countRequest(key shortKey, delta int) {
+	s.addUse(key.principal(), 0, delta) // adds to the principal's counts: 0 leases, and delta requests
 	if strings.Contains(string(key), laneMark) {
-		s.besideLanes += add
+		s.outsideLanes += delta
 	}
 }
 
@@ -306,7 +327,7 @@ func RequestKey(principal string, id *fsmpb.Request) string {
 // in a queue, or else was granted; ok is false if it has nothing that a Cancel
 // would end.
 func (s *State) Attempt(principal string, id *fsmpb.Request) (attempt uint64, queued, ok bool) {
-	r := s.request(principal, id)
+	r := s.findRequest(principal, id)
 	if r == nil || !bytes.Equal(r.Request.Digest, id.Digest) {
 		return 0, false, false
 	}
@@ -318,8 +339,8 @@ func (s *State) Attempt(principal string, id *fsmpb.Request) (attempt uint64, qu
 // Remembers says whether the outcome of this request is known: then it is
 // answered even where a new one would be refused for want of room.
 func (s *State) Remembers(principal string, id *fsmpb.Request) bool {
-	if !remembered(id) {
+	if !hasIdempotencyKey(id) {
 		return false
 	}
-	return s.request(principal, id) != nil
+	return s.findRequest(principal, id) != nil
 }

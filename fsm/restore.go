@@ -42,8 +42,8 @@ func (s *State) restoreBegin(c *fsmpb.RestoreBegin) *fsmpb.Outcome {
 	return &fsmpb.Outcome{}
 }
 
-// staged is the staging with that id, if it is there and its time is not over.
-func (s *State) staged(id string) *staging {
+// activeStaging returns the staging if it has this id and has not timed out, and nil otherwise.
+func (s *State) activeStaging(id string) *staging {
 	if g := s.staging; g != nil && g.id == id && g.deadlineMS > s.clockMS {
 		return g
 	}
@@ -52,7 +52,7 @@ func (s *State) staged(id string) *staging {
 
 // restoreChunk adds keys to a staging; all, or none.
 func (s *State) restoreChunk(c *fsmpb.RestoreChunk) *fsmpb.Outcome {
-	g := s.staged(c.Id)
+	g := s.activeStaging(c.Id)
 	if g == nil {
 		return &fsmpb.Outcome{Code: fsmpb.Code_CODE_NOT_FOUND}
 	}
@@ -89,20 +89,23 @@ func (g *staging) put(k *Key) {
 	g.sum += k.digest()
 	g.dataBytes += k.bytes()
 	if !k.Present {
-		g.tombstones.Set(due{at: k.Watermark, of: dueTombstone, key: k.Key})
+		g.tombstones.Set(due{at: k.Watermark, kind: dueTombstone, key: k.Key})
 	}
 }
 
-// badBackupKey says what is wrong with a key that comes after another in a backup
-// taken at that index. Numbers above the index would not be below the floor that
-// the restore sets (P5). The key is restored under name.
-func badBackupKey(r *fsmpb.KeyRecord, name, last string, index uint64) string {
+// badBackupKey describes what is wrong with a key record of a backup, or returns "" if the record is valid. name is the
+// name to validate. It is r.Key, except that a key from before 0.1.0 may be about to get a new name. previousKey is the
+// key before this one in the backup.
+//
+// No token, version or watermark may exceed backupIndex. The restore raises the floor above backupIndex, and relies on
+// all these numbers being below the new floor (P5).
+func badBackupKey(r *fsmpb.KeyRecord, name, previousKey string, backupIndex uint64) string {
 	switch {
 	case !nameOK(name) || r.Lease != "" && !nameOK(r.Lease):
 		return "a key without a proper name, or of a lease without one"
-	case r.Key <= last:
+	case r.Key <= previousKey:
 		return "keys that are not in order"
-	case max(r.Version, r.Token, r.Watermark) > index:
+	case max(r.Version, r.Token, r.Watermark) > backupIndex:
 		return "a key with a number above its index"
 	case r.Watermark == 0 || r.Present != (r.Version != 0) || r.Present != (r.Token != 0):
 		return "a key with a number missing, or too many"
@@ -119,7 +122,7 @@ func (s *State) restoreCommit(c *fsmpb.RestoreCommit) *fsmpb.Outcome {
 	if o := s.Decided("", c.Request); o != nil {
 		return o
 	}
-	g := s.staged(c.Id)
+	g := s.activeStaging(c.Id)
 	switch {
 	case g == nil:
 		return &fsmpb.Outcome{Code: fsmpb.Code_CODE_NOT_FOUND}
@@ -139,7 +142,7 @@ func (s *State) restoreCommit(c *fsmpb.RestoreCommit) *fsmpb.Outcome {
 	s.owners = g.owners
 	s.ownerSum = 0
 	s.staging = nil
-	s.event(Event{Kind: EventRestored})
+	s.emit(Event{Kind: EventRestored})
 	o := &fsmpb.Outcome{}
 	s.remember("", c.Request, o, false)
 	return o
@@ -158,8 +161,8 @@ func (s *State) Staged() (keys int, restoring bool) {
 	return s.staging.keys.Len(), true
 }
 
-// dropStaging forgets a backup that nobody goes on restoring.
-func (s *State) dropStaging() {
+// dropExpiredStaging drops the staging if its next chunk or its commit has not arrived in time.
+func (s *State) dropExpiredStaging() {
 	if g := s.staging; g != nil && g.deadlineMS <= s.clockMS {
 		s.staging = nil
 	}

@@ -157,23 +157,23 @@ func printLease(s *State, name string) []string {
 		return []string{name + ": not on record"}
 	}
 	p, one := &printer{}, l.former
-	if l.Live() {
+	if l.HasHolders() {
 		p.word(name + ": live")
 		one = l.Holders[0]
 	} else {
 		p.word(name + ": " + reasonName(l.ended))
 	}
 	if l.Slots == 1 {
-		p.holder(s, one, l.Live())
+		p.holder(s, one, l.HasHolders())
 	} else {
 		p.num("slots", l.Slots)
 		p.num("used", l.Used())
 		p.num("last", l.LastToken)
 	}
-	if !l.Live() {
+	if !l.HasHolders() {
 		p.ms("gone-at", l.goneMS)
 	}
-	p.ms("grace", left(l.GraceUntilMS, s.ClockMS()))
+	p.ms("grace", remainingMS(l.GraceUntilMS, s.ClockMS()))
 	p.num("queue", uint64(s.QueueLength(name)))
 	if l.Slots == 1 {
 		p.num("renewals", one.Renewals)
@@ -208,7 +208,7 @@ func printWaiters(s *State, name string) (lines []string) {
 		p.str("holder", w.Acquire.Holder)
 		p.not(1, "slots", w.Acquire.Slots)
 		p.not(1, "take", w.Acquire.Take)
-		p.word(fmt.Sprintf("left=%v", time.Duration(left(w.UntilMS, s.ClockMS()))*time.Millisecond))
+		p.word(fmt.Sprintf("left=%v", time.Duration(remainingMS(w.UntilMS, s.ClockMS()))*time.Millisecond))
 		p.str("key", w.Acquire.Request.Key)
 		lines = append(lines, p.String())
 	}
@@ -246,7 +246,7 @@ func printState(s *State) string {
 	c := s.Counts()
 	p.word(fmt.Sprintf("leases=%d held=%d keys=%d records=%d requests=%d", c.Leases, c.Held, c.Keys, c.Records, c.Requests))
 	p.num("waiters", uint64(c.Waiters))
-	p.num("ready", uint64(s.Ready()))
+	p.num("ready", uint64(s.GrantableCount()))
 	for _, n := range s.Nodes() {
 		p.str("node", n.Name+"/"+n.Id)
 	}

@@ -61,9 +61,12 @@ func (short shortKey) principal() string {
 	return string(short[i:])
 }
 
-// goneBefore is the order in which requests leave: in one millisecond, that of their long
-// keys. Nodes that remove only some of them must agree on which.
-func goneBefore(a, b request) bool {
+// forgottenBefore orders remembered requests by the time at which they are forgotten (goneMS), and then by their
+// uncompressed request keys.
+//
+// One Advance removes only a limited number of the requests that are due, and all nodes must remove the same ones.
+// Nodes may compress differently, so the order must not depend on the compressed form.
+func forgottenBefore(a, b request) bool {
 	if x, y := a.goneMS(), b.goneMS(); x != y {
 		return x < y
 	}

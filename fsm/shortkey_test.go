@@ -39,7 +39,7 @@ func TestP14_ShortKeys(t *testing.T) {
 			t.Errorf("%q became %q", a, got)
 		}
 		for j, b := range keys {
-			got := goneBefore(kept(a), kept(b))
+			got := forgottenBefore(kept(a), kept(b))
 			if got != (i < j) || got != (a < b) {
 				t.Errorf("%q leaves before %q: %v", a, b, got)
 			}

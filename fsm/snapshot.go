@@ -37,7 +37,8 @@ func (s *State) Snapshot() *Snapshot {
 	c := *s
 	c.leases, c.keys = s.leases.Copy(new(leaseParts).read), s.keys.Copy(new(Key).read)
 	c.waiters, c.requests, c.nodes = s.waiters.Copy(), s.requests.Copy(), s.nodes.Copy()
-	c.tokens, c.deadlines, c.expiries, c.removals, c.leaving, c.tombstones = tokens{}, deadlines{}, nil, nil, nil, nil
+	// Drop the indexes and the working memory. A snapshot does not store them, and the state will go on changing them.
+	c.tokens, c.deadlines, c.expiries, c.leaseRemovals, c.requestRemovals, c.tombstones = tokens{}, deadlines{}, nil, nil, nil, nil
 	c.tickets, c.queues, c.ready, c.uses, c.events, c.touched = nil, nil, nil, nil, nil, nil
 	c.staging = s.staging.copy()
 	return &Snapshot{&c}
@@ -102,7 +103,7 @@ func ReadSnapshotHeader(r io.Reader) (*fsmpb.Header, error) {
 	if err == nil {
 		var rec *fsmpb.Record
 		if rec, err = in.record(); err == nil && rec == nil {
-			err = bad("it is empty")
+			err = badSnapshot("it is empty")
 		} else if err == nil {
 			err = load.record(rec, true)
 		}
@@ -130,7 +131,7 @@ func (r *frameReader) state() (*State, error) {
 			break
 		}
 		if trailer != nil {
-			return nil, bad("records follow the trailer")
+			return nil, badSnapshot("records follow the trailer")
 		}
 		if t, ok := rec.Record.(*fsmpb.Record_Trailer); ok {
 			trailer = t.Trailer
@@ -145,14 +146,14 @@ func (r *frameReader) state() (*State, error) {
 		return nil, err
 	}
 	if trailer == nil || trailer.Records != records || records == 0 {
-		return nil, bad("it is not complete")
+		return nil, badSnapshot("it is not complete")
 	}
 	if err := load.finishLease(); err != nil {
 		return nil, err
 	}
-	s.settle()
+	s.updateReady()                                                             // rebuilds the list of queue heads that can be granted their lease
 	if trailer.DigestVersion == DigestVersion && trailer.Digest != s.Digest() { // the checksum is of every version
-		return nil, bad("the state built from it has another digest than the one it was written from")
+		return nil, badSnapshot("the state built from it has another digest than the one it was written from")
 	}
 	return s, nil
 }
@@ -169,8 +170,8 @@ func (p *loader) finishLease() error {
 	if l == nil {
 		return nil
 	}
-	if !l.Live() && l.former == nil {
-		return bad("a lease that nobody has or had")
+	if !l.HasHolders() && l.former == nil {
+		return badSnapshot("a lease that nobody has or had")
 	}
 	p.s.setLease(l.Name, l)
 	p.lease = nil
@@ -179,11 +180,11 @@ func (p *loader) finishLease() error {
 
 func (p *loader) holder(r *fsmpb.HolderRecord) error {
 	if p.lease == nil {
-		return bad("a holder without a lease")
+		return badSnapshot("a holder without a lease")
 	}
 	h := holderOf(p.lease.Name, r)
 	if n := len(p.lease.Holders); n > 0 && p.lease.Holders[n-1].Token >= h.Token {
-		return bad("the holders of a lease out of order")
+		return badSnapshot("the holders of a lease out of order")
 	}
 	p.lease.Holders = append(p.lease.Holders, h)
 	return nil
@@ -198,7 +199,7 @@ func (p *loader) record(rec *fsmpb.Record, first bool) error {
 		return err
 	}
 	if h, ok := rec.Record.(*fsmpb.Record_Header); ok != first {
-		return bad("its header is missing or repeated")
+		return badSnapshot("its header is missing or repeated")
 	} else if ok {
 		return s.loadHeader(h.Header)
 	}
@@ -210,7 +211,7 @@ func (p *loader) record(rec *fsmpb.Record, first bool) error {
 	case *fsmpb.Record_Waiter:
 		w := &Waiter{Ticket: r.Waiter.Ticket, UntilMS: r.Waiter.UntilMs, Acquire: r.Waiter.Acquire}
 		if w.Acquire == nil || w.Acquire.Request == nil {
-			return bad("a waiter without a request")
+			return badSnapshot("a waiter without a request")
 		}
 		s.setWaiter(w)
 	case *fsmpb.Record_Key:
@@ -219,35 +220,35 @@ func (p *loader) record(rec *fsmpb.Record, first bool) error {
 		s.setKey(k.Key, k)
 	case *fsmpb.Record_Request:
 		if r.Request.Request == nil || r.Request.Outcome == nil {
-			return bad("a request without a key or an outcome")
+			return badSnapshot("a request without a key or an outcome")
 		}
 		s.setRequest(recordKey(r.Request), r.Request)
 	case *fsmpb.Record_Staging:
 		if s.staging != nil {
-			return bad("two staged backups")
+			return badSnapshot("two staged backups")
 		}
 		s.staging = stagingOf(r.Staging)
 	case *fsmpb.Record_Staged:
 		if s.staging == nil {
-			return bad("a staged key without a staging")
+			return badSnapshot("a staged key without a staging")
 		}
 		s.staging.put(keyOf(r.Staged))
 	default:
-		return bad("a record of an unknown kind")
+		return badSnapshot("a record of an unknown kind")
 	}
 	return nil
 }
 
 func (s *State) loadHeader(h *fsmpb.Header) error {
 	if h.Version != snapshotVersion {
-		return bad("format %d is %w", h.Version, ErrUnknown)
+		return badSnapshot("format %d is %w", h.Version, ErrUnsupported)
 	}
 	if err := checkFormat(h.LogFormat); err != nil {
-		return bad("%w", err)
+		return badSnapshot("%w", err)
 	}
 	s.format = h.LogFormat
 	s.clusterID, s.index, s.base = h.ClusterId, h.Index, h.Base
-	s.clockMS, s.floor, s.lastToken, s.restored = h.ClockMs, h.Floor, h.LastToken, h.RestoreFloor
+	s.clockMS, s.floor, s.lastToken, s.restoreFloor = h.ClockMs, h.Floor, h.LastToken, h.RestoreFloor
 	s.backupSavedMS = h.BackupSavedUnixMs
 	if t := h.Totals; t != nil {
 		s.totals = Totals{
@@ -263,7 +264,7 @@ func (s *State) header() *fsmpb.Header {
 	t := s.totals
 	return &fsmpb.Header{
 		Version: snapshotVersion, ClusterId: s.clusterID, Index: s.index, Base: s.base, LogFormat: s.format,
-		ClockMs: s.clockMS, Floor: s.floor, LastToken: s.lastToken, RestoreFloor: s.restored, BackupSavedUnixMs: s.backupSavedMS,
+		ClockMs: s.clockMS, Floor: s.floor, LastToken: s.lastToken, RestoreFloor: s.restoreFloor, BackupSavedUnixMs: s.backupSavedMS,
 		Totals: &fsmpb.Totals{
 			Grants: t.Grants, Renewals: t.Renewals, Expirations: t.Expirations, Releases: t.Releases,
 			RefusedBelowWatermark: t.BelowWatermark, RefusedNewerIssued: t.NewerIssued, RefusedNotOnRecord: t.NotOnRecord,

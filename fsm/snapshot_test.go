@@ -59,16 +59,16 @@ func waitFor(name, key string, slots, take uint64) *fsmpb.Command {
 // other one does: who waits, who can be granted, who shares, what is in grace.
 func TestP12_SnapshotKeepsTheQueue(t *testing.T) {
 	s := smallState(t)
-	if c := s.Counts(); c.Waiters != 2 || s.Ready() != 0 || c.Held != 2 {
-		t.Fatalf("%+v, %d ready: not the state that the test is about", c, s.Ready())
+	if c := s.Counts(); c.Waiters != 2 || s.GrantableCount() != 0 || c.Held != 2 {
+		t.Fatalf("%+v, %d ready: not the state that the test is about", c, s.GrantableCount())
 	}
 	if l, _ := s.Lease("free"); l.GraceUntilMS != 35 {
 		t.Fatalf("grace until %d, want one that runs", l.GraceUntilMS)
 	}
 	mustApply(t, s, 40, waitFor("free", "f3", 1, 1)) // ends the grace, and grants nobody
 	restored := throughSnapshot(t, s)
-	if s.Ready() != 1 || derived(s) != derived(restored) {
-		t.Fatalf("%d ready; indexes\n%s, restored\n%s", s.Ready(), derived(s), derived(restored))
+	if s.GrantableCount() != 1 || derived(s) != derived(restored) {
+		t.Fatalf("%d ready; indexes\n%s, restored\n%s", s.GrantableCount(), derived(s), derived(restored))
 	}
 	for _, now := range []uint64{40, 60, 1000, 1020, 1021, 1030, 1040, 1045, 3000} {
 		a, b := applyEvents(t, s, now, advanceOf()), applyEvents(t, restored, now, advanceOf())

@@ -17,7 +17,7 @@ const (
 // due is an item of the trees that are ordered by a number.
 type due struct {
 	at    uint64
-	of    dueKind
+	kind  dueKind
 	key   string
 	token uint64 // of the holder, ticket of the waiter
 }
@@ -37,8 +37,8 @@ func dueBefore(a, b due) bool {
 	if a.at != b.at {
 		return a.at < b.at
 	}
-	if a.of != b.of {
-		return a.of < b.of
+	if a.kind != b.kind {
+		return a.kind < b.kind
 	}
 	if a.key != b.key {
 		return a.key < b.key
@@ -50,14 +50,14 @@ func newDueTree() table.Tree[due] { return table.NewTree(dueBefore) }
 
 // State is everything that the replicas agree on.
 type State struct {
-	clusterID string
-	base      uint64 // public index = base + Raft's index
-	index     uint64 // public index of the last entry applied
-	clockMS   uint64
-	floor     uint64
-	restored  uint64 // the floor that the newest jump set; see jump.go
-	lastToken uint64 // newest token ever granted
-	totals    Totals
+	clusterID    string
+	base         uint64 // public index = base + Raft's index
+	index        uint64 // public index of the last entry applied
+	clockMS      uint64
+	floor        uint64
+	restoreFloor uint64 // the index to which the newest jump led; 0 if there was none
+	lastToken    uint64 // newest token ever granted
+	totals       Totals
 
 	backupSavedMS uint64 // see BackupSavedUnixMS
 	format        uint32 // see Format
@@ -70,25 +70,25 @@ type State struct {
 	staging  *staging // nil: no backup is being restored
 
 	// Derived from the above, and rebuilt when a snapshot is read.
-	tokens      tokens                    // on record
-	deadlines   deadlines                 // of live holders
-	expiries    table.Tree[due]           // of graces and waits
-	removals    table.Tree[due]           // when ended leases leave
-	leaving     table.Tree[request]       // those that leave, by when
-	tombstones  table.Tree[due]           // watermarks of keys without a value
-	tickets     table.Map[uint64, string] // of waiters, with the lease's name
-	queues      table.Map[string, queue]  // of the names that somebody waits for
-	ready       table.Tree[due]           // heads that can be granted, by ticket
-	held        int
-	blocked     int                         // those of held that are from before the newest jump
-	besideLanes int                         // requests with a record of their own whose keys may name a lane
-	uses        map[string]Use              // by principal
-	principals  table.Map[string, struct{}] // the keys of uses, in order
-	owners      owners
-	dataBytes   uint64
-	sum         uint64 // of the hashes of all records but keys; see digest.go
-	keySum      uint64 // of those, as a backup has them
-	ownerSum    uint64 // of what a backup leaves out of them
+	tokens          tokens                    // on record
+	deadlines       deadlines                 // of live holders
+	expiries        table.Tree[due]           // of graces and waits
+	leaseRemovals   table.Tree[due]           // when the record of each ended lease is removed
+	requestRemovals table.Tree[request]       // the remembered requests that have a time to be forgotten, earliest first
+	tombstones      table.Tree[due]           // watermarks of keys without a value
+	tickets         table.Map[uint64, string] // of waiters, with the lease's name
+	queues          table.Map[string, queue]  // of the names that somebody waits for
+	ready           table.Tree[due]           // heads that can be granted, by ticket
+	held            int
+	blocked         int                         // those of held that are from before the newest jump
+	outsideLanes    int                         // how many requests seem to name a lane, but are not stored in its record
+	uses            map[string]Use              // by principal
+	principals      table.Map[string, struct{}] // the keys of uses, in order
+	owners          owners
+	dataBytes       uint64
+	sum             uint64 // of the hashes of all records but keys; see digest.go
+	keySum          uint64 // of those, as a backup has them
+	ownerSum        uint64 // of what a backup leaves out of them
 
 	// Of the entry being applied.
 	events    []Event
@@ -100,24 +100,24 @@ type State struct {
 // New is the state before the first entry.
 func New() *State {
 	return &State{
-		leases:     newLeases(),
-		keys:       newKeys(),
-		waiters:    newWaiterTree(),
-		requests:   table.NewMap[shortKey, request](),
-		nodes:      table.NewMap[string, *fsmpb.Node](),
-		tokens:     tokens{table.NewRows()},
-		deadlines:  deadlines{table.NewRows()},
-		expiries:   newDueTree(),
-		removals:   newDueTree(),
-		leaving:    table.NewTree(goneBefore),
-		tombstones: newDueTree(),
-		tickets:    table.NewMap[uint64, string](),
-		queues:     table.NewMap[string, queue](),
-		ready:      newDueTree(),
-		uses:       map[string]Use{},
-		principals: table.NewMap[string, struct{}](),
-		owners:     owners{},
-		encoder:    new(requestEncoder),
+		leases:          newLeases(),
+		keys:            newKeys(),
+		waiters:         newWaiterTree(),
+		requests:        table.NewMap[shortKey, request](),
+		nodes:           table.NewMap[string, *fsmpb.Node](),
+		tokens:          tokens{table.NewRows()},
+		deadlines:       deadlines{table.NewRows()},
+		expiries:        newDueTree(),
+		leaseRemovals:   newDueTree(),
+		requestRemovals: table.NewTree(forgottenBefore),
+		tombstones:      newDueTree(),
+		tickets:         table.NewMap[uint64, string](),
+		queues:          table.NewMap[string, queue](),
+		ready:           newDueTree(),
+		uses:            map[string]Use{},
+		principals:      table.NewMap[string, struct{}](),
+		owners:          owners{},
+		encoder:         new(requestEncoder),
 	}
 }
 
@@ -149,7 +149,8 @@ type Use struct {
 // UseOf is what a principal uses; nothing is counted for "", which is everybody without permissions.
 func (s *State) UseOf(principal string) Use { return s.uses[principal] }
 
-func (s *State) use(principal string, leases, requests int) {
+// addUse adds to a principal's counts of leases and requests. Negative numbers subtract.
+func (s *State) addUse(principal string, leases, requests int) {
 	if principal == "" {
 		return
 	}
@@ -249,7 +250,8 @@ func (s *State) Nodes() []*fsmpb.Node { return s.nodes.Values() }
 // Node is the member of that name.
 func (s *State) Node(name string) (*fsmpb.Node, bool) { return s.nodes.Get(name) }
 
-func scan[T any](t *table.Table[T], prefix, after string, limit int, want func(*T) bool) (page []*T, more bool) {
+// scan returns a page of the records of t, as Leases describes it. It skips records for which include returns false.
+func scan[T any](t *table.Table[T], prefix, after string, limit int, include func(*T) bool) (page []*T, more bool) {
 	start := prefix
 	if after != "" && after >= start {
 		start = after + "\x00"
@@ -258,7 +260,7 @@ func scan[T any](t *table.Table[T], prefix, after string, limit int, want func(*
 		if !strings.HasPrefix(name, prefix) {
 			return false
 		}
-		if !want(v) {
+		if !include(v) {
 			return true
 		}
 		if len(page) == limit {
@@ -277,75 +279,79 @@ func (s *State) setLease(name string, l *Lease) {
 	var before, after []*Holder
 	if old, ok := s.leases.Get(name); ok {
 		before = old.Holders
-		s.unlist(old)
+		s.unindexLease(old)
 	}
 	s.leases.Set(name, l)
 	if l != nil {
 		after = l.Holders
 	}
-	s.setHolders(before, after)
+	s.reindexHolders(before, after)
 	if l != nil {
-		s.list(l) // afterwards: a holder that ended may be the former one now, and its token stays on record
+		// This must follow reindexHolders, which deletes the token of a removed holder from the index. If that holder
+		// has expired and its token stays on record, indexLease adds the token again.
+		s.indexLease(l)
 	}
 	s.touch(name)
 }
 
-// replaceHolder gives a holder of a lease other times, the commonest change of
-// all: nothing else about the lease depends on them.
-func (s *State) replaceHolder(l *Lease, was, is *Holder) {
-	s.leases.Set(l.Name, l.replacing(is))
-	s.replaceTimes(was, is)
+// replaceHolder stores a renewed holder. Renewals are the most common change, so they skip most of the work of
+// setLease. That is safe because a renewal changes only the holder's TTL, deadline and number of renewals, on which no
+// index but deadlines depends.
+func (s *State) replaceHolder(l *Lease, old, renewed *Holder) {
+	s.leases.Set(l.Name, l.withReplacedHolder(renewed))
+	s.reindexRenewal(old, renewed)
 }
 
-func (s *State) replaceTimes(was, is *Holder) {
-	s.sum += is.digest() - was.digest()
-	s.deadlines.Delete(was)
-	s.deadlines.Set(is)
+// reindexRenewal updates the state digest and the deadlines for a renewed holder.
+func (s *State) reindexRenewal(old, renewed *Holder) {
+	s.sum += renewed.digest() - old.digest()
+	s.deadlines.Delete(old)
+	s.deadlines.Set(renewed)
 }
 
-// list puts a lease into the indexes, but for its holders.
-func (s *State) list(l *Lease) {
+// indexLease adds a lease to the indexes, the counters and the state digest. reindexHolders does so for its holders.
+func (s *State) indexLease(l *Lease) {
 	s.sum += l.digest()
-	s.use(l.principal(), 1, 0)
+	s.addUse(l.principal(), 1, 0) // one more lease, and no more requests
 	if l.GraceUntilMS != 0 {
-		s.expiries.Set(due{at: l.GraceUntilMS, of: dueGrace, key: l.Name})
+		s.expiries.Set(due{at: l.GraceUntilMS, kind: dueGrace, key: l.Name})
 	}
-	if l.Live() {
+	if l.HasHolders() {
 		s.held++
 		if s.before(l.firstToken()) {
 			s.blocked++
 		}
 	} else {
-		s.removals.Set(due{at: l.goneMS, of: dueLease, key: l.Name})
+		s.leaseRemovals.Set(due{at: l.goneMS, kind: dueLease, key: l.Name}) // goneMS is when to remove it
 	}
 	if l.formerOnRecord() {
 		s.tokens.Set(l.former.Token, l.Name)
 	}
 }
 
-// unlist takes it out of them.
-func (s *State) unlist(l *Lease) {
+// unindexLease undoes indexLease.
+func (s *State) unindexLease(l *Lease) {
 	s.sum -= l.digest()
-	s.use(l.principal(), -1, 0)
+	s.addUse(l.principal(), -1, 0)
 	if l.GraceUntilMS != 0 {
-		s.expiries.Delete(due{at: l.GraceUntilMS, of: dueGrace, key: l.Name})
+		s.expiries.Delete(due{at: l.GraceUntilMS, kind: dueGrace, key: l.Name})
 	}
-	if l.Live() {
+	if l.HasHolders() {
 		s.held--
 		if s.before(l.firstToken()) {
 			s.blocked--
 		}
 	} else {
-		s.removals.Delete(due{at: l.goneMS, of: dueLease, key: l.Name})
+		s.leaseRemovals.Delete(due{at: l.goneMS, kind: dueLease, key: l.Name})
 	}
 	if l.formerOnRecord() {
 		s.tokens.Delete(l.former.Token)
 	}
 }
 
-// setHolders brings the indexes from one set of holders to another. Both are in
-// token order, and a holder that has not changed is the same one.
-func (s *State) setHolders(before, after []*Holder) {
+// reindexHolders updates the indexes and the state digest when the holders of a lease change. Both lists are in token
+// order, so it walks them together. An unchanged holder is the same pointer in both.
+func (s *State) reindexHolders(before, after []*Holder) {
 	for len(before) > 0 || len(after) > 0 {
 		switch {
 		case len(after) > 0 && (len(before) == 0 || after[0].Token < before[0].Token):
@@ -361,8 +367,8 @@ func (s *State) setHolders(before, after []*Holder) {
 			s.deadlines.Delete(h)
 			before = before[1:]
 		default:
-			if was, is := before[0], after[0]; was != is {
-				s.replaceTimes(was, is)
+			if old, updated := before[0], after[0]; old != updated {
+				s.reindexRenewal(old, updated)
 			}
 			before, after = before[1:], after[1:]
 		}
@@ -385,7 +391,8 @@ func (s *State) replaceKey(key string, old, k *Key) {
 		s.ownerSum -= old.ownerDigest()
 		s.dataBytes -= old.bytes()
 		if !old.Present {
-			s.tombstones.Delete(due{at: old.keptUntil(), of: dueTombstone, key: key})
+			// old was a tombstone. removalFloor is the value that the floor must reach before it can be removed.
+			s.tombstones.Delete(due{at: old.removalFloor(), kind: dueTombstone, key: key})
 		}
 	}
 	if k == nil {
@@ -395,17 +402,18 @@ func (s *State) replaceKey(key string, old, k *Key) {
 	s.ownerSum += k.ownerDigest()
 	s.dataBytes += k.bytes()
 	if !k.Present {
-		s.tombstones.Set(due{at: k.keptUntil(), of: dueTombstone, key: key})
+		s.tombstones.Set(due{at: k.removalFloor(), kind: dueTombstone, key: key})
 	}
 }
 
 // raiseFloor follows the oldest token on record. Tokens leave the record or
 // join it at the top, so the floor never falls (P5).
 func (s *State) raiseFloor() {
-	f := s.lastToken
-	s.tokens.Ascend(s.restored+1, func(oldest uint64, _ string) bool {
-		f = oldest - 1
+	floor := s.lastToken
+	// Look only at the first token. Skip those from before the newest jump, which are still indexed but not on record.
+	s.tokens.Ascend(s.restoreFloor+1, func(oldest uint64, _ string) bool {
+		floor = oldest - 1
 		return false
 	})
-	s.floor = max(s.floor, f)
+	s.floor = max(s.floor, floor)
 }

@@ -20,15 +20,15 @@ func readKey(key, row string) *Key      { return new(Key).read(key, row) }
 // packLease packs a lease that has one slot, and one holder or a former one. It packs no other.
 func packLease(p *table.Packed, l *Lease) {
 	var h *Holder
-	switch live := len(l.Holders); {
-	case l.Slots == 1 && live == 1 && l.former == nil:
+	switch holders := len(l.Holders); {
+	case l.Slots == 1 && holders == 1 && l.former == nil:
 		h = l.Holders[0]
-	case l.Slots == 1 && live == 0 && l.former != nil:
+	case l.Slots == 1 && holders == 0 && l.former != nil:
 		h = l.former
 	default:
 		return
 	}
-	p.Flag(l.Live())
+	p.Flag(l.HasHolders())
 	p.Numbers(l.LastToken, l.GraceUntilMS, uint64(l.ended), l.goneMS)
 	p.Numbers(h.TTLMS, h.DeadlineMS, h.GraceMS, h.Renewals, h.Token, h.Take, h.Previous)
 	p.Texts(h.Holder, h.Principal, string(h.requestKey))
@@ -45,9 +45,10 @@ type leaseParts struct {
 	grant   Grant
 }
 
-func (all *leaseParts) read(name, row string) *Lease {
-	f, l, h, g := table.Fields(row), &all.lease, &all.holder, &all.grant
-	live := f.Flag()
+// read unpacks a row from packLease into parts, and returns the lease, which points into parts.
+func (parts *leaseParts) read(name, row string) *Lease {
+	f, l, h, g := table.Fields(row), &parts.lease, &parts.holder, &parts.grant
+	hasHolder := f.Flag()
 	*l = Lease{Name: name, Slots: 1, LastToken: f.Number(), GraceUntilMS: f.Number(), ended: fsmpb.Reason(f.Number()), goneMS: f.Number()}
 	*h = Holder{Grant: g, TTLMS: f.Number(), DeadlineMS: f.Number(), GraceMS: f.Number(), Renewals: f.Number()}
 	*g = Grant{
@@ -57,9 +58,9 @@ func (all *leaseParts) read(name, row string) *Lease {
 	for f != "" {
 		g.Metadata = append(g.Metadata, &fsmpb.Pair{Key: f.Text(), Value: f.Text()})
 	}
-	if live {
-		all.holders[0] = h
-		l.Holders = all.holders[:]
+	if hasHolder {
+		parts.holders[0] = h
+		l.Holders = parts.holders[:]
 	} else {
 		l.former = h
 	}
@@ -99,29 +100,33 @@ func (k *Key) read(key, row string) *Key {
 // tokens are those on record, each with the name of its lease.
 type tokens struct{ table.Rows }
 
-func tokenName(token uint64) string { return string(binary.BigEndian.AppendUint64(nil, token)) }
+// tokenRowName encodes a token in big-endian order, so that the rows sort by token.
+func tokenRowName(token uint64) string { return string(binary.BigEndian.AppendUint64(nil, token)) }
 
-func (t *tokens) Get(token uint64) (lease string, ok bool) { return t.Rows.Get(tokenName(token)) }
-func (t *tokens) Set(token uint64, lease string)           { t.Rows.Set(tokenName(token), lease) }
-func (t *tokens) Delete(token uint64)                      { t.Rows.Delete(tokenName(token)) }
-func (t *tokens) Ascend(from uint64, see func(token uint64, lease string) bool) {
-	t.Rows.Ascend(tokenName(from), func(name, lease string) bool {
-		return see(binary.BigEndian.Uint64([]byte(name)), lease)
+func (t *tokens) Get(token uint64) (lease string, ok bool) { return t.Rows.Get(tokenRowName(token)) }
+func (t *tokens) Set(token uint64, lease string)           { t.Rows.Set(tokenRowName(token), lease) }
+func (t *tokens) Delete(token uint64)                      { t.Rows.Delete(tokenRowName(token)) }
+func (t *tokens) Ascend(from uint64, visit func(token uint64, lease string) bool) {
+	t.Rows.Ascend(tokenRowName(from), func(name, lease string) bool {
+		return visit(binary.BigEndian.Uint64([]byte(name)), lease)
 	})
 }
 
 // deadlines are those of live holders, the earliest first; at one instant by name.
 type deadlines struct{ table.Rows }
 
-// deadline is the name of a holder's row. Such names are in the order of deadline, lease and token, although nothing separates
-// the last two: a token begins with a byte 0 (MaxToken), and a name never has one.
-func (h *Holder) deadline() string {
+// deadlineRowName returns the name of the holder's row in deadlines. It joins the deadline (8 bytes), the lease name
+// and the token (8 bytes), and the rows sort by these three in that order.
+//
+// For that order, a lease name must be followed by a byte that sorts below every byte of a name. The token provides it:
+// tokens are below 2^53, so the first byte of each is 0, which no name contains.
+func (h *Holder) deadlineRowName() string {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 128), h.DeadlineMS)
 	return string(binary.BigEndian.AppendUint64(append(b, h.Lease...), h.Token))
 }
 
-func (t *deadlines) Set(h *Holder)    { t.Rows.Set(h.deadline(), "") }
-func (t *deadlines) Delete(h *Holder) { t.Rows.Delete(h.deadline()) }
+func (t *deadlines) Set(h *Holder)    { t.Rows.Set(h.deadlineRowName(), "") }
+func (t *deadlines) Delete(h *Holder) { t.Rows.Delete(h.deadlineRowName()) }
 
 func (t *deadlines) Min() (first due, ok bool) {
 	name := t.First()

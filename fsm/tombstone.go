@@ -20,7 +20,7 @@ func (s *State) newerOwnerToken(k *Key) uint64 {
 		return 0
 	}
 	token := l.LastToken
-	if l.Live() {
+	if l.HasHolders() {
 		token = l.Holders[len(l.Holders)-1].Token
 	}
 	if token <= k.Watermark || s.writer(token).holder == nil {
@@ -35,5 +35,5 @@ func (s *State) LosesOwner(k *Key) bool {
 	return s.format < SinceUseFormat && s.newerOwnerToken(k) != 0
 }
 
-// keptUntil is the floor at which a tombstone may be removed.
-func (k *Key) keptUntil() uint64 { return max(k.Watermark, k.ownerToken) }
+// removalFloor returns the value that the floor must reach before the tombstone may be removed.
+func (k *Key) removalFloor() uint64 { return max(k.Watermark, k.ownerToken) }

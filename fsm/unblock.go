@@ -23,7 +23,8 @@ func (s *State) blockedMS(l *Lease) uint64 {
 	if !s.before(l.LastToken) {
 		return 0
 	}
-	return left(s.graceUntil(l), s.clockMS)
+	// For such a lease, graceUntil is the time by which all its holders' deadlines and graces have passed.
+	return remainingMS(s.graceUntil(l), s.clockMS)
 }
 
 // A Block is a name that a lease from before a restore or recovery keeps from everybody.
@@ -55,7 +56,7 @@ func (s *State) blocks(leases []*Lease) (found []Block) {
 	for _, l := range leases {
 		if ms := s.blockedMS(l); ms > 0 {
 			h := l.former
-			if l.Live() {
+			if l.HasHolders() {
 				h = l.Holders[len(l.Holders)-1]
 			}
 			found = append(found, Block{l.Name, h.Holder, ms})
@@ -70,14 +71,17 @@ func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
 	if len(c.Names) > MaxUnblock {
 		return invalid("names")
 	}
-	if !remembered(c.Request) {
+	// Without an idempotency key, nothing is remembered, and the outcome lists only this command's names.
+	if !hasIdempotencyKey(c.Request) {
 		o := &fsmpb.Outcome{}
-		for _, b := range s.free(c.Names, c.RestoreFloor) {
+		for _, b := range s.unblockNames(c.Names, c.RestoreFloor) {
 			o.Unblocked = append(o.Unblocked, b.Name)
 		}
 		return o
 	}
-	earlier, _ := s.repeated(c.Principal, c.Request)
+	// earlier is nil for the request's first command. Otherwise it is the outcome so far, or a refusal if the
+	// idempotency key is reused or has expired.
+	earlier, _ := s.checkRetry(c.Principal, c.Request)
 	if earlier != nil && !earlier.Unblocking.GetMore() {
 		return earlier
 	}
@@ -86,7 +90,7 @@ func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
 		total = proto.CloneOf(earlier.Unblocking)
 	}
 	total.More = c.More
-	for _, b := range s.free(c.Names, total.RestoreFloor) {
+	for _, b := range s.unblockNames(c.Names, total.RestoreFloor) {
 		total.Count++
 		if len(total.Names) < MaxUnblock {
 			total.Names = append(total.Names, &fsmpb.FreedName{Name: b.Name, Holder: b.Holder, BlockedMs: b.LeftMS})
@@ -96,15 +100,19 @@ func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
 	if earlier == nil {
 		s.remember(c.Principal, c.Request, o, false)
 	} else {
-		s.decide(c.Principal, c.Request, o, s.clockMS+KeepRequestMS)
+		s.updateOutcome(c.Principal, c.Request, o, s.clockMS+KeepRequestMS) // the last argument is when to forget it
 	}
 	return o
 }
 
-// free ends holders from before the jump that set restoreFloor, and their graces. It never touches a
-// lease that was granted since. Waiters are left to the next Advances (P2, P12).
-func (s *State) free(names []string, restoreFloor uint64) (freed []Block) {
-	if restoreFloor != s.restored {
+// unblockNames removes the holders and the grace of each name that is blocked, and returns the blocks that it has
+// ended. It never touches a lease that was granted after the jump. It grants nothing: waiters are left to the next
+// Advances (P2, P12).
+//
+// restoreFloor identifies the jump that the caller means, by the index to which it led. If that is not the newest jump
+// (s.restoreFloor), nothing is unblocked.
+func (s *State) unblockNames(names []string, restoreFloor uint64) (freed []Block) {
+	if restoreFloor != s.restoreFloor {
 		return nil
 	}
 	for _, name := range names {
@@ -113,12 +121,12 @@ func (s *State) free(names []string, restoreFloor uint64) (freed []Block) {
 			continue
 		}
 		freed = append(freed, s.BlockOf(name)...)
-		for l.Live() {
-			l = s.end(l, l.Holders[0], fsmpb.Reason_REASON_RESTORED, s.clockMS)
+		for l.HasHolders() {
+			l = s.removeHolder(l, l.Holders[0], fsmpb.Reason_REASON_RESTORED, s.clockMS)
 		}
-		free := *l
-		free.GraceUntilMS = 0
-		s.setLease(name, &free)
+		unblocked := *l
+		unblocked.GraceUntilMS = 0
+		s.setLease(name, &unblocked)
 	}
 	return freed
 }

@@ -32,10 +32,9 @@ const (
 	sinceBackupSaved  = 3
 )
 
-// ErrUnknown is in the chain of every error about an entry or a snapshot that
-// has what this version does not know: a node that meets one must stop, because
-// to skip it would be to diverge (P14).
-var ErrUnknown = errors.New("unknown to this version of fencepost")
+// ErrUnsupported is wrapped by every error about an entry or snapshot that contains something unknown to this version.
+// A node that gets this error must stop, because it would diverge if it skipped the unknown part (P14).
+var ErrUnsupported = errors.New("unknown to this version of fencepost")
 
 // since tells in which version a command, field or enum value came, by its full
 // name in the schema.
@@ -65,33 +64,34 @@ func since(name protoreflect.FullName) uint32 {
 
 // Needs is the lowest version that a node must understand to apply the command.
 func Needs(c *fsmpb.Command) uint32 {
-	version := max(1, c.GetUseFormat().GetFormat())
-	note := func(name protoreflect.FullName) { version = max(version, since(name)) }
-	eachName(c.ProtoReflect(), note)
-	return version
+	// A UseFormat command needs the format that it records. For any other command, the getters return 0.
+	format := max(1, c.GetUseFormat().GetFormat())
+	consider := func(name protoreflect.FullName) { format = max(format, since(name)) }
+	eachName(c.ProtoReflect(), consider)
+	return format
 }
 
-// eachName calls see with the full name of each field that is set in the message,
-// at any depth, and of each enum value in it.
-func eachName(m protoreflect.Message, see func(protoreflect.FullName)) {
+// eachName calls visit with the full name of each field that is set in m, at any depth, and of each enum value in those
+// fields.
+func eachName(m protoreflect.Message, visit func(protoreflect.FullName)) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		see(f.FullName())
-		each := func(v protoreflect.Value) {
+		visit(f.FullName())
+		visitValue := func(v protoreflect.Value) {
 			switch {
 			case f.Message() != nil:
-				eachName(v.Message(), see)
+				eachName(v.Message(), visit)
 			case f.Enum() != nil:
 				if value := f.Enum().Values().ByNumber(v.Enum()); value != nil {
-					see(value.FullName())
+					visit(value.FullName())
 				}
 			}
 		}
 		if !f.IsList() {
-			each(v)
+			visitValue(v)
 			return true
 		}
 		for i := range v.List().Len() {
-			each(v.List().Get(i))
+			visitValue(v.List().Get(i))
 		}
 		return true
 	})

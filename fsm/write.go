@@ -12,7 +12,8 @@ func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
 	if field := badWrite(c); field != "" {
 		return invalid(field)
 	}
-	if o, _ := s.repeated(c.Principal, c.Request); o != nil {
+	// checkRetry returns nil for a new request. Otherwise it returns the remembered outcome, or a refusal.
+	if o, _ := s.checkRetry(c.Principal, c.Request); o != nil {
 		return o
 	}
 	ws := make([]writer, len(c.Tokens))
@@ -35,7 +36,7 @@ func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
 		if h := s.writer(o.Token).holder; h != nil {
 			e.Holder = h.Holder
 		}
-		s.event(e)
+		s.emit(e)
 	}
 	s.remember(c.Principal, c.Request, o, false)
 	return o
@@ -44,10 +45,10 @@ func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
 // writes decides each write of a shared entry as if the entry were its own.
 func (s *State) writes(c *fsmpb.Writes) *fsmpb.Outcome {
 	all := &fsmpb.Outcome{Writes: make([]*fsmpb.Outcome, len(c.Writes))}
-	if s.oneRecord(c) {
+	if s.canShareRecord(c) {
 		defer s.rememberWrites(c, all)
 	} else if c.Key != "" {
-		c = withKeys(c)
+		c = withDerivedKeys(c)
 	}
 	for i, w := range c.Writes {
 		o := s.write(w)
@@ -79,7 +80,7 @@ func (s *State) refusal(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome
 	}
 	for i, op := range c.Ops {
 		k := keys[i]
-		for _, token := range actsWith(op) {
+		for _, token := range tokenPositions(op) { // token is a position in c.Tokens, and not the token itself
 			open := k != nil && k.Lease == "" && (op.To == nil || token != *op.To)
 			if k != nil && ws[token].mark(open) < k.Watermark {
 				return s.refuse(c, i, token, fsmpb.Code_CODE_STALE_TOKEN, fsmpb.Reason_REASON_BELOW_WATERMARK)
@@ -140,7 +141,7 @@ func (s *State) notOnRecord(c *fsmpb.Write, i int) *fsmpb.Outcome {
 	if lease == "" {
 		lease = s.owner(o.Key)
 	}
-	o.Ended = s.lost(lease, t.Token).Reason
+	o.Ended = s.leaseLost(lease, t.Token).Reason // the reason that a renewal with this token would be given
 	if o.Ended == fsmpb.Reason_REASON_SUPERSEDED {
 		l, _ := s.leases.Get(lease)
 		o.Name, o.Holder, o.LastToken = lease, l.holderOf(l.LastToken), l.LastToken
@@ -148,34 +149,35 @@ func (s *State) notOnRecord(c *fsmpb.Write, i int) *fsmpb.Outcome {
 	return o
 }
 
-// refuseToken refuses the write for a token. It names the first operation that the
-// token acts in.
-func (s *State) refuseToken(c *fsmpb.Write, token int, code fsmpb.Code, why fsmpb.Reason) *fsmpb.Outcome {
-	op := slices.IndexFunc(c.Ops, func(op *fsmpb.WriteOp) bool { return slices.Contains(actsWith(op), uint32(token)) })
-	return s.refuse(c, max(0, op), uint32(token), code, why)
+// refuseToken returns a refusal that blames the token at position tokenPos. It names the first operation that uses this
+// token, or the write's first operation if none does.
+func (s *State) refuseToken(c *fsmpb.Write, tokenPos int, code fsmpb.Code, why fsmpb.Reason) *fsmpb.Outcome {
+	opPos := slices.IndexFunc(c.Ops, func(op *fsmpb.WriteOp) bool { return slices.Contains(tokenPositions(op), uint32(tokenPos)) })
+	return s.refuse(c, max(0, opPos), uint32(tokenPos), code, why)
 }
 
-func (s *State) refuse(c *fsmpb.Write, op int, token uint32, code fsmpb.Code, why fsmpb.Reason) *fsmpb.Outcome {
-	key := c.Ops[op].Key
+// refuse returns a refusal that blames the operation at position opPos and the token at position tokenPos.
+func (s *State) refuse(c *fsmpb.Write, opPos int, tokenPos uint32, code fsmpb.Code, why fsmpb.Reason) *fsmpb.Outcome {
+	key := c.Ops[opPos].Key
 	return &fsmpb.Outcome{
-		Code: code, Reason: why, Token: c.Tokens[token].Token, OpIndex: uint32(op), Key: key, Watermark: s.watermark(key),
+		Code: code, Reason: why, Token: c.Tokens[tokenPos].Token, OpIndex: uint32(opPos), Key: key, Watermark: s.watermark(key),
 	}
 }
 
-// TokenAt is one of a write's tokens; 0 if it has none at that place.
-func TokenAt(c *fsmpb.Write, place uint32) uint64 {
-	if int(place) >= len(c.Tokens) {
+// TokenAt returns the write's token at a position, or 0 if the write has too few tokens.
+func TokenAt(c *fsmpb.Write, position uint32) uint64 {
+	if int(position) >= len(c.Tokens) {
 		return 0
 	}
-	return c.Tokens[place].Token
+	return c.Tokens[position].Token
 }
 
 // changes says whether the operation does more than look at a version. One that only
 // looks needs no right to the key.
 func changes(op *fsmpb.WriteOp) bool { return op.Kind != fsmpb.WriteOp_KIND_CHECK }
 
-// actsWith are the tokens that the operation needs.
-func actsWith(op *fsmpb.WriteOp) []uint32 {
+// tokenPositions returns the positions in Write.Tokens of the tokens that an operation uses.
+func tokenPositions(op *fsmpb.WriteOp) []uint32 {
 	switch {
 	case !changes(op):
 		return nil
@@ -221,7 +223,7 @@ func (s *State) writer(token uint64) (w writer) {
 		return w
 	}
 	w.lease, _ = s.leases.Get(name)
-	w.holder, w.oldest = w.lease.onRecord(token, s.clockMS), w.lease.oldest(s.clockMS)
+	w.holder, w.oldest = w.lease.onRecord(token, s.clockMS), w.lease.oldestLiveToken(s.clockMS)
 	return w
 }
 
@@ -239,7 +241,7 @@ func (s *State) accept(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome 
 	for i, op := range c.Ops {
 		k, done := keys[i], &fsmpb.OpOutcome{Kind: op.Kind, Key: op.Key}
 		o.Ops[i] = done
-		if next := s.change(op, ws, k); next != nil {
+		if next := s.keyAfter(op, ws, k); next != nil {
 			done.Deleted = op.Kind == fsmpb.WriteOp_KIND_DELETE && k.Present
 			s.keepOwner(next)
 			s.replaceKey(op.Key, k, next)
@@ -253,10 +255,9 @@ func (s *State) accept(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome 
 	return o
 }
 
-// change is the key as the operation leaves it; nil if it changes nothing, as where
-// there is no record: only a put makes one, so that nobody else's key is taken by
-// accident.
-func (s *State) change(op *fsmpb.WriteOp, ws []writer, old *Key) *Key {
+// keyAfter returns the record that an operation leaves in place of old, or nil if the operation changes nothing. Only a
+// put creates a record. If other operations did, a lease could become the owner of another's key by accident.
+func (s *State) keyAfter(op *fsmpb.WriteOp, ws []writer, old *Key) *Key {
 	w := ws[op.By]
 	switch {
 	case !changes(op) || old == nil && op.Kind != fsmpb.WriteOp_KIND_PUT:
@@ -305,7 +306,7 @@ func (s *State) keyEvent(kind fsmpb.WriteOp_Kind, w writer, next, old *Key) {
 	if old != nil {
 		e.PreviousToken = old.Token
 	}
-	s.event(e)
+	s.emit(e)
 }
 
 // countRefusal says whether the fence refused the write, and counts it then.

@@ -35,7 +35,7 @@ func TestP4_WritesDecideAloneInASharedEntry(t *testing.T) {
 				*index = first
 			}
 		}
-		for i, w := range withKeys(writes).Writes {
+		for i, w := range withDerivedKeys(writes).Writes {
 			want, _, err := alone.Apply(first+uint64(i), g.term, &fsmpb.Command{NowMs: g.nowMS, Term: g.term, Op: &fsmpb.Command_Write{Write: w}})
 			if err != nil {
 				t.Fatal(err)

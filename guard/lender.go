@@ -78,14 +78,14 @@ func (l *lender) takeBack(conn loan, reusable bool) {
 	l.mu.Lock()
 	reusable = reusable && conn.discards == l.discards
 	l.mu.Unlock()
-	if l.claim(conn.id) || !reusable {
+	if l.takeDoomed(conn.id) || !reusable {
 		discard(conn.Conn)
 	}
 	conn.Close() // it fails only if the connection has been discarded
 }
 
-// claim reports whether the caller must close a connection.
-func (l *lender) claim(id connID) bool {
+// takeDoomed reports whether a connection is doomed, and removes it from that set. If so, the caller must close it.
+func (l *lender) takeDoomed(id connID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	doomed := l.doomed[id] || l.doomed[anyConn]
@@ -120,14 +120,17 @@ func (l *lender) discardLent() {
 func (l *lender) keepSweeping() {
 	deadline := time.Now().Add(sweepTime)
 	complete := false
-	for pause := time.Millisecond; l.sweepsOn(!complete && time.Now().Before(deadline)); pause = min(2*pause, 100*time.Millisecond) {
+	// Sweep until one sweep has seen the whole pool, no doomed connection is left, or the deadline has passed. The
+	// pause doubles from 1 ms up to 100 ms.
+	for pause := time.Millisecond; l.continueSweeping(!complete && time.Now().Before(deadline)); pause = min(2*pause, 100*time.Millisecond) {
 		<-time.After(pause)
 		complete = l.sweep(1)
 	}
 }
 
-// sweepsOn ends the sweeping unless it is wanted, and a connection is missing.
-func (l *lender) sweepsOn(wanted bool) bool {
+// continueSweeping reports whether the background sweep continues, and stores that in l.sweeping. It continues if wanted is
+// true and some doomed connection has not been found yet.
+func (l *lender) continueSweeping(wanted bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sweeping = wanted && len(l.doomed) > 0
@@ -150,7 +153,7 @@ func (l *lender) sweep(atLeast int) bool {
 			break
 		}
 		defer conn.Close() // only at the end, or the pool would offer it again
-		if l.claim(identify(conn)) {
+		if l.takeDoomed(identify(conn)) {
 			discard(conn)
 		} else {
 			clean++

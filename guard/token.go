@@ -74,16 +74,16 @@ func (t Token) validate() error {
 	return nil
 }
 
-type inContext struct{}
+type tokenContextKey struct{}
 
 // WithToken is a context with a token, which a [Transport] sends, and which the handler behind
 // [Require] finds in its request.
 func WithToken(ctx context.Context, t Token) context.Context {
-	return context.WithValue(ctx, inContext{}, t)
+	return context.WithValue(ctx, tokenContextKey{}, t)
 }
 
 // FromContext is the token of WithToken; ok is false if there is none.
 func FromContext(ctx context.Context) (t Token, ok bool) {
-	t, ok = ctx.Value(inContext{}).(Token)
+	t, ok = ctx.Value(tokenContextKey{}).(Token)
 	return t, ok
 }

@@ -159,10 +159,10 @@ func TestP15_SlowReadersAreServedAndStoppedOnesCut(t *testing.T) {
 		server := NewServer(a.handler)
 		served := make(chan error, 1)
 		go func() { served <- server.Serve(p) }()
-		if n, err := p.readEvery(t.Context(), pieceBound-time.Second); n < len(value) {
+		if n, err := p.readEvery(t.Context(), defaultPieceTimeout-time.Second); n < len(value) {
 			t.Errorf("the slow reader got %d bytes, %v", n, err)
 		}
-		if n, err := p.readEvery(t.Context(), pieceBound+time.Second); n > 3*pieceBytes || err == nil {
+		if n, err := p.readEvery(t.Context(), defaultPieceTimeout+time.Second); n > 3*pieceBytes || err == nil {
 			t.Errorf("the reader that had stopped got %d bytes, %v", n, err)
 		}
 		server.Close()

@@ -79,9 +79,9 @@ func BenchmarkEvents(b *testing.B) {
 		b.Run(string(e.Kind), func(b *testing.B) {
 			b.ReportAllocs()
 			defer cpu(b)()
-			s := &stream{x: &exchange{encoder: new(document.Encoder)}}
+			s := &watchStream{x: &exchange{encoder: new(document.Encoder)}}
 			for b.Loop() {
-				s.b = s.b[:0]
+				s.buf = s.buf[:0]
 				s.appendEvent(&e, "2026-01-02T03:04:05.678Z", true)
 			}
 		})

@@ -27,7 +27,6 @@ type burstFollower struct {
 	waits     atomic.Int32 // that have reached the leader
 }
 
-func (f *burstFollower) PeerURLs() []string          { return nil }
 func (f *burstFollower) PeerMonitor() *peers.Monitor { return f.monitor }
 
 func withBurstFollower(t *testing.T, run func(t *testing.T, f *burstFollower)) {

@@ -6,13 +6,17 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/peers"
 	"fencepost/scripts/testkit/poll"
 )
 
@@ -36,6 +40,32 @@ func (n *detourNode) follows(leader string) {
 	n.status.IsLeader, n.status.LeaderURL = leader == n.url, leader
 }
 
+// monitored stands in for a real node as Options.Peers.
+type monitored struct{ monitor *peers.Monitor }
+
+func (m monitored) PeerMonitor() *peers.Monitor { return m.monitor }
+
+// runMonitor monitors a fake node's peers until the test ends. A nil transport means TCP.
+func runMonitor(t *testing.T, node Node, transport http.RoundTripper, urls func() []string) monitored {
+	const timeout = 2 * time.Second
+	if transport == nil {
+		transport = peers.NewTransport(nil, timeout)
+	}
+	view := func() peers.View {
+		s := node.Status()
+		return peers.View{Name: s.Name, ClusterID: s.ClusterID, Leader: peers.Leader{URL: s.LeaderURL, IsSelf: s.IsLeader}}
+	}
+	client := peers.NewClient(transport, nil, nil, timeout)
+	monitor := peers.NewMonitor(peers.Config{Client: client, View: view, URLs: urls, Log: hclog.NewNullLogger()})
+	var running sync.WaitGroup
+	running.Go(func() { monitor.Run(t.Context()) })
+	t.Cleanup(func() {
+		running.Wait()
+		client.CloseIdleConnections()
+	})
+	return monitored{monitor}
+}
+
 // detourCluster is a leader, a follower, and a node without a leader that takes the calls.
 type detourCluster struct {
 	*pair
@@ -44,7 +74,7 @@ type detourCluster struct {
 	called             atomic.Bool // the test has set the nodes up, so they may find each other
 }
 
-func (c *detourCluster) PeerURLs() []string {
+func (c *detourCluster) peerURLs() []string {
 	if !c.called.Load() {
 		return nil
 	}
@@ -56,7 +86,7 @@ func newDetourCluster(t *testing.T) *detourCluster {
 	c := &detourCluster{}
 	start := func(name string, nodes http.RoundTripper) *detourNode {
 		n := &detourNode{memory: newMemory(name), before: func(*http.Request) {}}
-		h := New(n, Options{Nodes: nodes, Peers: c})
+		h := New(n, Options{Nodes: nodes, Peers: runMonitor(t, n, nodes, c.peerURLs)})
 		t.Cleanup(h.Close)
 		n.url, _ = serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, "/acquire") {

@@ -26,6 +26,9 @@ func (n *digestNode) note(r *fsmpb.Request) (cluster.Reply[*fsmpb.Outcome], erro
 	return cluster.Reply[*fsmpb.Outcome]{}, cluster.ErrNoLeader
 }
 
+// AllUnderstand is that of a cluster which still has a member of the release.
+func (n *digestNode) AllUnderstand(uint32) bool { return false }
+
 func (n *digestNode) Release(_ context.Context, _ time.Time, c *fsmpb.Release) (cluster.Reply[*fsmpb.Outcome], error) {
 	return n.note(c.Request)
 }

@@ -21,8 +21,6 @@ type electedNode struct {
 	electedAt atomic.Pointer[time.Time]
 }
 
-func (n *electedNode) PeerURLs() []string { return nil }
-
 func (n *electedNode) Status() cluster.Status {
 	s := n.memory.Status()
 	s.LeaderURL = "http://n1.test"
@@ -33,11 +31,11 @@ func (n *electedNode) Status() cluster.Status {
 	return s
 }
 
-func (n *electedNode) Renew(ctx context.Context, rs []*fsmpb.Renewal) (cluster.Reply[[]*fsmpb.Outcome], error) {
+func (n *electedNode) Renew(ctx context.Context, rs []*fsmpb.Renewal, options cluster.RenewOptions) (cluster.Reply[[]*fsmpb.Outcome], error) {
 	if !n.Status().IsLeader {
 		return cluster.Reply[[]*fsmpb.Outcome]{}, cluster.ErrNoLeader
 	}
-	return n.memory.Renew(ctx, rs)
+	return n.memory.Renew(ctx, rs, options)
 }
 
 // slowBody takes a second to begin.
@@ -53,7 +51,7 @@ func (b slowBody) Read(p []byte) (int, error) {
 func TestP7_ARenewalThatHasWaitedIsServedByTheNodeThatWasElectedMeanwhile(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		node := &electedNode{memory: newMemory("n1")}
-		h := New(node, Options{Peers: node})
+		h := New(node, Options{Peers: runMonitor(t, node, nil, func() []string { return nil })})
 		defer h.Close()
 		post := func(r *http.Request) *httptest.ResponseRecorder {
 			w := httptest.NewRecorder()

@@ -30,7 +30,7 @@ func TestALeaseFromAcquireToRelease(t *testing.T) {
 
 	a.node.pass(1000)
 	a.do("POST", "/v1/leases/jobs/nightly/acquire", `{"holder":"w2"}`).is(409, "lease_held").
-		has("holder", "wö1", "token", token, "expires_in_ms", 4000, "queue_length", 0, "waited_ms", 0)
+		has("holder", "wö1", "holder_token", token, "expires_in_ms", 4000, "queue_length", 0, "waited_ms", 0)
 	a.do("POST", "/v1/leases/jobs/nightly/renew", `{"token":`+token10(token)+`,"ttl_ms":9000}`).is(200, "").
 		has("name", "jobs/nightly", "token", token, "ttl_ms", 9000, "expires_in_ms", 9000)
 	a.do("GET", "/v1/leases/jobs%2Fnightly", "").is(200, "").
@@ -276,5 +276,20 @@ func TestAFormIsNoContentType(t *testing.T) {
 	a.do("PUT", "/v1/kv/k", "v", "Fencing-Token", token, "Content-Type", "application/x-www-form-urlencoded").is(200, "")
 	if got := a.do("GET", "/v1/kv/k", "").header.Get("Content-Type"); got != "application/octet-stream" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestAReusedKeyIsExplainedOnEveryAttempt(t *testing.T) {
+	const want = "another request has used this Idempotency-Key: make a new one for this request"
+	a := newAPI(t)
+	s := a.openStream()
+	a.do("POST", "/v1/leases/l/acquire", `{"holder":"first"}`, "Idempotency-Key", "k").is(200, "")
+
+	for range 2 {
+		a.do("POST", "/v1/leases/l/acquire", `{"holder":"second"}`, "Idempotency-Key", "k").is(422, "key_reused").has("detail", want)
+		streamed := s.ask(`{"id":1,"op":"acquire","name":"l","idempotency_key":"k","body":{"holder":"second"}}`, "key_reused")
+		if got := streamed.Problem.Detail; got != want {
+			t.Errorf("on the stream: got %q, want %q", got, want)
+		}
 	}
 }

@@ -76,11 +76,11 @@ func (m *memory) Status() cluster.Status {
 	return s
 }
 
-func (m *memory) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
+func (m *memory) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
 	if m.onAcquire != nil {
 		return m.onAcquire(c)
 	}
-	return m.Node.Acquire(ctx, received, c)
+	return m.Node.Acquire(ctx, received, c, options)
 }
 
 func (m *memory) Claim(c *fsmpb.Acquire, attempt uint64) bool { return m.onClaim(c, attempt) }
@@ -94,7 +94,7 @@ func (m *memory) Write(ctx context.Context, received time.Time, c *fsmpb.Write) 
 	return m.Node.Write(ctx, received, c)
 }
 
-func (m *memory) Renew(ctx context.Context, rs []*fsmpb.Renewal) (cluster.Reply[[]*fsmpb.Outcome], error) {
+func (m *memory) Renew(ctx context.Context, rs []*fsmpb.Renewal, options cluster.RenewOptions) (cluster.Reply[[]*fsmpb.Outcome], error) {
 	if m.seeRenew != nil {
 		m.seeRenew(rs)
 	}
@@ -104,7 +104,7 @@ func (m *memory) Renew(ctx context.Context, rs []*fsmpb.Renewal) (cluster.Reply[
 	if !m.Status().IsLeader {
 		return cluster.Reply[[]*fsmpb.Outcome]{}, cluster.ErrNoLeader
 	}
-	return m.Node.Renew(ctx, rs)
+	return m.Node.Renew(ctx, rs, options)
 }
 
 func (m *memory) Read(ctx context.Context, stale bool, see func(*fsm.State)) (cluster.ReadInfo, error) {
@@ -141,13 +141,13 @@ func (m *memory) Remove(_ context.Context, name string, force bool) error {
 
 func (m *memory) Transfer(_ context.Context, to string) (string, error) { return m.onTransfer(to) }
 
-func (m *memory) Unblock(_ context.Context, _ time.Time, c *fsmpb.Unblock) (cluster.Reply[*fsmpb.Outcome], error) {
+func (m *memory) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock) (cluster.Reply[*fsmpb.Outcome], error) {
 	if m.onUnblock != nil {
 		if err := m.onUnblock(); err != nil {
 			return cluster.Reply[*fsmpb.Outcome]{}, err
 		}
 	}
-	return m.Apply(&fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}}), nil
+	return m.Node.Unblock(ctx, received, c)
 }
 
 func (m *memory) Ready() error { return m.ready }
@@ -205,6 +205,9 @@ func (a *answer) is(status int, code string) *answer {
 	a.t.Helper()
 	if got, _ := a.body["code"].(string); a.status != status || got != code {
 		a.t.Fatalf("got %d %q, want %d %q: %s", a.status, got, status, code, a.raw)
+	}
+	if code != "" && a.body["detail"] == nil {
+		a.t.Errorf("the refusal has no detail: %s", a.raw)
 	}
 	return a
 }

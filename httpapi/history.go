@@ -3,7 +3,6 @@ package httpapi
 import (
 	"fencepost/httpapi/internal/forward"
 	"fencepost/httpapi/internal/past"
-	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
 )
 
@@ -14,37 +13,35 @@ type histories struct {
 }
 
 func (hs histories) get(x *exchange) error {
-	h, err := hs.read(x)
+	history, err := hs.read(x)
 	if err != nil {
 		return err
 	}
-	return x.ok(h, 192*len(h.Holders)+320*len(h.Refusals)+256)
+	// The second argument estimates the answer's size in bytes.
+	return x.ok(history, 192*len(history.Holders)+320*len(history.Refusals)+256)
 }
 
 func (hs histories) refusals(x *exchange) error {
-	h, err := hs.read(x)
+	history, err := hs.read(x)
 	if err != nil {
 		return err
 	}
-	return x.ok(&wire.Refusals{Refusals: h.Refusals, Gaps: h.Gaps}, 320*len(h.Refusals)+256)
+	// Gaps are the ranges of the log for which records may be missing. The second argument is again a size estimate.
+	return x.ok(&wire.Refusals{Refusals: history.Refusals, Gaps: history.Gaps}, 320*len(history.Refusals)+256)
 }
 
 func (hs histories) read(x *exchange) (*wire.History, error) {
-	node, ok := hs.node.(past.Node)
-	if !ok {
-		return nil, problem.New(wire.CodeNotFound, "this node keeps no history")
-	}
 	if !x.query.stale {
 		if err := hs.forwarder.CatchUp(x.forwarding()); err != nil {
 			return nil, err
 		}
 	}
-	q := past.Query{Name: x.name, Prefix: x.query.prefix, Since: x.query.since, Limit: x.query.limit}
+	query := past.Query{Name: x.name, Prefix: x.query.prefix, Since: x.query.since, Limit: x.query.limit}
 	if x.r.Header.Get(wire.HeaderRoute) != wire.RouteLocal {
-		q.AskPeers = hs.forwarder.AskPeers
+		query.AskPeers = hs.forwarder.AskPeers
 	}
-	r, err := past.Read(x.r.Context(), node, &x.caller, q)
+	r, err := past.Read(x.r.Context(), hs.node, &x.caller, query)
 	r.Stale = x.query.stale
-	x.note(r.Meta)
+	x.applyMeta(r.Meta)
 	return r.Value, err
 }

@@ -35,70 +35,78 @@ func (ks keys) remove(x *exchange) error {
 	return respond(x, r, err)
 }
 
-func (ks keys) raise(x *exchange) error {
+// raiseWatermark answers POST /v1/kv/{key}/fence, which raises a key's watermark without changing its value.
+func (ks keys) raiseWatermark(x *exchange) error {
 	r, err := ks.service.Fence(x.r.Context(), &x.caller, service.KeyWrite{Attempt: x.attempt(), Name: x.name, Fence: x.fence})
 	return respond(x, r, err)
 }
 
 func (ks keys) txn(x *exchange) error {
-	q := service.Txn{Attempt: x.attempt(), Headers: fenceHeaders(x.r.Header), Body: x.body}
-	if err := document.DecodeTxn(x.body, &q.Txn, ks.arrays); err != nil {
+	// A transaction takes its tokens and conditions from its body. The service still gets the fencing headers, to
+	// refuse any that asks for a check which the body doesn't make.
+	request := service.Txn{Attempt: x.attempt(), Headers: fenceHeaders(x.r.Header), Body: x.body}
+	if err := document.DecodeTxn(x.body, &request.Txn, ks.arrays); err != nil {
 		return err
 	}
-	r, err := ks.service.Txn(x.r.Context(), &x.caller, q)
+	r, err := ks.service.Txn(x.r.Context(), &x.caller, request)
 	return respond(x, r, err)
 }
 
 func (ks keys) deletePrefix(x *exchange) error {
-	var d document.DeletePrefix
-	if err := document.Decode(x.body, &d); err != nil {
+	var body document.DeletePrefix
+	if err := document.Decode(x.body, &body); err != nil {
 		return err
 	}
-	q := service.DeletePrefix{Attempt: x.attempt(), DeletePrefixRequest: d.DeletePrefixRequest, AsOfGiven: d.AsOf != nil}
-	if q.AsOfGiven {
-		q.AsOf = *d.AsOf
+	// as_of is a log index: keys that were written after it are kept. body.AsOf is a pointer, so that the service can
+	// tell an explicit 0, which it refuses, from an absent field.
+	request := service.DeletePrefix{Attempt: x.attempt(), DeletePrefixRequest: body.DeletePrefixRequest, AsOfGiven: body.AsOf != nil}
+	if request.AsOfGiven {
+		request.AsOf = *body.AsOf
 	}
-	r, err := ks.service.DeletePrefix(x.r.Context(), &x.caller, q)
+	r, err := ks.service.DeletePrefix(x.r.Context(), &x.caller, request)
 	return respond(x, r, err)
 }
 
 // get answers with the bare value, or a document about it.
 func (ks keys) get(x *exchange) error {
 	r, err := ks.service.GetKey(x.r.Context(), &x.caller, service.Read{Attempt: x.attempt(), Name: x.name, Stale: x.query.stale})
-	x.note(r.Meta)
-	k, h := r.Value, x.w.Header()
-	h["Vary"] = []string{"Accept"}
-	if k != nil {
-		h[wire.HeaderWatermark] = []string{strconv.FormatUint(k.Watermark, 10)}
-		if k.Lease != "" {
-			h[wire.HeaderFencingLease] = []string{k.Lease}
+	x.applyMeta(r.Meta)
+	key, header := r.Value, x.w.Header()
+	header["Vary"] = []string{"Accept"}
+	// A deleted key is not found, but may still have a watermark and an owner to report.
+	if key != nil {
+		header[wire.HeaderWatermark] = []string{strconv.FormatUint(key.Watermark, 10)}
+		if key.Lease != "" {
+			header[wire.HeaderFencingLease] = []string{key.Lease}
 		}
 	}
 	if err != nil {
 		return err
 	}
-	tag := entityTag(k.Version)
-	h["Etag"] = []string{tag}
-	h[wire.HeaderFencingToken] = []string{strconv.FormatUint(k.Token, 10)}
+	tag := entityTag(key.Version)
+	header["Etag"] = []string{tag}
+	header[wire.HeaderFencingToken] = []string{strconv.FormatUint(key.Token, 10)}        // the token that wrote the value
 	if match := x.r.Header["If-Match"]; len(match) > 0 && !listsTag(match, tag, false) { // RFC 9110, 13.2.2
 		return &problem.Error{
-			Code: wire.CodeVersionMismatch, Version: new(k.Version),
-			Detail: "the key has version " + strconv.FormatUint(k.Version, 10) + ": If-Match must list " + tag + ", with the quotes and without W/",
+			Code: wire.CodeVersionMismatch, Version: new(key.Version),
+			Detail: "the key has version " + strconv.FormatUint(key.Version, 10) + ": If-Match must list " + tag + ", with the quotes and without W/",
 		}
 	}
 	if listsTag(x.r.Header["If-None-Match"], tag, true) {
 		x.w.WriteHeader(http.StatusNotModified)
 		return nil
 	}
-	if err := x.ticket.Reserve(x.r.Context(), len(k.Value)); err != nil {
+	// Reserve memory for the answer before it is built.
+	if err := x.ticket.Reserve(x.r.Context(), len(key.Value)); err != nil {
 		return err
 	}
 	if acceptsJSON(x.r) {
-		return x.ok(keyDocument(k, true), len(k.Key)+base64.StdEncoding.EncodedLen(len(k.Value))+192)
+		// true includes the value. The second argument of ok estimates the answer's size in bytes.
+		return x.ok(keyDocument(key, true), len(key.Key)+base64.StdEncoding.EncodedLen(len(key.Value))+192)
 	}
-	// The value is whatever some client wrote. A browser must not run it under this origin.
-	h["Content-Security-Policy"] = []string{"sandbox"}
-	return x.send(http.StatusOK, cmp.Or(k.ContentType, "application/octet-stream"), k.Value)
+	// The value is whatever some client wrote, so a browser must not run it as a page of this origin.
+	header["Content-Security-Policy"] = []string{"sandbox"}
+	return x.send(http.StatusOK, cmp.Or(key.ContentType, "application/octet-stream"), key.Value)
 }
 
 func entityTag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
@@ -135,8 +143,10 @@ func acceptsJSON(r *http.Request) bool {
 			if !strings.EqualFold(strings.TrimSpace(media), contentTypeJSON) {
 				continue
 			}
-			q := strings.ReplaceAll(strings.ToLower(params), " ", "")
-			return strings.Trim(q, "0.") != "q="
+			weight := strings.ReplaceAll(strings.ToLower(params), " ", "")
+			// A weight of zero (q=0, q=0.0 and so on) means "not acceptable". Only such a weight leaves just "q="
+			// when its zeros and dots are trimmed.
+			return strings.Trim(weight, "0.") != "q="
 		}
 	}
 	return false
@@ -145,23 +155,23 @@ func acceptsJSON(r *http.Request) bool {
 // list ends a page early when its values get large, so that no answer takes up half a gigabyte.
 func (ks keys) list(x *exchange) error {
 	r, err := ks.service.ListKeys(x.r.Context(), &x.caller, x.query.list(x.attempt()))
-	x.note(r.Meta)
+	x.applyMeta(r.Meta)
 	if err != nil {
 		return err
 	}
 	page, more := r.Value.Items, r.Value.More
-	size, values := 64, 0 // bytes of the answer, about, and of the values in it
+	answerBytes, valueBytes := 64, 0 // the estimated size of the answer, and the total size of its values
 	for i, k := range page {
-		if values += len(k.Value); x.query.values && values > x.limits.PageBytes && i > 0 {
+		if valueBytes += len(k.Value); x.query.values && valueBytes > x.limits.PageBytes && i > 0 {
 			page, more = page[:i], true
 			break
 		}
-		size += 192 + len(k.Key)
+		answerBytes += 192 + len(k.Key) // 192 bytes allow for the key's other JSON fields
 		if x.query.values {
-			size += base64.StdEncoding.EncodedLen(len(k.Value))
+			answerBytes += base64.StdEncoding.EncodedLen(len(k.Value))
 		}
 	}
-	if err := x.ticket.Reserve(x.r.Context(), size); err != nil {
+	if err := x.ticket.Reserve(x.r.Context(), answerBytes); err != nil {
 		return err
 	}
 	answer := &wire.Keys{Keys: make([]wire.Key, len(page))}
@@ -175,13 +185,14 @@ func (ks keys) list(x *exchange) error {
 	if more {
 		answer.Next = page[len(page)-1].Key
 	}
-	return x.ok(answer, size)
+	return x.ok(answer, answerBytes)
 }
 
-func keyDocument(k *fsm.Key, value bool) *wire.Key {
-	d := &wire.Key{Key: k.Key, Version: k.Version, Token: k.Token, Watermark: k.Watermark, ContentType: k.ContentType, Lease: k.Lease}
-	if value {
-		d.ValueBase64 = new(base64.StdEncoding.EncodeToString(k.Value))
+// keyDocument converts a key to its JSON form.
+func keyDocument(k *fsm.Key, withValue bool) *wire.Key {
+	doc := &wire.Key{Key: k.Key, Version: k.Version, Token: k.Token, Watermark: k.Watermark, ContentType: k.ContentType, Lease: k.Lease}
+	if withValue {
+		doc.ValueBase64 = new(base64.StdEncoding.EncodeToString(k.Value))
 	}
-	return d
+	return doc
 }

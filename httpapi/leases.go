@@ -23,20 +23,23 @@ type leases struct {
 }
 
 func (l leases) acquire(x *exchange) error {
-	q := service.Acquire{Attempt: x.attempt(), Name: x.name, AcquireRequest: x.limits.AcquireDefaults()}
-	if err := document.Decode(x.body, &q.AcquireRequest); err != nil {
+	request := service.Acquire{Attempt: x.attempt(), Name: x.name, AcquireRequest: x.limits.AcquireDefaults()}
+	if err := document.Decode(x.body, &request.AcquireRequest); err != nil {
 		return err
 	}
-	if claims(x) {
-		return l.claim(x, q)
+	if isClaim(x) {
+		return l.claim(x, request)
 	}
-	if q.WaitMS > 0 && x.limits.CheckAcquire(&q.AcquireRequest) == nil { // else it is refused for that
-		if err := x.stay(); err != nil {
+	// A valid acquire that may wait counts against the client's limit of open requests. An invalid acquire skips this
+	// step, so that its refusal names the real mistake, and not the limit.
+	if request.WaitMS > 0 && x.limits.CheckAcquire(&request.AcquireRequest) == nil {
+		if err := x.admitLongLived(); err != nil {
 			return err
 		}
 	}
-	q.Options = cluster.AcquireOptions{Queued: x.ticket.Leave, Disconnected: disconnectCheck(x.r), Forwarded: x.forwarded()}
-	r, err := l.service.Acquire(x.r.Context(), &x.caller, q)
+	// Queued is called when the acquire joins the lease's queue. ticket.Leave then frees its admission slot.
+	request.Options = cluster.AcquireOptions{Queued: x.ticket.Leave, Disconnected: disconnectCheck(x.r), Forwarded: x.forwarded()}
+	r, err := l.service.Acquire(x.r.Context(), &x.caller, request)
 	return respond(x, r, err)
 }
 
@@ -45,27 +48,31 @@ func disconnectCheck(r *http.Request) func() bool {
 	return func() bool { return connection.Gone(r.Context()) }
 }
 
-// claims says that a node forwards no acquire, but a claim of the lease that it got.
-func claims(x *exchange) bool {
+// isClaim reports whether a request is a forwarding node's claim or unclaim, and not a new acquire.
+func isClaim(x *exchange) bool {
 	return x.forwarded() && (x.r.Header.Get(wire.HeaderClaim) != "" || x.r.Header.Get(wire.HeaderUnclaim) != "")
 }
 
-// givesBack says that a node returns a lease or a place in the queue. That needs no permission: the
-// principal may just have lost it.
-func givesBack(x *exchange) bool {
-	return x.caller.Node && x.route.stream == wire.StreamOpAcquire && claims(x) && x.r.Header.Get(wire.HeaderUnclaim) != ""
+// isUnclaim reports whether an authenticated node is unclaiming a grant, or withdrawing a waiter from its queue. That
+// needs no permission, because the principal may just have lost its permission.
+func isUnclaim(x *exchange) bool {
+	// route.stream, the operation's name on a stream, only serves to recognize the acquire route here.
+	return x.caller.Node && x.route.stream == wire.StreamOpAcquire && isClaim(x) && x.r.Header.Get(wire.HeaderUnclaim) != ""
 }
 
-// forwardWait forwards an acquire that may wait, for as long as the caller may have the lease. Only this
-// node knows the caller's credentials, and the leader may not have the changed permissions yet.
-func forwardWait(f *forward.Forwarder, x *exchange, q *forward.Request, name string) error {
+// forwardWait forwards an acquire that may wait for the lease called name. If the caller's credentials or permission
+// are revoked meanwhile, it aborts the request, and withdraws the waiter at the leader. This node has to do that:
+// only it knows the caller's credentials, and the leader may not have loaded the changed permissions yet.
+func forwardWait(f *forward.Forwarder, x *exchange, request *forward.Request, name string) error {
 	wait := x.caller.Waiting(x.r.Context(), name)
 	wait.Begin()
-	q.Request = x.r.WithContext(wait.Context)
-	err := f.Forward(&x.w, q)
+	request.Request = x.r.WithContext(wait.Context)
+	err := f.Forward(&x.w, request)
 	wait.End()
 	if err != nil {
-		if refusal := wait.Refusal(); refusal != nil && f.Withdraw(q) {
+		// If the access was revoked, wait has a refusal. That refusal promises that the caller has neither a place in
+		// the queue nor the lease. So return it only if the leader confirms that it has withdrawn the waiter.
+		if refusal := wait.Refusal(); refusal != nil && f.Withdraw(request) {
 			return refusal
 		}
 		err = wait.Explain(err)
@@ -73,21 +80,24 @@ func forwardWait(f *forward.Forwarder, x *exchange, q *forward.Request, name str
 	return err
 }
 
-func (l leases) claim(x *exchange, q service.Acquire) error {
+// claim handles a claim or an unclaim at the leader. The value of its header is the number of the attempt that got the
+// grant. An unclaim with the number 0 withdraws a waiter whose access was revoked.
+func (l leases) claim(x *exchange, request service.Acquire) error {
 	unclaim := x.r.Header.Get(wire.HeaderUnclaim)
 	attempt, err := strconv.ParseUint(x.r.Header.Get(wire.HeaderClaim)+unclaim, 10, 64)
 	if err != nil {
 		return problem.Invalid(wire.HeaderClaim, "must be the number of an attempt")
 	}
-	return respond(x, service.Result[struct{}]{}, l.service.Claim(x.r.Context(), &x.caller, q, attempt, unclaim == ""))
+	// The last argument of Claim is true for a claim, and false for an unclaim. A success is answered with "{}".
+	return respond(x, service.Result[struct{}]{}, l.service.Claim(x.r.Context(), &x.caller, request, attempt, unclaim == ""))
 }
 
 func (l leases) cancel(x *exchange) error {
-	q := service.Cancel{Attempt: x.attempt(), Name: x.name}
-	if err := document.DecodeOptional(x.body, &q.Cancel); err != nil {
+	request := service.Cancel{Attempt: x.attempt(), Name: x.name}
+	if err := document.DecodeOptional(x.body, &request.Cancel); err != nil {
 		return err
 	}
-	r, err := l.service.Cancel(x.r.Context(), &x.caller, q)
+	r, err := l.service.Cancel(x.r.Context(), &x.caller, request)
 	return respond(x, r, err)
 }
 
@@ -96,25 +106,25 @@ func renewOptions(x *exchange) cluster.RenewOptions {
 }
 
 func (l leases) renew(x *exchange) error {
-	q := service.Renew{Attempt: x.attempt(), Name: x.name}
-	if err := document.Decode(x.body, &q.Renew); err != nil {
+	request := service.Renew{Attempt: x.attempt(), Name: x.name}
+	if err := document.Decode(x.body, &request.Renew); err != nil {
 		return err
 	}
-	q.Options = renewOptions(x)
+	request.Options = renewOptions(x)
 	x.setMembers(l.forwarder.MembersDigest())
-	r, err := l.service.Renew(x.r.Context(), &x.caller, q)
+	r, err := l.service.Renew(x.r.Context(), &x.caller, request)
 	return respond(x, r, err)
 }
 
 func (l leases) renewMany(x *exchange) error {
-	q := service.RenewMany{Attempt: x.attempt()}
-	if err := document.Decode(x.body, &q.RenewMany, l.arrays); err != nil {
+	request := service.RenewMany{Attempt: x.attempt()}
+	if err := document.Decode(x.body, &request.RenewMany, l.arrays); err != nil {
 		return err
 	}
-	q.Options = renewOptions(x)
+	request.Options = renewOptions(x)
 	x.setMembers(l.forwarder.MembersDigest())
-	r, err := l.service.RenewMany(x.r.Context(), &x.caller, q)
-	x.note(r.Meta)
+	r, err := l.service.RenewMany(x.r.Context(), &x.caller, request)
+	x.applyMeta(r.Meta)
 	if err != nil {
 		return err
 	}
@@ -122,11 +132,11 @@ func (l leases) renewMany(x *exchange) error {
 }
 
 func (l leases) release(x *exchange) error {
-	q := service.Release{Attempt: x.attempt(), Name: x.name, Body: x.body}
-	if err := document.Decode(x.body, &q.ReleaseRequest); err != nil {
+	request := service.Release{Attempt: x.attempt(), Name: x.name, Body: x.body}
+	if err := document.Decode(x.body, &request.ReleaseRequest); err != nil {
 		return err
 	}
-	r, err := l.service.Release(x.r.Context(), &x.caller, q)
+	r, err := l.service.Release(x.r.Context(), &x.caller, request)
 	return respond(x, r, err)
 }
 
@@ -137,15 +147,15 @@ func (l leases) get(x *exchange) error {
 
 func (l leases) list(x *exchange) error {
 	r, err := l.service.ListLeases(x.r.Context(), &x.caller, x.query.list(x.attempt()))
-	x.note(r.Meta)
+	x.applyMeta(r.Meta)
 	if err != nil {
 		return err
 	}
 	page := r.Value.Items
 	answer := &wire.Leases{Leases: make([]wire.Lease, len(page))}
-	for i, l := range page {
+	for i, lease := range page {
 		x.w.low.Item(i)
-		answer.Leases[i] = *l.Document()
+		answer.Leases[i] = *lease.Document()
 	}
 	if r.Value.More {
 		answer.Next = page[len(page)-1].Name
@@ -154,10 +164,10 @@ func (l leases) list(x *exchange) error {
 }
 
 func (l leases) unblock(x *exchange) error {
-	var q wire.UnblockRequest
-	if err := document.Decode(x.body, &q); err != nil {
+	var request wire.UnblockRequest
+	if err := document.Decode(x.body, &request); err != nil {
 		return err
 	}
-	r, err := l.service.Unblock(x.r.Context(), &x.caller, x.attempt(), q)
+	r, err := l.service.Unblock(x.r.Context(), &x.caller, x.attempt(), request)
 	return respond(x, r, err)
 }

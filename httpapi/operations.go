@@ -21,9 +21,9 @@ type operation struct {
 	run    func(*exchange) error
 	stream string // its name on a stream; "": it is not offered there
 
-	moves  bool // it changes the leader itself
-	upload bool // its body is not read first, but passed on as it comes
-	state  bool // its body is a Terraform state
+	changesLeader bool // it may change the leader, so a forwarding node must not abort it when that happens
+	streamsBody   bool // its body is not read in advance, but consumed or forwarded as it arrives
+	uploadsState  bool // its body is a Terraform state
 }
 
 // Parameters of more than one call.
@@ -62,13 +62,13 @@ func operations(h handlers) []operation {
 		{method: http.MethodGet, path: "/v1/kv/{key}", query: readQuery, need: may(access.Read), class: admission.Keys, run: h.keys.get, stream: wire.StreamOpGet},
 		{method: http.MethodPut, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: valueBody, run: h.keys.put, stream: wire.StreamOpPut},
 		{method: http.MethodDelete, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.remove, stream: wire.StreamOpDelete},
-		{method: http.MethodPost, path: "/v1/kv/{key}/fence", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.raise, stream: wire.StreamOpFence},
+		{method: http.MethodPost, path: "/v1/kv/{key}/fence", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.raiseWatermark, stream: wire.StreamOpFence},
 		{method: http.MethodGet, path: "/v1/kv", query: listQuery + "values ", need: may(access.Read), class: admission.Heavy, run: h.keys.list},
 		{method: http.MethodPost, path: "/v1/txn", need: each, class: admission.Keys, body: batchBody, run: h.keys.txn, stream: wire.StreamOpTxn},
 		{method: http.MethodPost, path: "/v1/delete-prefix", need: admin, class: admission.Heavy, body: jsonBody, run: h.keys.deletePrefix},
 		{method: http.MethodGet, path: terraformPath + "{name}", query: terraformQuery + "back ", need: may(access.Read), class: admission.Common, run: h.states.get},
-		{method: http.MethodPost, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Write), class: admission.Unqueued, body: stateBody, state: true, run: h.states.put},
-		{method: http.MethodDelete, path: terraformPath + "{name}", query: terraformQuery + "earlier ", need: may(access.Write), class: admission.Common, body: noBody, run: h.states.remove},
+		{method: http.MethodPost, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Write), class: admission.Unqueued, body: stateBody, uploadsState: true, run: h.states.put},
+		{method: http.MethodDelete, path: terraformPath + "{name}", query: terraformQuery + "all earlier ", need: may(access.Write), class: admission.Common, body: noBody, run: h.states.remove},
 		{method: methodLock, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Acquire), class: admission.Common, body: lockBody, run: h.states.lock},
 		{method: methodUnlock, path: terraformPath + "{name}", query: terraformQuery, need: releasing, class: admission.Common, body: lockBody, run: h.states.unlock},
 		{method: http.MethodGet, path: "/v1/watch", query: " prefix kind from since renewals follow ", need: may(access.Watch), class: admission.Common, run: h.watches.watch},
@@ -77,11 +77,11 @@ func operations(h handlers) []operation {
 		{method: http.MethodGet, path: wire.StreamPath, need: each, class: admission.Common, run: h.openStream},
 		{method: http.MethodGet, path: "/v1/cluster", query: readQuery, need: known, class: admission.Common, run: h.members.status},
 		{method: http.MethodPost, path: "/v1/cluster/members", need: nodes, class: admission.Unqueued, body: jsonBody, run: h.members.join},
-		{method: http.MethodDelete, path: "/v1/cluster/members/{name}", query: " force ", need: admin, class: admission.Unqueued, body: noBody, moves: true, run: h.members.remove},
-		{method: http.MethodPost, path: "/v1/cluster/transfer", need: admin, class: admission.Unqueued, body: jsonBody, moves: true, run: h.members.transfer},
+		{method: http.MethodDelete, path: "/v1/cluster/members/{name}", query: " force ", need: admin, class: admission.Unqueued, body: noBody, changesLeader: true, run: h.members.remove},
+		{method: http.MethodPost, path: "/v1/cluster/transfer", need: admin, class: admission.Unqueued, body: jsonBody, changesLeader: true, run: h.members.transfer},
 		{method: http.MethodGet, path: "/v1/cluster/formation", need: nodes, class: admission.Unqueued, run: h.members.formation},
 		{method: http.MethodGet, path: "/v1/snapshot", query: readQuery, need: backingUp, class: admission.Unqueued, run: h.backups.take},
-		{method: http.MethodPost, path: "/v1/snapshot/restore", query: " force above confirm_jump ", need: admin, class: admission.Unqueued, body: backupBody, upload: true, run: h.backups.restore},
+		{method: http.MethodPost, path: "/v1/snapshot/restore", query: " force above confirm_jump ", need: admin, class: admission.Unqueued, body: backupBody, streamsBody: true, run: h.backups.restore},
 		{method: http.MethodPost, path: "/v1/snapshot/saved", need: backingUp, class: admission.Common, body: jsonBody, run: h.backups.saved},
 		{method: http.MethodGet, path: "/v1/whoami", need: known, class: admission.Unqueued, run: whoami},
 		{method: http.MethodGet, path: "/livez", need: everybody, class: admission.Probe, run: h.health.live},
@@ -90,7 +90,7 @@ func operations(h handlers) []operation {
 		{method: http.MethodGet, path: "/", need: everybody, class: admission.Unqueued, run: h.pages.home},
 		{method: http.MethodGet, path: "/ui", need: everybody, class: admission.Unqueued, run: h.pages.home},
 		{method: http.MethodGet, path: "/ui/", need: everybody, class: admission.Unqueued, run: h.pages.index},
-		{method: http.MethodGet, path: "/ui/static/{file}", need: everybody, class: admission.Unqueued, run: h.pages.part},
+		{method: http.MethodGet, path: "/ui/static/{file}", need: everybody, class: admission.Unqueued, run: h.pages.staticFile},
 		{method: http.MethodGet, path: "/v1/openapi.json", need: everybody, class: admission.Unqueued, run: openAPI},
 	}
 }

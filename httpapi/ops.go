@@ -46,17 +46,17 @@ func (h health) ready(x *exchange) error {
 
 // scrape answers with the metrics, once all are there.
 func (h health) scrape(x *exchange) error {
-	page := &page{header: x.w.Header(), status: http.StatusOK}
-	h.metrics.ServeHTTP(page, x.r)
-	return x.send(page.status, page.header.Get("Content-Type"), page.Bytes())
+	response := &bufferedResponse{header: x.w.Header(), status: http.StatusOK}
+	h.metrics.ServeHTTP(response, x.r)
+	return x.send(response.status, response.header.Get("Content-Type"), response.Bytes())
 }
 
-// page is an answer in memory.
-type page struct {
+// bufferedResponse is an http.ResponseWriter that keeps the status and the body in memory.
+type bufferedResponse struct {
 	bytes.Buffer
 	header http.Header
 	status int
 }
 
-func (p *page) Header() http.Header    { return p.header }
-func (p *page) WriteHeader(status int) { p.status = status }
+func (b *bufferedResponse) Header() http.Header    { return b.header }
+func (b *bufferedResponse) WriteHeader(status int) { b.status = status }

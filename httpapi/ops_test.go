@@ -146,6 +146,9 @@ func TestTheDocumentIsServed(t *testing.T) {
 	}
 	for _, o := range apidocs.Calls() { // each is found where the document says that it is
 		path := strings.NewReplacer("{name}", "a/b", "{key}", "a/b").Replace(o.Path)
+		if o.ID == "deleteState" {
+			path += "?all=true"
+		}
 		if r, _, err := a.handler.router.find(httptest.NewRequest(o.Method, path, nil), http.Header{}, &a.handler.limits); err != nil || r.path != o.Path {
 			t.Errorf("%s %s is not found", o.Method, path)
 		}

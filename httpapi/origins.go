@@ -14,10 +14,10 @@ import (
 
 // origins decides which web pages may ask.
 type origins struct {
-	node    Node
-	browser *http.CrossOriginProtection
-	guarded bool   // by permissions
-	address string // of this node
+	node           Node
+	browser        *http.CrossOriginProtection
+	hasPermissions bool   // whether the cluster requires authentication
+	address        string // of this node
 }
 
 // check refuses what a web page of another site has a browser send. A page can also come
@@ -27,19 +27,22 @@ type origins struct {
 //
 // Our own page reads at the other members, too, when its node fails. It can't change anything there.
 func (o *origins) check(x *exchange) error {
-	foreign := o.browser.Check(x.r) != nil || x.r.Header.Get("Sec-Fetch-Site") == "cross-site" && !followsLink(x)
-	if member := x.reads() && o.allowMember(x); foreign && !member {
+	// browser.Check finds cross-site mutations, but lets all reads pass. So a request also counts as cross-site if the
+	// browser labels it so, unless it only follows a link to the web page.
+	crossSite := o.browser.Check(x.r) != nil || x.r.Header.Get("Sec-Fetch-Site") == "cross-site" && !followsLink(x)
+	if memberRead := x.isRead() && o.allowMember(x); crossSite && !memberRead {
 		return problem.New(wire.CodeForbidden, "a web page of another site can't do this")
 	}
-	if o.guarded || x.r.TLS != nil || o.address == "" {
+	if o.hasPermissions || x.r.TLS != nil || o.address == "" {
 		return nil
 	}
 	host := certs.HostOf(x.r.Host)
-	own, _, _ := net.SplitHostPort(o.address)
-	if host == own || !strings.Contains(host, ".") || net.ParseIP(host) != nil {
+	ownHost, _, _ := net.SplitHostPort(o.address)
+	if host == ownHost || !strings.Contains(host, ".") || net.ParseIP(host) != nil {
 		return nil
 	}
-	return problem.New(wire.CodeForbidden, "use this node's address, and not "+host+", or set up permissions")
+	// Excerpt shortens an overlong host name for the message.
+	return problem.New(wire.CodeForbidden, "use this node's address, and not "+problem.Excerpt(host, problem.MaxEcho)+", or set up permissions")
 }
 
 // followsLink says that a person follows a link to the web page, which is the same for everybody.
@@ -72,17 +75,18 @@ func (o *origins) preflight(x *exchange) bool {
 
 // ofMembers are where the web pages of all members come from, as browsers write it.
 func (o *origins) ofMembers(r *http.Request) (origins []string) {
-	scheme, port := "http://", ":80"
+	scheme, defaultPort := "http://", ":80"
 	if r.TLS != nil { // then all nodes use it
-		scheme, port = "https://", ":443"
+		scheme, defaultPort = "https://", ":443"
 	}
 	_, _ = o.node.Read(r.Context(), true, func(s *fsm.State) { // fails if this node was removed: then nobody is a member
 		origins = nil
 		for _, n := range s.Nodes() {
 			address := strings.ToLower(n.HttpAddr)
-			origins = append(origins, scheme+strings.TrimSuffix(address, port))
-			if host, own, _ := net.SplitHostPort(address); net.ParseIP(host).IsLoopback() { // which people call by its name
-				origins = append(origins, scheme+"localhost:"+own)
+			origins = append(origins, scheme+strings.TrimSuffix(address, defaultPort))
+			// People usually open a loopback address as localhost.
+			if host, port, _ := net.SplitHostPort(address); net.ParseIP(host).IsLoopback() {
+				origins = append(origins, scheme+"localhost:"+port)
 			}
 		}
 	})

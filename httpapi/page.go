@@ -27,7 +27,8 @@ func (p pages) index(x *exchange) error {
 	return webFile(x, ui.Index)
 }
 
-func (pages) part(x *exchange) error { return webFile(x, "static/"+x.name) }
+// staticFile answers /ui/static/{file}. x.name is the {file} of the path.
+func (pages) staticFile(x *exchange) error { return webFile(x, "static/"+x.name) }
 
 func webFile(x *exchange, name string) error {
 	content, mediaType := ui.File(name)

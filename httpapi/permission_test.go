@@ -119,7 +119,7 @@ func TestEveryRouteHasItsPermission(t *testing.T) {
 		{"POST /v1/txn", `{"tokens":{"jobs/a":1},"ops":[{"op":"move","key":"jobs/k","to":"jobs/a","force":true}]}`, " all a node "},
 		{"GET /tf/a", "", " all a node "},
 		{"POST /tf/a?ID=x", "{}", " all a node "},
-		{"DELETE /tf/a", "", " all a node "},
+		{"DELETE /tf/a?all=true", "", " all a node "},
 		{"LOCK /tf/a", `{"ID":"x","Who":"x"}`, " all a node "},
 		{"UNLOCK /tf/a", "", " ops all a node "},
 		{"HEAD /v1/watch?prefix=jobs/", "", " watcher all a node "},
@@ -383,7 +383,7 @@ func TestProofsAreForOneNode(t *testing.T) {
 // A watch ends when its token is replaced.
 func TestAWatchEndsWithItsToken(t *testing.T) {
 	a := newGuardedAPI(t, nil)
-	c := &service.Caller{Guard: a.handler.guard, Principal: "watcher", Bearer: "watcherwatcher"}
+	c := &service.Caller{Authorizer: a.handler.authorizer, Principal: "watcher", Bearer: "watcherwatcher"}
 	if !c.StillWatches("jobs/") {
 		t.Error("a watch has ended")
 	}

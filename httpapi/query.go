@@ -33,12 +33,15 @@ type query struct {
 	ttlMS   uint64
 	lock    string
 	back    int
+	all     bool // delete all states
 	earlier bool
 }
 
-// parse takes the parameters that a route knows, each at most once.
-func (q *query) parse(raw, known string, l *service.Limits) error {
-	q.limit, q.ttlMS, q.watch.follow = l.DefaultItems, document.Milliseconds(terraform.LockTTL), true
+// parse sets q's defaults, and then parses the raw query string into q. allowed lists the route's parameters, with a
+// space before and after each. parse refuses any other parameter. Only "kind" may be given more than once.
+func (q *query) parse(raw, allowed string, limits *service.Limits) error {
+	// The defaults: the usual page size, the usual TTL of a Terraform lock, and a watch that waits for new events.
+	q.limit, q.ttlMS, q.watch.follow = limits.DefaultItems, document.Milliseconds(terraform.LockTTL), true
 	if raw == "" {
 		return nil
 	}
@@ -55,8 +58,8 @@ func (q *query) parse(raw, known string, l *service.Limits) error {
 		if name == "" {
 			return problem.Invalid("query", "has a parameter without a name")
 		}
-		if !strings.Contains(known, " "+name+" ") {
-			names := strings.Join(strings.Fields(known), ", ")
+		if !strings.Contains(allowed, " "+name+" ") {
+			names := strings.Join(strings.Fields(allowed), ", ")
 			return problem.Invalid(name, "is not a parameter of this call, which takes "+cmp.Or(names, "none"))
 		}
 		value, err := url.QueryUnescape(rawValue)
@@ -67,15 +70,16 @@ func (q *query) parse(raw, known string, l *service.Limits) error {
 			return problem.Invalid(name, "must be given once")
 		}
 		seen[name] = true
-		if err := q.set(name, value, l); err != nil {
+		if err := q.set(name, value, limits); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (q *query) set(name, value string, l *service.Limits) error {
-	const index = "must be a whole number from 0 to 2^53-1"
+// set validates the value of one parameter, and stores it in q.
+func (q *query) set(name, value string, limits *service.Limits) error {
+	const mustBeIndex = "must be a whole number from 0 to 2^53-1"
 	must := func(ok bool, detail string) error {
 		if ok {
 			return nil
@@ -89,19 +93,19 @@ func (q *query) set(name, value string, l *service.Limits) error {
 		return must(q.stale || value == "linearizable", `must be "stale" or "linearizable"`)
 	case "prefix":
 		q.prefix = value
-		return service.CheckLength(name, value, l.NameBytes)
+		return service.CheckLength(name, value, limits.NameBytes)
 	case "after":
 		q.after = value
-		return service.CheckLength(name, value, l.NameBytes)
+		return service.CheckLength(name, value, limits.NameBytes)
 	case "limit":
 		q.limit = int(n)
-		return must(isNumber && n >= 1 && n <= uint64(l.PageItems), "must be a whole number from 1 to "+strconv.Itoa(l.PageItems))
+		return must(isNumber && n >= 1 && n <= uint64(limits.PageItems), "must be a whole number from 1 to "+strconv.Itoa(limits.PageItems))
 	case "above":
 		q.above = n
-		return must(isNumber, index)
+		return must(isNumber, mustBeIndex)
 	case "from":
 		q.watch.from = max(n, 1) // there is no entry 0
-		return must(isNumber, index)
+		return must(isNumber, mustBeIndex)
 	case "since":
 		var err error
 		q.since, err = wire.ParseSince(value, time.Now().UTC())
@@ -119,7 +123,7 @@ func (q *query) set(name, value string, l *service.Limits) error {
 	case "ttl":
 		ttl, err := wire.ParseDuration(value)
 		q.ttlMS = document.Milliseconds(ttl)
-		return must(err == nil && q.ttlMS >= l.MinTTLMS && q.ttlMS <= l.MaxTTLMS, "must be a duration up to 24h, such as 90m")
+		return must(err == nil && q.ttlMS >= limits.MinTTLMS && q.ttlMS <= limits.MaxTTLMS, "must be a duration up to 24h, such as 90m")
 	case "ID":
 		q.lock = value
 		return nil
@@ -127,7 +131,8 @@ func (q *query) set(name, value string, l *service.Limits) error {
 		q.back = int(n)
 		return must(isNumber && n < terraform.StateRuns, "must be a whole number from 0 to "+strconv.Itoa(terraform.StateRuns-1))
 	}
-	flags := map[string]*bool{"earlier": &q.earlier, "force": &q.force, "values": &q.values, wire.FieldConfirmJump: &q.confirmJump, "renewals": &q.watch.renewals, "follow": &q.watch.follow}
+	// All remaining parameters are booleans.
+	flags := map[string]*bool{"all": &q.all, "earlier": &q.earlier, "force": &q.force, "values": &q.values, wire.FieldConfirmJump: &q.confirmJump, "renewals": &q.watch.renewals, "follow": &q.watch.follow}
 	if flag := flags[name]; flag != nil {
 		*flag = value == "true"
 		return must(*flag || value == "false", `must be "true" or "false"`)

@@ -36,7 +36,7 @@ func TestAnOldTokenExpiresEverywhereWithoutAReload(t *testing.T) {
 		waits := a.start(1, "jobs/a", `{"holder":"y","wait_ms":60000}`, "Authorization", old)
 		stream := a.openStream("Authorization", old)
 		stream.ask(getLine, "")
-		watcher := &service.Caller{Guard: a.handler.guard, Principal: "all", Bearer: "allall"}
+		watcher := &service.Caller{Authorizer: a.handler.authorizer, Principal: "all", Bearer: "allall"}
 
 		a.editPermissions(func(p *access.Policy) {
 			one := p.Principals["all"]
@@ -75,8 +75,8 @@ func TestWhatIsOpenEndsWithItsCertificateOrNodeSecret(t *testing.T) {
 		signed := []string{"Authorization", a.signed("POST", target, body, "worker"), wire.HeaderPrincipal, "worker"}
 		waits := a.start(1, "jobs/a", body, signed...)
 		watchers := []*service.Caller{
-			{Guard: a.handler.guard, Node: true, NodeSecret: a.handler.auth.access.Policy().NodeSecret},
-			{Guard: a.handler.guard, Principal: "watcher", Certificate: "old.example"},
+			{Authorizer: a.handler.authorizer, Node: true, NodeSecret: a.handler.auth.access.Policy().NodeSecret},
+			{Authorizer: a.handler.authorizer, Principal: "watcher", Certificate: "old.example"},
 		}
 		for i, want := range []bool{true, false} {
 			a.editPermissions(func(p *access.Policy) {

@@ -19,8 +19,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// restorePatience is how long a node that forwards a restore waits for it.
-const restorePatience = time.Hour
+// restoreTimeout is how long a node that forwards a restore waits for the leader's answer.
+const restoreTimeout = time.Hour
 
 // backups has the handlers of /v1/snapshot.
 type backups struct {
@@ -33,9 +33,11 @@ type backups struct {
 // take answers with what this node has applied. Unless a stale backup is asked for, that includes
 // every write that was acknowledged before.
 func (bs backups) take(x *exchange) error {
-	q := x.forwarding()
+	request := x.forwarding()
 	if !x.query.stale {
-		if done, err := bs.forwarder.IfCutOff(&x.w, q, true); done {
+		// A node that is cut off from the leader can't catch up, so it tries to forward the request through a peer.
+		// The argument true requires an up-to-date answer. done says whether the request was dealt with that way.
+		if done, err := bs.forwarder.IfCutOff(&x.w, request, true); done {
 			return err
 		}
 	}
@@ -43,17 +45,20 @@ func (bs backups) take(x *exchange) error {
 		return err
 	}
 	if !x.query.stale {
-		if err := bs.forwarder.CatchUp(q); err != nil {
+		if err := bs.forwarder.CatchUp(request); err != nil {
 			return err
 		}
 	}
-	own, _ := bs.node.Read(x.r.Context(), true, func(*fsm.State) {}) // fails only on a removed node
+	// This stale read (true) reads nothing: it only gets the node's lag, which is how old its data may be. It fails
+	// only if the node was removed from its cluster, or a recovery has replaced that cluster.
+	readInfo, _ := bs.node.Read(x.r.Context(), true, func(*fsm.State) {})
 	b, err := bs.node.Backup()
 	if err != nil {
 		return err
 	}
 	defer b.Close()
-	x.note(service.Meta{Index: b.Index(), Stale: x.query.stale, Lag: max(own.Lag, x.status.LastContact)})
+	// The reported lag is at least the time since this node last heard from the leader (LastContact).
+	x.applyMeta(service.Meta{Index: b.Index(), Stale: x.query.stale, Lag: max(readInfo.Lag, x.status.LastContact)})
 	h := x.w.Header()
 	h["Content-Type"] = []string{wire.ContentTypeBackup}
 	h["Content-Disposition"] = []string{fmt.Sprintf(`attachment; filename="fencepost-%d.backup"`, b.Index())}
@@ -97,15 +102,17 @@ func (bs backups) saved(x *exchange) error {
 
 // restore verifies the body whole, on disk, before anything else happens.
 func (bs backups) restore(x *exchange) error {
-	key, err := bs.service.KeyAtLeader(x.attempt(), restorePatience)
+	// key is the request's idempotency key, which is generated here if the client sent none. On a follower,
+	// KeyAtLeader returns the error that makes ServeHTTP forward the request.
+	key, err := bs.service.KeyAtLeader(x.attempt(), restoreTimeout)
 	if err != nil {
 		return err
 	}
-	x.madeKey = key.String()
+	x.generatedKey = key.String()
 	upload, digest := &uploadReader{r: x.r.Body}, service.NewDigest("POST "+x.r.URL.Path)
 	spool, err := bs.node.Spool(upload, digest.Request(key))
 	if err != nil {
-		return notSpooled(x, err, upload.err)
+		return spoolError(x, err, upload.err)
 	}
 	defer func() {
 		if err := spool.Close(); err != nil {
@@ -119,20 +126,22 @@ func (bs backups) restore(x *exchange) error {
 		return err
 	}
 	digest = digest.Number(spool.Backup.Checksum).Number(spool.Backup.Header.Index).Number(x.query.above) // tokens afterwards are above the index (P1)
-	done, err := bs.node.Restore(x.r.Context(), spool, cluster.RestoreOptions{
+	// Force accepts a backup of another cluster. ConfirmJump allows the restore to raise the tokens so far that more
+	// than half of all possible ones are used up.
+	restored, err := bs.node.Restore(x.r.Context(), spool, cluster.RestoreOptions{
 		Force: x.query.force, Above: x.query.above, ConfirmJump: x.query.confirmJump, Request: digest.Request(key),
 	})
 	if err != nil {
-		return notRestored(x, err, key)
+		return restoreError(x, err, key)
 	}
 	var renamed uint64
 	if m := spool.Backup.Migration; m != nil {
 		renamed = uint64(len(m.Renamed))
 	}
-	x.setIndex(done.Index)
+	x.setIndex(restored.Index)
 	return x.ok(wire.Restored{
-		Restored: true, Index: done.Index, ClusterID: done.ClusterID, BackupIndex: done.BackupIndex,
-		Taken: time.UnixMilli(done.TakenUnixMS).UTC().Format(time.RFC3339Nano), Keys: done.Keys, DataBytes: done.DataBytes,
+		Restored: true, Index: restored.Index, ClusterID: restored.ClusterID, BackupIndex: restored.BackupIndex,
+		Taken: time.UnixMilli(restored.TakenUnixMS).UTC().Format(time.RFC3339Nano), Keys: restored.Keys, DataBytes: restored.DataBytes,
 		RenamedKeys: renamed,
 	}, 384)
 }
@@ -151,42 +160,48 @@ func (u *uploadReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// notSpooled refuses an upload of which there is no use.
-func notSpooled(x *exchange, err, broken error) error {
+// spoolError converts an error of Node.Spool to the error for the client. readErr is the error from reading the
+// upload, if there was one. Where a part of the upload may still be unread, closeIfRefused has the connection closed
+// after the answer.
+func spoolError(x *exchange, err, readErr error) error {
 	var large *backup.TooLargeError
 	switch {
 	case errors.Is(err, cluster.ErrOutcomeUnknown): // another attempt's
-		return closing(x, err)
+		return closeIfRefused(x, err)
 	case errors.As(err, &large):
 		p := problem.TooLarge("body", x.r.ContentLength, large.Limit)
 		p.Detail += ": the backup is larger than --max-data-bytes allows, and nothing was changed"
 		if large.DataBytes > 0 {
 			p.Detail += fmt.Sprintf(". Every node needs --max-data-bytes %d or more", large.DataBytes)
 		}
-		return closing(x, p)
+		return closeIfRefused(x, p)
 	case errors.Is(err, backup.ErrDiskFull):
 		need := fmt.Sprintf("%d MiB", backup.DiskNeeded(uint64(max(x.r.ContentLength, 0)))>>20+1)
 		if x.r.ContentLength < 0 {
 			need += " plus twice the size of the backup"
 		}
-		return closing(x, problem.New(wire.CodeQuotaReached, fmt.Sprintf("%v: nothing was changed. Node %s needs %s free on the disk of its --data-dir", err, x.status.Name, need)))
-	case broken != nil:
-		return closing(x, brokenBody(broken))
+		return closeIfRefused(x, problem.New(wire.CodeQuotaReached, fmt.Sprintf("%v: nothing was changed. Node %s needs %s free on the disk of its --data-dir", err, x.status.Name, need)))
+	case readErr != nil:
+		return closeIfRefused(x, brokenBody(readErr))
 	case errors.Is(err, fsm.ErrBadSnapshot):
 		return problem.Invalid("body", "is not a whole backup, and nothing was changed: "+err.Error())
 	}
 	return problem.Of(err, false)
 }
 
-// notRestored is the error of a restore that did not happen, or perhaps did.
-func notRestored(x *exchange, err error, key service.Key) error {
+// restoreError converts an error of Node.Restore to the error for the client. After cluster.ErrOutcomeUnknown, the
+// restore may have happened.
+//
+// The jump that some errors mention is the step by which a restore raises the index, so that new tokens are greater
+// than all earlier ones.
+func restoreError(x *exchange, err error, key service.IdempotencyKey) error {
 	switch {
 	case errors.Is(err, cluster.ErrOutcomeUnknown):
 		return err
 	case errors.Is(err, cluster.ErrForeignBackup):
-		return problem.New(wire.CodeOtherCluster, err.Error()+"; force=true restores it nevertheless")
+		return problem.New(wire.CodeOtherCluster, problem.Excerpt(err.Error(), problem.MaxEcho)+"; force=true restores it nevertheless")
 	case errors.Is(err, cluster.ErrKeyReused):
-		return problem.New(wire.CodeKeyReused, err.Error())
+		return problem.New(wire.CodeKeyReused, err.Error()+": make a new one for this request")
 	case errors.Is(err, cluster.ErrKeyExpired):
 		return key.Expired()
 	case errors.Is(err, fsm.ErrClockWrong):

@@ -256,7 +256,7 @@ func FuzzStreamLine(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	h := New(newMemory("n1"), Options{})
-	s := &operationStream{h: h, caller: service.Caller{Guard: h.guard}}
+	s := &operationStream{h: h, caller: service.Caller{Authorizer: h.authorizer}}
 	f.Fuzz(func(t *testing.T, line []byte) {
 		var got, want wire.StreamRequest
 		var answer []byte

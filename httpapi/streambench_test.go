@@ -26,7 +26,7 @@ func BenchmarkStream(b *testing.B) {
 			h.ServeHTTP(httptest.NewRecorder(), r)
 			peer, socket := net.Pipe()
 			defer peer.Close()
-			go h.streams.Serve(socket, socket, wire.MaxStreamLine, &operationStream{h: h, r: r, caller: service.Caller{Guard: h.guard}})
+			go h.streams.Serve(socket, socket, wire.MaxStreamLine, &operationStream{h: h, r: r, caller: service.Caller{Authorizer: h.authorizer}})
 			b.ReportAllocs()
 			defer cpu(b)()
 			b.ResetTimer()

@@ -76,6 +76,9 @@ func (s *rawStream) next() wire.StreamAnswer {
 	if err != nil || (a.Problem == nil) == (a.Result == nil) {
 		s.t.Fatalf("got %q, %v", line, err)
 	}
+	if a.Problem != nil && a.Problem.Detail == "" {
+		s.t.Errorf("the refusal has no detail: %s", line)
+	}
 	return a
 }
 
@@ -94,7 +97,7 @@ func (s *rawStream) ask(line any, want wire.Code) wire.StreamAnswer {
 func (s *rawStream) endsWith(want wire.Code) *wire.Problem {
 	s.t.Helper()
 	a := s.next()
-	if _, err := s.lines.ReadByte(); a.ID != 0 || a.Problem.Code != want || a.Problem.Detail == "" && want != wire.CodeShuttingDown || err != io.EOF {
+	if _, err := s.lines.ReadByte(); a.ID != 0 || a.Problem.Code != want || err != io.EOF {
 		s.t.Fatalf("got id %d, %+v, then %v; want the end with %s", a.ID, a.Problem, err, want)
 	}
 	return a.Problem

@@ -64,7 +64,7 @@ func (o *streamedOperation) run(ctx context.Context, route *route, ticket *admis
 	}
 	a := service.Attempt{Received: o.received, AtLeader: true}
 	if route.method != http.MethodGet {
-		if a.Key, err = service.ParseKey(o.IdempotencyKey); err != nil {
+		if a.Key, err = service.ParseIdempotencyKey(o.IdempotencyKey); err != nil {
 			return nil, err
 		}
 	}
@@ -82,15 +82,15 @@ func (o *streamedOperation) checkFields(route *route) error {
 	put := o.Op == wire.StreamOpPut
 	write := put || o.Op == wire.StreamOpDelete || o.Op == wire.StreamOpFence
 	for _, rule := range [...]struct {
-		field string
-		given bool
+		field     string
+		misplaced bool
 	}{
 		{"name", o.Name != "" && o.Op == wire.StreamOpTxn}, {"body", o.Body != nil && (write || route.method == http.MethodGet)},
 		{"token", o.Token != 0 && !write}, {"guard", o.Guard != nil && !write}, {"lease", o.Lease != nil && !write},
 		{"open", o.Open && !write}, {"if_version", o.IfVersion != nil && !write},
 		{"content_type", o.ContentType != "" && !put}, {"value_base64", o.Value != nil && !put},
 	} {
-		if rule.given {
+		if rule.misplaced {
 			return problem.Invalid(rule.field, "does not apply to "+o.Op)
 		}
 	}

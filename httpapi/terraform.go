@@ -29,13 +29,14 @@ type states struct {
 	backend *terraform.Backend
 }
 
-func stateOf(x *exchange) terraform.Request {
+// terraformRequest returns the backend's request for the state that the path names.
+func terraformRequest(x *exchange) terraform.Request {
 	return terraform.Request{Attempt: x.attempt(), Name: x.name}
 }
 
 func (s states) get(x *exchange) error {
-	r, err := s.backend.Get(x.r.Context(), &x.caller, stateOf(x), x.query.back)
-	x.note(r.Meta)
+	r, err := s.backend.Get(x.r.Context(), &x.caller, terraformRequest(x), x.query.back)
+	x.applyMeta(r.Meta)
 	if err != nil {
 		return err
 	}
@@ -64,7 +65,7 @@ func acceptsGzip(h http.Header) bool {
 
 func (s states) put(x *exchange) error {
 	x.status = s.node.Status() // the upload may have outlasted a leader
-	r, err := s.backend.Put(x.r.Context(), &x.caller, stateOf(x), x.query.lock, x.body)
+	r, err := s.backend.Put(x.r.Context(), &x.caller, terraformRequest(x), x.query.lock, x.body)
 	return respond(x, r, err)
 }
 
@@ -83,9 +84,9 @@ func (h *Handler) refuseUnreadState(x *exchange, err error) {
 	}
 	x.ticket.DropState()
 	control := http.NewResponseController(&x.w)
-	duplex := control.EnableFullDuplex()
-	h.refuse(x, closing(x, err))
-	if duplex == nil && control.Flush() == nil {
+	duplexErr := control.EnableFullDuplex() // allows reading the body after the answer has been written
+	h.refuse(x, closeIfRefused(x, err))     // sends the refusal, with "Connection: close"
+	if duplexErr == nil && control.Flush() == nil {
 		x.w.began = time.Now()
 		for read := 0; read < drainBytes && time.Since(x.w.began) < drainBound; read += drainStep {
 			if _, err := io.CopyN(io.Discard, x.r.Body, drainStep); err != nil {
@@ -97,7 +98,10 @@ func (h *Handler) refuseUnreadState(x *exchange, err error) {
 }
 
 func (s states) remove(x *exchange) error {
-	r, err := s.backend.Delete(x.r.Context(), &x.caller, stateOf(x), x.query.lock, x.query.earlier)
+	if x.query.all && x.query.earlier {
+		return problem.Invalid("all", "does not go with earlier: give one of them")
+	}
+	r, err := s.backend.Delete(x.r.Context(), &x.caller, terraformRequest(x), x.query.lock, x.query.earlier)
 	return respond(x, r, err)
 }
 
@@ -107,12 +111,12 @@ func (s states) lock(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	q := stateOf(x)
-	q.Disconnected = disconnectCheck(x.r)
-	r, err := s.backend.Lock(x.r.Context(), &x.caller, q, lock, x.body, x.query.ttlMS)
-	if other, ok := errors.AsType[*terraform.LockedError](err); ok {
-		x.note(r.Meta)
-		return x.send(http.StatusLocked, contentTypeJSON, x.encoder.Append(nil, &other.Lock))
+	request := terraformRequest(x)
+	request.Disconnected = disconnectCheck(x.r) // reports whether the client has disconnected before it gets the lock
+	r, err := s.backend.Lock(x.r.Context(), &x.caller, request, lock, x.body, x.query.ttlMS)
+	if locked, ok := errors.AsType[*terraform.LockedError](err); ok {
+		x.applyMeta(r.Meta)
+		return x.send(http.StatusLocked, contentTypeJSON, x.encoder.Append(nil, &locked.Lock))
 	}
 	return respond(x, r, err)
 }
@@ -122,7 +126,7 @@ func (s states) unlock(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	r, err := s.backend.Unlock(x.r.Context(), &x.caller, stateOf(x), lock.ID, x.body)
+	r, err := s.backend.Unlock(x.r.Context(), &x.caller, terraformRequest(x), lock.ID, x.body)
 	return respond(x, r, err)
 }
 
@@ -139,25 +143,32 @@ func decodeLock(body []byte) (*wire.TerraformLock, error) {
 	return lock, nil
 }
 
-// withStateUsage adds the size of the largest state, if there is one, to a node's limits. A state is
-// refused only after its resources exist, and one apply can add much. So the warning begins at half
-// the limit, and that of a quota of bytes begins two states earlier than usual.
-func withStateUsage(limits []cluster.Usage, all terraform.Sizes) []cluster.Usage {
-	if all.Bytes == 0 {
+// withStateUsage takes a list of how much a node uses of each limit, and adds an entry for the size of the largest
+// state. If there are no states, it returns limits unchanged. sizes.Largest is the name of that state, sizes.Bytes its
+// size as uploaded, and sizes.Limit the greatest allowed upload.
+//
+// It also lowers WarnFrom, the usage at which the cluster's status begins to warn, which is usually 80% of a limit. For
+// a state's size, it is half of the limit. It is also lowered for the other limits that are measured in bytes.
+// Operators need an early warning, because one 'terraform apply' can add a lot, and saves its state only after it has
+// created the resources. A refusal then comes too late.
+func withStateUsage(limits []cluster.Usage, sizes terraform.Sizes) []cluster.Usage {
+	if sizes.Bytes == 0 {
 		return limits
 	}
 	limits = slices.Clone(limits)
 	for i, u := range limits {
-		usual := u.Max / 5 * 4
+		usualWarnFrom := u.Max / 5 * 4
 		if u.Unit == "bytes" {
-			limits[i].WarnFrom = max(1, usual-min(usual, 2*uint64(all.StoredBytes)))
+			// Warn earlier by twice the stored size of the largest state. The least value is 1, because 0 would select
+			// the default.
+			limits[i].WarnFrom = max(1, usualWarnFrom-min(usualWarnFrom, 2*uint64(sizes.StoredBytes)))
 		}
 	}
 	limit := cluster.Limit{Name: wire.LimitTerraformState, Unit: "bytes", Remedy: "Split the configuration: a larger state cannot be saved"}
-	if all.Limit < terraform.StateBytes {
+	if sizes.Limit < terraform.StateBytes { // a lower limit applies while some members run an older version
 		limit.Remedy = "Upgrade all members: until then, a larger state cannot be saved"
 	}
-	u := limit.Usage(uint64(all.Bytes), uint64(all.Limit), all.Largest)
+	u := limit.Usage(uint64(sizes.Bytes), uint64(sizes.Limit), sizes.Largest)
 	u.WarnFrom = u.Max / 2
 	return append(limits, u)
 }

@@ -137,9 +137,9 @@ func TestDeletingAState(t *testing.T) {
 			a.do("POST", name+"?ID="+id, from(id)).is(200, "")
 		}
 	}
-	a.do("DELETE", "/tf/net", "").is(409, "lease_held")
-	a.do("DELETE", "/tf/net?ID=B", "").is(409, "lease_lost")
-	a.invalid("back", "DELETE", "/tf/net?back=1", "")
+	a.do("DELETE", "/tf/net?all=true", "").is(409, "lease_held")
+	a.do("DELETE", "/tf/net?all=true&ID=B", "").is(409, "lease_lost")
+	a.invalid("back", "DELETE", "/tf/net?all=true&back=1", "")
 	if got := a.state("net?back=2"); got != "A" {
 		t.Errorf("after refused deletions: got %s", got)
 	}
@@ -149,11 +149,11 @@ func TestDeletingAState(t *testing.T) {
 		t.Errorf("without the earlier states: got %s", got)
 	}
 	a.node.pass(60_000) // C could still save
-	a.do("DELETE", "/tf/net", "").is(200, "").has("deleted", true)
+	a.do("DELETE", "/tf/net?all=true", "").is(200, "").has("deleted", true)
 	a.do("POST", "/tf/net?ID=C", from("C, too late")).is(409, "lease_lost")
 	a.do("POST", "/tf/net?ID=C", from("C")).is(409, "lease_lost")
 	a.do("GET", "/tf/net", "").is(404, "not_found")
-	a.do("DELETE", "/tf/net", "").is(200, "").has("deleted", false)
+	a.do("DELETE", "/tf/net?all=true", "").is(200, "").has("deleted", false)
 	keys, _ := a.node.state.Keys("tf/", "", 100)
 	if i := slices.IndexFunc(keys, func(k *fsm.Key) bool { return k.Lease == "tf/net" }); i >= 0 {
 		t.Errorf("%s is left", keys[i].Key)
@@ -164,7 +164,7 @@ func TestDeletingAState(t *testing.T) {
 	// Under one lock, a state can be deleted and saved again.
 	a.do("LOCK", "/tf/net", lock("D", "alice@a")).is(200, "")
 	a.do("POST", "/tf/net?ID=D", from("D")).is(200, "")
-	a.do("DELETE", "/tf/net?ID=D", "").is(200, "").has("deleted", true)
+	a.do("DELETE", "/tf/net?all=true&ID=D", "").is(200, "").has("deleted", true)
 	a.do("POST", "/tf/net?ID=D", from("D")).is(200, "")
 	if got := a.state("net"); got != "D" {
 		t.Errorf("got %s", got)
@@ -221,7 +221,7 @@ func TestP11_ADuplicateLockThatIsOvertaken(t *testing.T) {
 		a.node.onAcquire = nil
 		a.do("LOCK", "/tf/net", lock("A", "alice@a")).is(200, "")
 		a.do("UNLOCK", "/tf/net", lock("A", "alice@a")).is(200, "").has("released", true)
-		return a.node.Node.Acquire(t.Context(), time.Now(), c)
+		return a.node.Node.Acquire(t.Context(), time.Now(), c, cluster.AcquireOptions{})
 	}
 	if got := a.do("LOCK", "/tf/net", lock("A", "alice@a")); got.status != 423 {
 		t.Errorf("got %d %s", got.status, got.raw)
@@ -230,7 +230,7 @@ func TestP11_ADuplicateLockThatIsOvertaken(t *testing.T) {
 	a.node.onAcquire = func(c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
 		a.node.onAcquire = nil
 		a.do("LOCK", "/tf/net", lock("C", "carol@c")).is(200, "")
-		return a.node.Node.Acquire(t.Context(), time.Now(), c)
+		return a.node.Node.Acquire(t.Context(), time.Now(), c, cluster.AcquireOptions{})
 	}
 	if got := a.do("LOCK", "/tf/net", lock("B", "bob@b")); got.status != 423 || got.body["Who"] != "carol@c" {
 		t.Errorf("got %d %s", got.status, got.raw)

@@ -156,7 +156,7 @@ func TestEveryWayToAStateMakesTheSameDecision(t *testing.T) {
 				}
 				saveRun(p, "/"+name, "D")
 				p.do("GET", "/"+name, "").is(200, "").has("from", "D")
-				p.do("DELETE", "/"+name, "").is(200, "").has("deleted", true)
+				p.do("DELETE", "/"+name+"?all=true", "").is(200, "").has("deleted", true)
 			}
 		})
 	}

@@ -104,10 +104,10 @@ func TestP11_ARepeatedDeleteSparesANewerState(t *testing.T) {
 	}
 	run("A")
 	a.do("UNLOCK", "/tf/net", "").is(200, "")
-	first := a.do("DELETE", "/tf/net", "", "Idempotency-Key", "k").is(200, "").has("deleted", true)
+	first := a.do("DELETE", "/tf/net?all=true", "", "Idempotency-Key", "k").is(200, "").has("deleted", true)
 	run("B")
 	for range 2 { // while B has the lock, and afterwards
-		if got := a.do("DELETE", "/tf/net", "", "Idempotency-Key", "k"); string(got.raw) != string(first.raw) {
+		if got := a.do("DELETE", "/tf/net?all=true", "", "Idempotency-Key", "k"); string(got.raw) != string(first.raw) {
 			t.Errorf("got %d %s, want %s", got.status, got.raw, first.raw)
 		}
 		a.do("UNLOCK", "/tf/net", "").is(200, "")
@@ -126,11 +126,11 @@ func TestP11_ADeleteIsSettledByTheKeyOfA504(t *testing.T) {
 		p.leader.Apply(&fsmpb.Command{Op: &fsmpb.Command_Write{Write: c}})
 		return cluster.Reply[*fsmpb.Outcome]{}, cluster.ErrOutcomeUnknown
 	}
-	key := p.do("DELETE", "/tf/net?ID=A", "").is(504, "outcome_unknown").header.Get("Idempotency-Key")
+	key := p.do("DELETE", "/tf/net?all=true&ID=A", "").is(504, "outcome_unknown").header.Get("Idempotency-Key")
 	p.leader.onWrite = nil
 	p.do("POST", "/tf/net?ID=A", from("new")).is(200, "")
-	p.do("DELETE", "/tf/net?ID=A", "", "Idempotency-Key", key).is(200, "").has("deleted", true)
+	p.do("DELETE", "/tf/net?all=true&ID=A", "", "Idempotency-Key", key).is(200, "").has("deleted", true)
 	p.leader.pass(61_000)
-	p.do("DELETE", "/tf/net?ID=A", "", "Idempotency-Key", key).is(410, "key_expired")
+	p.do("DELETE", "/tf/net?all=true&ID=A", "", "Idempotency-Key", key).is(410, "key_expired")
 	p.do("GET", "/tf/net", "").is(200, "").has("from", "new")
 }

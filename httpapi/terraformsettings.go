@@ -31,7 +31,12 @@ func checkTerraformMethod(r *http.Request) error {
 		}
 		why = r.Method + " only reads a state, but this request has Content-MD5, like a lock, an unlock or an upload of Terraform"
 	case http.MethodDelete:
-		if !hasChecksum && r.ContentLength <= 0 {
+		query := r.URL.Query()
+		switch {
+		case query.Get("all") != "true" && query.Get("earlier") != "true":
+			return problem.New(wire.CodeMethod, "nothing was deleted: to delete all states, add ?all=true, or ?earlier=true to keep the newest. "+
+				"If this request was meant to unlock, "+useDefaultMethods)
+		case !hasChecksum && r.ContentLength <= 0: // a real deletion
 			return nil
 		}
 		why = "nothing was deleted: DELETE deletes a state, but this request has a body or Content-MD5, like an unlock of Terraform"

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/md5"
 	"encoding/base64"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -40,6 +41,7 @@ func TestAWrongMethodSettingOfTerraformChangesNothing(t *testing.T) {
 		}{
 			{"unlock_method", "DELETE", "", "", 405}, // terraform force-unlock
 			{"unlock_method", "DELETE", "?ttl=20m", "", 405},
+			{"unlock_method", "DELETE", "?all=true", "", 405},
 			{"unlock_method", "DELETE", "", tofuForceUnlock, 405},
 			{"unlock_method", "DELETE", "", lockBody, 405},
 			{"unlock_method", "PUT", "", "", 405},
@@ -63,10 +65,46 @@ func TestAWrongMethodSettingOfTerraformChangesNothing(t *testing.T) {
 			r.do("GET", "/tf/net?back=1", "").is(200, "").has("from", "A")
 		}
 		// A script that unlocks by DELETE sends no checksum.
-		r.do("DELETE", "/tf/net", lockBody).is(405, "method_not_allowed")
+		r.do("DELETE", "/tf/net?all=true", lockBody).is(405, "method_not_allowed")
 		// Many programs send this header with every request.
-		r.do("DELETE", "/tf/net", "", "Content-Type", "application/json").is(200, "").has("deleted", true)
+		r.do("DELETE", "/tf/net?all=true", "", "Content-Type", "application/json").is(200, "").has("deleted", true)
 	}
+}
+
+// OpenTofu 1.9's force-unlock with unlock_method = "DELETE" has neither a body nor a checksum.
+func TestADeletionMustSayWhatItDeletes(t *testing.T) {
+	for _, r := range []requester{newAPI(t), newPair(t)} {
+		saveRun(r, "/tf/net", "A")
+		saveRun(r, "/tf/net", "B")
+		refuseAll := func() {
+			t.Helper()
+			for _, query := range []string{"", "?", "?ID=C", "?ttl=20m", "?all=false", "?earlier=false", "?all", "?all=1", "?ID=C;all=true"} {
+				got := r.do("DELETE", "/tf/net"+query, "").is(405, "method_not_allowed")
+				if !bytes.Contains(got.raw, []byte("?all=true")) || !bytes.Contains(got.raw, []byte("leave unlock_method")) {
+					t.Errorf("%q: got %s", query, got.raw)
+				}
+			}
+			for _, query := range []string{"?all=true&earlier=true", "?earlier=true&ID=C&all=true", "?all=true&all=false"} {
+				r.do("DELETE", "/tf/net"+query, "").is(400, "invalid_request").has("field", "all")
+			}
+			r.do("GET", "/tf/net", "").is(200, "").has("from", "B")
+			r.do("GET", "/tf/net?back=1", "").is(200, "").has("from", "A")
+		}
+		refuseAll()
+		r.do("LOCK", "/tf/net", lock("C", "alice@a")).is(200, "")
+		refuseAll()
+		r.do("GET", "/v1/leases/tf/net", "").is(200, "").has("held", true)
+	}
+}
+
+// The leader may be of a release that deletes the state.
+func TestAFollowerDoesNotForwardABareDeletion(t *testing.T) {
+	p := newPair(t)
+	leader, _ := serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("the leader got %s %s", r.Method, r.URL)
+	}))
+	p.leadTo(leader)
+	p.do("DELETE", "/tf/net", "").is(405, "method_not_allowed")
 }
 
 // Terraform prints only the status of these answers.
@@ -75,7 +113,7 @@ func TestAWrongMethodSettingOfTerraformIsLogged(t *testing.T) {
 	a := newGuardedAPI(t, hclog.New(&hclog.LoggerOptions{Output: &log}))
 	const attempts = 100
 	for range attempts {
-		a.do("DELETE", "/tf/net", "", terraformHeaders("")...).is(405, "method_not_allowed")
+		a.do("DELETE", "/tf/net", "").is(405, "method_not_allowed")
 	}
 	if lines := strings.Count(log.String(), "TF_HTTP_UNLOCK_METHOD"); lines == 0 || lines == attempts {
 		t.Errorf("got %d lines for %d requests, want a few: %s", lines, attempts, &log)

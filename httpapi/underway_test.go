@@ -189,7 +189,7 @@ type patient struct {
 	left    chan struct{}
 }
 
-func (p patient) Acquire(ctx context.Context, _ time.Time, _ *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
+func (p patient) Acquire(ctx context.Context, _ time.Time, _ *fsmpb.Acquire, _ cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
 	p.entered <- struct{}{}
 	<-ctx.Done()
 	p.left <- struct{}{}

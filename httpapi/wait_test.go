@@ -48,7 +48,7 @@ func TestAWaitEnds(t *testing.T) {
 	token := a.acquireToken("l")
 	waits := a.start(1, "l", `{"holder":"w","wait_ms":1000}`)
 	a.node.pass(1000)
-	(<-waits).is(409, "lease_held").has("holder", "h", "token", token, "expires_in_ms", 9000, "queue_length", 0)
+	(<-waits).is(409, "lease_held").has("holder", "h", "holder_token", token, "expires_in_ms", 9000, "queue_length", 0)
 }
 
 func TestAWaitIsCancelled(t *testing.T) {

@@ -58,54 +58,64 @@ type watches struct {
 // watch answers by this node's own events wherever the leader is (P13). Only a node that gets no
 // events forwards it.
 func (ws watches) watch(x *exchange) error {
-	q := &x.query.watch
+	params := &x.query.watch
 	if given := x.r.Header["Last-Event-Id"]; len(given) > 0 { // it goes first: a browser that resumes repeats the URL that it had
 		n, ok := document.WholeNumber(given[0])
-		q.from = n + 1
+		params.from = n + 1
 		if !ok || len(given) > 1 || n == fsm.MaxToken {
 			return problem.Invalid(wire.HeaderLastEventID, "must be one index")
 		}
 	}
-	if err := x.stay(); err != nil {
+	// Count the watch against the client's limit of open requests.
+	if err := x.admitLongLived(); err != nil {
 		return err
 	}
-	elsewhere := x.forwarding()
-	elsewhere.Begin = func() io.Writer { beginWatch(x); return forwardedWatch{x} }
-	if done, err := ws.forwarder.IfCutOff(&x.w, elsewhere, !q.follow); done {
+	request := x.forwarding()
+	// If this node is cut off, IfCutOff forwards the watch, and reports done. It calls Begin to start the answer, and
+	// to get the writer for the events. Its last argument requires an up-to-date answer, for a watch of past events.
+	request.Begin = func() io.Writer { beginWatch(x); return forwardedWatch{x} }
+	if done, err := ws.forwarder.IfCutOff(&x.w, request, !params.follow); done {
 		return err
 	}
-	if !q.follow || q.from == 0 && !x.query.since.IsZero() {
-		if err := ws.forwarder.CatchUp(elsewhere); err != nil {
+	// This node must first catch up with the leader in two cases: if the watch is only for past events, so that none
+	// is missing, and if it begins at a time (since) instead of an index.
+	if !params.follow || params.from == 0 && !x.query.since.IsZero() {
+		if err := ws.forwarder.CatchUp(request); err != nil {
 			return err
 		}
-		x.status = elsewhere.Status
+		x.status = request.Status // CatchUp has refreshed it
 		x.setIndex(x.status.Index)
 	}
-	renewals := q.renewals && (q.kinds == 0 || q.kinds&leaseEvents != 0)
+	// Include renewals if the client asks for them, and the watch selects all events or those of leases.
+	renewals := params.renewals && (params.kinds == 0 || params.kinds&leaseEvents != 0)
 	gap, err := ws.seek(x, renewals)
 	if err != nil {
 		return err
 	}
-	w, err := ws.node.Watch(q.from, renewals)
+	watcher, err := ws.node.Watch(params.from, renewals)
 	if err != nil {
 		return err
 	}
-	defer w.Close()
-	if q.from == 0 {
-		x.setIndex(w.Reached()) // what is read at this index misses nothing
+	defer watcher.Close()
+	if params.from == 0 {
+		// The watch begins now, so put the current index into the answer's header. A client that reads the state at
+		// this index or later misses no change.
+		x.setIndex(watcher.Reached())
 	}
 	beginWatch(x)
 	if x.r.Method == http.MethodHead {
 		return nil
 	}
-	s := &stream{x: x, watcher: w}
+	s := &watchStream{x: x, watcher: watcher}
 	if gap != nil {
 		s.appendMessage(gap.Kind, gap)
-		s.b = append(s.b, '\n')
+		s.buf = append(s.buf, '\n')
 	}
 	if err := s.run(x.r.Context()); err != nil {
-		ws.log.Debug("a watch has ended", "request_id", x.id, "reached", w.Reached(), "error", err)
-		if _, told := errors.AsType[*feed.CompactedError](err); !q.follow && !told {
+		ws.log.Debug("a watch has ended", "request_id", x.id, "reached", watcher.Reached(), "error", err)
+		// A watch of past events that has failed must not look complete, so abort its connection. That is not needed
+		// after a CompactedError, because the last event has told the client that events are missing.
+		if _, compacted := errors.AsType[*feed.CompactedError](err); !params.follow && !compacted {
 			panic(http.ErrAbortHandler) // so that a part of the past does not look like all of it
 		}
 	}
@@ -117,13 +127,8 @@ func (ws watches) seek(x *exchange, renewals bool) (gap *wire.Event, err error) 
 	if x.query.since.IsZero() || x.query.watch.from != 0 {
 		return nil, nil
 	}
-	node, ok := ws.node.(interface {
-		EventsSince(time.Time, bool) (uint64, time.Time, bool)
-	})
-	if !ok {
-		return nil, problem.Invalid("since", "is not supported by this node")
-	}
-	from, kept, complete := node.EventsSince(x.query.since, renewals)
+	// If events may be missing, kept is the time after which all are still there, or zero if that is unknown.
+	from, kept, complete := ws.node.EventsSince(x.query.since, renewals)
 	x.query.watch.from = from
 	if complete {
 		return nil, nil
@@ -148,7 +153,7 @@ func beginWatch(x *exchange) {
 		_ = c.SetWriteBuffer(watchSendBuffer) // it works without
 	}
 	x.ticket.Leave()
-	x.w.bound = watchWriteBound
+	x.w.pieceTimeout = watchWriteBound // the timeout of each write from now on
 }
 
 var errWatchRevoked = errors.New("the permission was taken away")
@@ -168,30 +173,35 @@ func (f forwardedWatch) Write(b []byte) (int, error) {
 	return n, http.NewResponseController(&f.x.w).Flush()
 }
 
-// stream is a watch that is being answered.
-type stream struct {
-	x       *exchange
-	watcher *feed.Watcher
-	b       []byte
-	event   wire.Event // that is being written
-	wrote   time.Time  // when the last chunk was
+// A watchStream sends the events of one watch to its client.
+type watchStream struct {
+	x         *exchange
+	watcher   *feed.Watcher
+	buf       []byte     // output that has not been written yet
+	event     wire.Event // that is being written
+	lastWrite time.Time  // when buf was last written to the client
 }
 
-// run writes until the reader is gone or too slow, or the watch is ended.
-func (s *stream) run(ctx context.Context) error {
-	// The position at once: a reader that is cut before its first event resumes
-	// from here and not from a later "now".
-	s.b = appendPosition(append(s.b, watchRetry...), s.watcher.Reached())
+// run sends events until the client disconnects, reads too slowly or loses its permission, or the node ends the
+// watch. With follow=false, it returns nil once it has sent all past events.
+func (s *watchStream) run(ctx context.Context) error {
+	// Send the position first. A client that is disconnected before its first event then resumes from here, and not
+	// from the later time at which it reconnects.
+	s.buf = appendPosition(append(s.buf, watchRetry...), s.watcher.Reached())
 	for {
 		if err := s.flush(); err != nil {
 			return err
 		}
-		quiet := max(0, watchBeat-time.Since(s.wrote))
+		// Wait for events until the next heartbeat is due. A watch of past events doesn't wait.
+		timeout := max(0, watchBeat-time.Since(s.lastWrite))
 		if !s.x.query.watch.follow {
-			quiet = 0
+			timeout = 0
 		}
-		entries, err := s.watcher.Next(ctx, quiet)
-		if err != nil || time.Since(s.wrote) >= watchBeat { // the feed paces only those that it wakes for an event
+		entries, err := s.watcher.Next(ctx, timeout)
+		// Thousands of watches that wake together would starve Raft of processor time. The feed already staggers the
+		// watches that it wakes for an event. A watch that woke for an error, or to send its own heartbeat, waits in
+		// Pass, which lets only a few through at a time.
+		if err != nil || time.Since(s.lastWrite) >= watchBeat {
 			s.x.ticket.Control.Watches.Pass()
 		}
 		if err != nil {
@@ -201,37 +211,37 @@ func (s *stream) run(ctx context.Context) error {
 			return errWatchRevoked
 		}
 		for _, e := range entries {
-			if err := s.entry(&e); err != nil {
+			if err := s.appendEntry(&e); err != nil {
 				return err
 			}
 		}
 		if !s.x.query.watch.follow && s.watcher.Reached() >= s.x.status.Index {
-			s.b = appendPosition(s.b, s.watcher.Reached())
+			s.buf = appendPosition(s.buf, s.watcher.Reached())
 			return s.flush()
 		}
-		if len(s.b) == 0 && time.Since(s.wrote) >= watchBeat {
-			s.b = appendPosition(s.b, s.watcher.Reached())
+		if len(s.buf) == 0 && time.Since(s.lastWrite) >= watchBeat {
+			s.buf = appendPosition(s.buf, s.watcher.Reached())
 		}
 	}
 }
 
-// entry writes those events of an entry that are asked for.
-func (s *stream) entry(e *feed.Entry) error {
+// appendEntry appends the events of one log entry that the watch shows, and writes out each full chunk.
+func (s *watchStream) appendEntry(e *feed.Entry) error {
 	events := e.Events
 	last := len(events) - 1
 	for last >= 0 && !s.shows(&events[last]) {
 		last--
 	}
-	at := ""
+	timestamp := ""
 	if last >= 0 && !e.Time.IsZero() {
-		at = e.Time.UTC().Format(wire.TimeFormat)
+		timestamp = e.Time.UTC().Format(wire.TimeFormat)
 	}
 	for i := range last + 1 {
 		if !s.shows(&events[i]) {
 			continue
 		}
-		s.appendEvent(&events[i], at, i == last)
-		if len(s.b) >= watchChunk {
+		s.appendEvent(&events[i], timestamp, i == last)
+		if len(s.buf) >= watchChunk {
 			if err := s.write(); err != nil {
 				return err
 			}
@@ -240,8 +250,8 @@ func (s *stream) entry(e *feed.Entry) error {
 	return nil
 }
 
-// shows says whether the watch asks for an event, and its caller may see it.
-func (s *stream) shows(e *fsm.Event) bool {
+// shows reports whether the watch's query selects an event, and the caller may see it.
+func (s *watchStream) shows(e *fsm.Event) bool {
 	if !s.x.query.selects(e) {
 		return false
 	}
@@ -258,43 +268,45 @@ func (s *stream) shows(e *fsm.Event) bool {
 func (q *query) selects(e *fsm.Event) bool {
 	kinds := kindsOf(e.Kind)
 	all := leaseEvents | keyEvents | refusals
-	named := kinds == all || strings.HasPrefix(e.Name, q.prefix)
-	if kinds == refusals && !named {
-		named = strings.HasPrefix(e.Lease, q.prefix) || e.Writer != nil && strings.HasPrefix(e.Writer.Lease, q.prefix)
+	nameMatches := kinds == all || strings.HasPrefix(e.Name, q.prefix)
+	if kinds == refusals && !nameMatches {
+		nameMatches = strings.HasPrefix(e.Lease, q.prefix) || e.Writer != nil && strings.HasPrefix(e.Writer.Lease, q.prefix)
 	}
-	return named && (q.watch.kinds == 0 || q.watch.kinds&kinds != 0)
+	return nameMatches && (q.watch.kinds == 0 || q.watch.kinds&kinds != 0)
 }
 
-// end says why the stream ends, if the reader can still be told.
-func (s *stream) end(why error) error {
+// end tells the client why the watch ends, in two cases: events were dropped, or the client should resume at another
+// node. It returns the error why, joined with any error from writing.
+func (s *watchStream) end(why error) error {
 	var compacted *feed.CompactedError
 	switch {
 	case errors.As(why, &compacted):
 		s.appendMessage(wire.EventCompacted, &wire.Compacted{Code: wire.CodeCompacted, Reached: s.watcher.Reached(), Oldest: compacted.Oldest})
-		s.b = append(s.b, '\n')
+		s.buf = append(s.buf, '\n')
 	case errors.Is(why, cluster.ErrNoLeader), errors.Is(why, cluster.ErrShuttingDown):
-		s.b = append(append(append(s.b, ": "...), why.Error()...), "; resume at another node\n\n"...)
+		// In server-sent events, a line that begins with a colon is a comment.
+		s.buf = append(append(append(s.buf, ": "...), why.Error()...), "; resume at another node\n\n"...)
 	}
 	return errors.Join(why, s.flush())
 }
 
-// flush sends what is there on its way.
-func (s *stream) flush() error {
-	if len(s.b) == 0 {
+// flush writes the buffered output, and flushes it to the network.
+func (s *watchStream) flush() error {
+	if len(s.buf) == 0 {
 		return nil
 	}
 	if err := s.write(); err != nil {
 		return err
 	}
-	if cap(s.b) > watchIdleBytes {
-		s.b = nil
+	if cap(s.buf) > watchIdleBytes {
+		s.buf = nil
 	}
 	return http.NewResponseController(&s.x.w).Flush()
 }
 
-func (s *stream) write() error {
-	_, err := s.x.w.Write(s.b)
-	s.b, s.wrote = s.b[:0], time.Now()
+func (s *watchStream) write() error {
+	_, err := s.x.w.Write(s.buf)
+	s.buf, s.lastWrite = s.buf[:0], time.Now()
 	return err
 }
 
@@ -309,7 +321,7 @@ const (
 
 // eventKindsOf is 0 for a name that is none.
 func eventKindsOf(name string) eventKinds {
-	return map[string]eventKinds{wire.WatchLease: leaseEvents, wire.WatchKV: keyEvents, wire.WatchRefused: refusals}[wire.CanonicalWatchKind(name)]
+	return map[string]eventKinds{wire.WatchLease: leaseEvents, wire.WatchKV: keyEvents, wire.WatchRefused: refusals}[name]
 }
 
 // kindsOf an event is the set that it is in. What concerns everything, such as
@@ -326,25 +338,25 @@ func kindsOf(k fsm.EventKind) eventKinds {
 	return leaseEvents | keyEvents | refusals
 }
 
-// appendEvent writes one event of a stream. The last one of its entry carries
-// the id, so that a resume repeats an entry whole or not at all.
-func (s *stream) appendEvent(e *fsm.Event, at string, last bool) {
+// appendEvent appends one event. Only the last event of a log entry carries the position, so a client that resumes
+// gets either all events of that entry again, or none.
+func (s *watchStream) appendEvent(e *fsm.Event, timestamp string, lastOfEntry bool) {
 	s.event = eventDocument(e)
-	s.event.Time = at
+	s.event.Time = timestamp
 	if e.Kind == fsm.EventRefused {
 		s.x.caller.Redact(&s.event)
 	}
 	s.appendMessage(string(e.Kind), &s.event)
-	if last {
-		s.b = append(strconv.AppendUint(append(s.b, "id: "...), e.Index, 10), '\n')
+	if lastOfEntry {
+		s.buf = append(strconv.AppendUint(append(s.buf, "id: "...), e.Index, 10), '\n')
 	}
-	s.b = append(s.b, '\n')
+	s.buf = append(s.buf, '\n')
 }
 
-// appendMessage writes the name of an event and its document.
-func (s *stream) appendMessage(kind string, document any) {
-	s.b = append(append(append(s.b, "event: "...), kind...), "\ndata: "...)
-	s.b = append(s.x.encoder.Append(s.b, document), '\n')
+// appendMessage appends the "event:" and "data:" lines of a server-sent event, without the blank line that ends it.
+func (s *watchStream) appendMessage(kind string, document any) {
+	s.buf = append(append(append(s.buf, "event: "...), kind...), "\ndata: "...)
+	s.buf = append(s.x.encoder.Append(s.buf, document), '\n')
 }
 
 // appendPosition writes a line that moves the reader on without an event.
@@ -354,24 +366,25 @@ func appendPosition(b []byte, index uint64) []byte {
 
 // eventDocument is an event as watchers are told of it.
 func eventDocument(e *fsm.Event) wire.Event {
-	d := wire.Event{
+	doc := wire.Event{
 		Index: e.Index, Kind: string(e.Kind), Holder: e.Holder, Token: e.Token, PreviousHolder: e.PreviousHolder, PreviousToken: e.PreviousToken,
 		Ticket: e.Ticket, Slots: e.Slots, Take: e.Take, TTLMS: e.TTLMS, GraceMS: e.GraceMS, QueueLength: uint64(max(0, e.QueueLength)), Metadata: service.Metadata(e.Metadata),
 		Lease: e.Lease, Watermark: e.Watermark, Version: e.Version, Reason: service.ReasonOf(e.Reason), Principal: e.Principal,
 	}
 	switch kindsOf(e.Kind) {
 	case leaseEvents:
-		d.Name = e.Name
+		doc.Name = e.Name
 	case keyEvents:
-		d.Key = e.Name
+		doc.Key = e.Name
 	case refusals:
-		d.Key, d.Reason = e.Name, cmp.Or(d.Reason, string(wire.CodeTokenNotIssued))
+		// The refusal of a token that was never issued has no reason, so its error code stands in.
+		doc.Key, doc.Reason = e.Name, cmp.Or(doc.Reason, string(wire.CodeTokenNotIssued))
 		if w := e.Writer; w != nil {
-			d.WriterLease, d.CurrentHolder, d.CurrentToken = w.Lease, w.CurrentHolder, w.CurrentToken
+			doc.WriterLease, doc.CurrentHolder, doc.CurrentToken = w.Lease, w.CurrentHolder, w.CurrentToken
 		}
 	}
 	if e.Kind == fsm.EventPut { // by definition
-		d.Version = e.Index
+		doc.Version = e.Index
 	}
-	return d
+	return doc
 }

@@ -19,6 +19,7 @@ import (
 	"fencepost/cluster/feed"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/internal/apidocs"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/bubble"
 )
@@ -335,7 +336,6 @@ func TestWatchIsNarrowedToKindsAndPrefix(t *testing.T) {
 			"kind=lease":              "granted released granted granted expired",
 			"kind=kv":                 "put put put put deleted fenced",
 			"kind=refused":            "refused refused",
-			"kind=refusal":            "refused refused",
 			"kind=refused&kind=lease": "granted released granted refused refused granted expired",
 			"kind=kv,refused":         "put put put put deleted fenced refused refused",
 			"prefix=k/1":              "put put refused refused",
@@ -654,7 +654,7 @@ func TestStreamsEndWithTheirNode(t *testing.T) {
 func TestWatchChecksItsParameters(t *testing.T) {
 	a := newAPI(t)
 	for query, field := range map[string]string{
-		"kind=": "kind", "kind=leases": "kind", "kind=lease,": "kind", "kind=kv&kind=x": "kind", "from=": "from", "from=-1": "from", "from=1.0": "from", "from=x": "from",
+		"kind=": "kind", "kind=leases": "kind", "kind=refusal": "kind", "kind=lease,": "kind", "kind=kv&kind=x": "kind", "from=": "from", "from=-1": "from", "from=1.0": "from", "from=x": "from",
 		"from=9007199254740992": "from", "from=1&from=1": "from", "renewals=1": "renewals", "renewals=": "renewals", "limit=1": "limit",
 		"prefix=" + strings.Repeat("p", 513): "prefix", "consistency=stale": "consistency", "prefix=%ff": "prefix",
 	} {
@@ -666,5 +666,21 @@ func TestWatchChecksItsParameters(t *testing.T) {
 	a.do("GET", "/v1/watch", "", "Last-Event-ID", "1", "Last-Event-ID", "1").is(400, "invalid_request").has("field", "Last-Event-ID")
 	if got := a.do("POST", "/v1/watch", ""); got.status != 405 || got.header.Get("Allow") != "GET, HEAD" {
 		t.Errorf("POST: got %d, Allow %q", got.status, got.header.Get("Allow"))
+	}
+}
+
+func TestWatchAcceptsEachKindThatTheReferenceLists(t *testing.T) {
+	parameters := apidocs.Parameters()
+	kind := parameters[slices.IndexFunc(parameters, func(p apidocs.Parameter) bool { return p.Name == "kind" })]
+	var schema struct{ Items struct{ Enum []string } }
+	if err := json.Unmarshal([]byte(kind.Schema), &schema); err != nil || len(schema.Items.Enum) == 0 {
+		t.Fatalf("%s lists no kinds: %v", kind.Schema, err)
+	}
+
+	a := newAPI(t)
+	for _, name := range schema.Items.Enum {
+		if got := a.do("GET", "/v1/watch?follow=false&kind="+name, ""); got.status != 200 {
+			t.Errorf("kind=%s: got %d: %s", name, got.status, got.raw)
+		}
 	}
 }

@@ -93,9 +93,11 @@ func (s *Server) Revoke(name string) {
 // RevokeToken is [Server.Revoke] for one holder of a shared lease.
 func (s *Server) RevokeToken(name string, token uint64) {
 	s.t.Helper()
-	a := s.ask(request{Op: "revoke", Name: name, Token: token})
+	// The node ends the leases, and replies with their tokens. Then tell the keeper of each client, the part that
+	// renews its leases. A keeper ignores tokens that it does not hold.
+	reply := s.control(request{Op: "revoke", Name: name, Token: token})
 	for _, keeper := range s.clients.Keepers() {
-		for _, former := range a.Tokens {
+		for _, former := range reply.Tokens {
 			keeper.Revoke(name, former)
 		}
 	}
@@ -111,14 +113,14 @@ func (s *Server) Replace(name string) *client.Lease {
 // ReplaceToken is [Server.Replace] for one holder of a shared lease.
 func (s *Server) ReplaceToken(name string, token uint64) *client.Lease {
 	s.t.Helper()
-	a := s.ask(request{Op: "replace", Name: name, Token: token})
+	reply := s.control(request{Op: "replace", Name: name, Token: token})
 	for _, keeper := range s.clients.Keepers() {
-		for _, former := range a.Tokens {
+		for _, former := range reply.Tokens {
 			keeper.Extend(name, former, day) // as its next renewal would, unless the process stalls first
 		}
 	}
 	successor, err := s.client.Acquire(context.Background(), name, client.TTL(day), client.Wait(handoverWait),
-		client.Holder(a.Successor.Holder), client.Slots(a.Successor.Slots), client.Take(a.Successor.Take))
+		client.Holder(reply.Successor.Holder), client.Slots(reply.Successor.Slots), client.Take(reply.Successor.Take))
 	if err != nil {
 		s.t.Fatalf("fenceposttest: replace: %v", err)
 	}
@@ -126,11 +128,12 @@ func (s *Server) ReplaceToken(name string, token uint64) *client.Lease {
 	return successor
 }
 
-func (s *Server) ask(q request) answer {
+// control sends a control request to the node's process, and returns the answer. It fails the test on an error.
+func (s *Server) control(req request) answer {
 	s.t.Helper()
-	a, err := s.process.ask(q)
+	reply, err := s.process.control(req)
 	if err != nil {
-		s.t.Fatalf("fenceposttest: %s: %v", q.Op, err)
+		s.t.Fatalf("fenceposttest: %s: %v", req.Op, err)
 	}
-	return a
+	return reply
 }

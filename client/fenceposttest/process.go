@@ -103,10 +103,11 @@ func startProcess() (*process, error) {
 	return p, nil
 }
 
-func (p *process) ask(q request) (answer, error) {
+// control sends one request, and returns its answer.
+func (p *process) control(req request) (answer, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_ = json.NewEncoder(p.requests).Encode(q) // if the process has ended, read says why
+	_ = json.NewEncoder(p.requests).Encode(req) // if the process has exited, read reports why
 	a, err := p.read()
 	if err == nil && a.Error != "" {
 		err = errors.New(a.Error)

@@ -55,8 +55,8 @@ func (g *gate) leave() {
 	g.admit()
 }
 
-// crowded says that somebody waits for a place.
-func (g *gate) crowded() bool {
+// hasWaiters reports whether any caller is queued at the gate.
+func (g *gate) hasWaiters() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.waiting) > 0

@@ -107,7 +107,7 @@ func (w *worker) acquireWait() time.Duration {
 	w.mu.Lock()
 	workers := max(w.share.workers, 1)
 	w.mu.Unlock()
-	if !w.acquires.crowded() {
+	if !w.acquires.hasWaiters() {
 		return longestWait
 	}
 	return min(time.Duration(workers*requestsEach(workers))*time.Second/groupRequests, longestWait)
@@ -135,10 +135,10 @@ func (w *worker) startTask(partition int) {
 // release releases a partition's lease, in its turn. Once a release has failed, those that were
 // waiting only stop renewing. Otherwise thousands of timeouts would add up in an outage.
 func (w *worker) release(l *client.Lease) {
-	failed := w.failedReleases.Load()
+	failuresBefore := w.failedReleases.Load()
 	w.releases.enter(context.Background())
 	defer w.releases.leave()
-	if w.failedReleases.Load() == failed {
+	if w.failedReleases.Load() == failuresBefore {
 		w.releaseNow(l)
 		return
 	}

@@ -77,8 +77,8 @@ func (r *roster) confirm() {
 	r.update(func() { r.currentUntil = time.Time{} })
 }
 
-// doubt has the list count as current for at most d more, unless it is confirmed.
-func (r *roster) doubt(d time.Duration) {
+// limitCurrent makes the roster stop being current after d at the latest, unless confirm or replace is called first.
+func (r *roster) limitCurrent(d time.Duration) {
 	r.update(func() {
 		until := time.Now().Add(d)
 		if r.currentUntil.IsZero() || until.Before(r.currentUntil) {

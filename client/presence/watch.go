@@ -76,12 +76,12 @@ func (o *observer) yieldViews(ctx context.Context, yield func(View, error) bool)
 		<-ended
 	}()
 
-	var told *View
+	var lastYielded *View
 	for {
 		view, ready, expires := o.list.view()
-		isNew := told == nil || told.Current != view.Current || !slices.Equal(told.Members, view.Members)
+		isNew := lastYielded == nil || lastYielded.Current != view.Current || !slices.Equal(lastYielded.Members, view.Members)
 		if ready && isNew {
-			told = &View{Members: slices.Clone(view.Members), Current: view.Current}
+			lastYielded = &View{Members: slices.Clone(view.Members), Current: view.Current}
 			if !yield(view, nil) {
 				return nil
 			}
@@ -127,7 +127,7 @@ func (o *observer) follow(ctx context.Context) error {
 	hasRead := false
 	onConnection := func(connected bool) {
 		if !connected {
-			o.list.doubt(reconnectTime)
+			o.list.limitCurrent(reconnectTime) // the list counts as current for at most this much longer
 			cutOff.Reset(reconnectTime)
 			return
 		}
@@ -154,7 +154,7 @@ func (o *observer) follow(ctx context.Context) error {
 		case err != nil:
 			return err
 		case e.Kind == client.EventRestored:
-			o.list.doubt(0)
+			o.list.limitCurrent(0) // the list is no longer current
 			return errReadAgain
 		case e.Name == o.name:
 			o.list.apply(e)

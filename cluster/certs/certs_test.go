@@ -297,12 +297,12 @@ func TestWhichCertificatesMayNotLead(t *testing.T) {
 		want string
 	}{{0, ""}, {59 * time.Minute, ""}, {55 * time.Second, "about to"}, {time.Minute, "run out"}} {
 		b.pass(at.pass)
-		if err := s.Over(); (err == nil) != (at.want == "") || err != nil && !strings.Contains(err.Error(), at.want) {
+		if err := s.CheckValidity(); (err == nil) != (at.want == "") || err != nil && !strings.Contains(err.Error(), at.want) {
 			t.Errorf("%s left: %v, want %q", s.Left(), err, at.want)
 		}
 	}
 	b.ca.Issue(b.dir, "n2", b.now().Add(time.Hour), b.now().Add(day), "localhost")
-	if err := b.open(b.files("n2"), "localhost").Over(); err == nil || !strings.Contains(err.Error(), "not yet valid") {
+	if err := b.open(b.files("n2"), "localhost").CheckValidity(); err == nil || !strings.Contains(err.Error(), "not yet valid") {
 		t.Errorf("one that begins in an hour: %v", err)
 	}
 }

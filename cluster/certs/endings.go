@@ -16,33 +16,37 @@ const maxEndingCAs = 3
 // Endings says, for people, what has expired or is about to, and what to do: the certificate, a CA
 // that vouches for it, or another CA that clients are checked against.
 func (s *Source) Endings() (problems []string) {
-	have, now := s.current.Load(), s.Now()
-	if have.pair == nil {
+	loaded, now := s.current.Load(), s.Now()
+	if loaded.pair == nil {
 		return nil
 	}
-	leaf := have.pair.Leaf
-	caEndsFirst := have.ends.Before(leaf.NotAfter) || slices.ContainsFunc(have.authorities, func(ca *x509.Certificate) bool {
-		return ca.NotAfter.Equal(have.ends) && slices.Equal(ca.RawSubject, leaf.RawIssuer)
+	leaf := loaded.pair.Leaf
+	// caEndsFirst is true if a CA in the chain expires before the certificate, or if the certificate's issuer expires
+	// at the same time. Renewing only the certificate won't help then.
+	caEndsFirst := loaded.ends.Before(leaf.NotAfter) || slices.ContainsFunc(loaded.authorities, func(ca *x509.Certificate) bool {
+		return ca.NotAfter.Equal(loaded.ends) && slices.Equal(ca.RawSubject, leaf.RawIssuer)
 	})
 	switch {
-	case now.Before(have.begins):
-		problems = append(problems, fmt.Sprintf("the %s certificate is not valid before %s. Check the clock", s.Use, stamp(have.begins)))
-	case !endsSoon(have.begins, have.ends, now):
+	case now.Before(loaded.begins):
+		problems = append(problems, fmt.Sprintf("the %s certificate is not valid before %s. Check the clock", s.Use, stamp(loaded.begins)))
+	case !endsSoon(loaded.begins, loaded.ends, now): // nothing to report
 	case caEndsFirst:
-		problems = append(problems, fmt.Sprintf("the CA of the %s certificate %s. Replace the CA and then the certificates: see 'fencepost init ca --help'", s.Use, ending(have.ends, now)))
+		problems = append(problems, fmt.Sprintf("the CA of the %s certificate %s. Replace the CA and then the certificates: see 'fencepost init ca --help'", s.Use, describeExpiry(loaded.ends, now)))
 	default:
-		problems = append(problems, fmt.Sprintf("the %s certificate %s. Renew it, which needs no restart: see 'fencepost init renew --help'", s.Use, ending(have.ends, now)))
+		problems = append(problems, fmt.Sprintf("the %s certificate %s. Renew it, which needs no restart: see 'fencepost init renew --help'", s.Use, describeExpiry(loaded.ends, now)))
 	}
-	named := 0
-	for _, ca := range have.clientCAs {
-		renewed := slices.ContainsFunc(have.clientCAs, func(other *x509.Certificate) bool {
+	reportedCAs := 0
+	for _, ca := range loaded.clientCAs {
+		// A CA's expiry is harmless if the file also has a later certificate for the same public key.
+		renewed := slices.ContainsFunc(loaded.clientCAs, func(other *x509.Certificate) bool {
 			return other.NotAfter.After(ca.NotAfter) && slices.Equal(other.RawSubjectPublicKeyInfo, ca.RawSubjectPublicKeyInfo)
 		})
-		told := caEndsFirst && ca.NotAfter.Equal(have.ends) && len(problems) > 0
-		if named < maxEndingCAs && !renewed && !told && endsSoon(ca.NotBefore, ca.NotAfter, now) {
-			named++
+		// The warning above may have been about this same CA.
+		alreadyReported := caEndsFirst && ca.NotAfter.Equal(loaded.ends) && len(problems) > 0
+		if reportedCAs < maxEndingCAs && !renewed && !alreadyReported && endsSoon(ca.NotBefore, ca.NotAfter, now) {
+			reportedCAs++
 			problems = append(problems, fmt.Sprintf("the CA %q, which %s connections are checked against, %s. Replace the certificates that it has signed, and remove it",
-				ca.Subject.CommonName, s.Use, ending(ca.NotAfter, now)))
+				ca.Subject.CommonName, s.Use, describeExpiry(ca.NotAfter, now)))
 		}
 	}
 	return problems
@@ -55,8 +59,9 @@ func endsSoon(begins, ends, now time.Time) bool {
 	return ends.Sub(now) < notice
 }
 
-// ending is coarse, so that nodes whose certificates were made together say the same.
-func ending(ends, now time.Time) string {
+// describeExpiry returns a phrase such as "expires in 3 days, at ...". It rounds, so that nodes whose certificates
+// were issued together report the same text.
+func describeExpiry(ends, now time.Time) string {
 	when := ends.UTC().Format("2006-01-02 15:04 UTC")
 	switch left := ends.Sub(now); {
 	case left < 0:

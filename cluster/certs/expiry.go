@@ -5,29 +5,36 @@ import (
 	"time"
 )
 
-// giveWay is how long before its end a certificate counts as over for a leader, which
-// can then still hand over on the connections that it has.
-const giveWay = 10 * time.Second
+// This file warns before this process's certificate expires, and reports when it is no longer fit for use. In a set,
+// begins and ends are the period in which that certificate is valid.
+
+// handOverMargin is how early CheckValidity reports a certificate as about to expire. That gives a leader time to
+// hand over leadership while its connections still work.
+const handOverMargin = 10 * time.Second
 
 // warning is what the log was told last of a certificate's end.
 type warning struct {
-	of    time.Time // the end that it was about
-	stage int
+	expiry time.Time // the expiry time that the warning was about
+	stage  int
 }
 
-// stages are the times before the end that are worth a line in the log, once each.
-// One as long as the certificate's whole life is worth none.
-func stages() []time.Duration {
+// warningThresholds returns how long before the expiry each warning is logged. The last, 0, is the expiry itself.
+func warningThresholds() []time.Duration {
 	return []time.Duration{30 * 24 * time.Hour, 7 * 24 * time.Hour, 24 * time.Hour, 0}
 }
 
-func (s *Source) warn(have *set, now time.Time) {
-	if !s.warned.of.Equal(have.ends) {
-		s.warned = warning{of: have.ends}
+// warn logs a warning each time that the certificate's remaining time falls below another threshold, and an error
+// once the certificate has expired.
+func (s *Source) warn(loaded *set, now time.Time) {
+	// s.warned is the last logged warning. Start again if the certificate was replaced by one with another expiry.
+	if !s.warned.expiry.Equal(loaded.ends) {
+		s.warned = warning{expiry: loaded.ends}
 	}
-	left, stage := have.ends.Sub(now), 0
-	for i, before := range stages() {
-		if left < before && before < have.ends.Sub(have.begins) || left < 0 {
+	left, stage := loaded.ends.Sub(now), 0
+	for i, threshold := range warningThresholds() {
+		// A threshold is reached if less time than that is left. But a threshold counts only if it is shorter than
+		// the certificate's whole lifetime. An expired certificate has reached all thresholds.
+		if left < threshold && threshold < loaded.ends.Sub(loaded.begins) || left < 0 {
 			stage = i + 1
 		}
 	}
@@ -37,25 +44,25 @@ func (s *Source) warn(have *set, now time.Time) {
 	s.warned.stage = stage
 	if left < 0 {
 		s.Logger.Error("the certificate has run out: others refuse this node; replace the files, no restart is needed (expired certificate)",
-			"use", s.Use, "file", s.files.Cert, "valid_until", stamp(have.ends))
+			"use", s.Use, "file", s.files.Cert, "valid_until", stamp(loaded.ends))
 		return
 	}
-	s.Logger.Warn("the certificate runs out: it expires soon", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(have.ends), "in", left.Round(time.Minute))
+	s.Logger.Warn("the certificate runs out: it expires soon", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(loaded.ends), "in", left.Round(time.Minute))
 }
 
 // Left is how long the certificate is valid still; negative: it has run out.
 func (s *Source) Left() time.Duration { return s.current.Load().ends.Sub(s.Now()) }
 
-// Over says that the certificate is not valid, or is about to run out, as the clock
-// here has it: whoever has it should not lead.
-func (s *Source) Over() error {
-	now, have := s.Now(), s.current.Load()
-	margin := min(giveWay, max(0, have.ends.Sub(have.begins)/10))
+// CheckValidity returns an error if, by the local clock, the certificate is not yet valid, has expired, or is
+// about to expire. A node with such a certificate should not be the leader.
+func (s *Source) CheckValidity() error {
+	now, loaded := s.Now(), s.current.Load()
+	margin := min(handOverMargin, max(0, loaded.ends.Sub(loaded.begins)/10)) // at most a tenth of the lifetime
 	switch {
-	case now.Before(have.begins):
-		return fmt.Errorf("the %s certificate is not yet valid: it is from %s on, and the clock here says %s", s.Use, stamp(have.begins), stamp(now))
-	case now.After(have.ends.Add(-margin)):
-		return fmt.Errorf("the %s certificate has run out or is about to: it is valid until %s, and the clock here says %s (expired or expiring certificate)", s.Use, stamp(have.ends), stamp(now))
+	case now.Before(loaded.begins):
+		return fmt.Errorf("the %s certificate is not yet valid: it is from %s on, and the clock here says %s", s.Use, stamp(loaded.begins), stamp(now))
+	case now.After(loaded.ends.Add(-margin)):
+		return fmt.Errorf("the %s certificate has run out or is about to: it is valid until %s, and the clock here says %s (expired or expiring certificate)", s.Use, stamp(loaded.ends), stamp(now))
 	}
 	return nil
 }

@@ -24,35 +24,38 @@ const (
 type refusals struct {
 	Options
 
-	mu   sync.Mutex // guards told
-	told map[string]time.Time
+	mu       sync.Mutex           // guards told
+	loggedAt map[string]time.Time // when each pair of host and check was last logged
 }
 
 func (r *refusals) note(peer string, err error) {
-	check, detail := r.why(err)
-	r.tell(peer, check, detail)
+	check, detail := r.classify(err)
+	r.report(peer, check, detail)
 }
 
-func (r *refusals) tell(peer, check, detail string) {
-	if r.due(HostOf(peer) + " " + check) {
+// report logs a failure that is already classified, subject to the rate limit. The limit ignores the peer's port.
+func (r *refusals) report(peer, check, detail string) {
+	if r.shouldLog(HostOf(peer) + " " + check) {
 		r.Logger.Warn("a TLS connection was refused", "use", r.Use, "peer", peer, "check", check, "detail", detail)
 	}
 }
 
-func (r *refusals) due(key string) bool {
+// shouldLog reports whether the rate limit allows a line now, and if so, counts that line. key consists of the peer's
+// host and the check.
+func (r *refusals) shouldLog(key string) bool {
 	now := r.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.told, func(_ string, at time.Time) bool { return now.Sub(at) >= refusalEvery })
-	if _, told := r.told[key]; told || len(r.told) >= maxRefusals {
+	maps.DeleteFunc(r.loggedAt, func(_ string, at time.Time) bool { return now.Sub(at) >= refusalEvery })
+	if _, logged := r.loggedAt[key]; logged || len(r.loggedAt) >= maxRefusals {
 		return false
 	}
-	r.told[key] = now
+	r.loggedAt[key] = now
 	return true
 }
 
-// why is the check that failed, and what a person needs to see what is wrong.
-func (r *refusals) why(err error) (check, detail string) {
+// classify returns the short name of a handshake's failure, and a human-readable explanation.
+func (r *refusals) classify(err error) (check, detail string) {
 	var invalid x509.CertificateInvalidError
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError
@@ -81,18 +84,18 @@ func (r *refusals) why(err error) (check, detail string) {
 // no other way.
 const handshakePrefix = "http: TLS handshake error from "
 
-// ErrorLog is the error log of an http.Server: refused handshakes are told as such, and
-// all else goes to rest.
-func (s *Source) ErrorLog(rest *log.Logger) *log.Logger {
-	if rest == nil {
-		rest = log.New(io.Discard, "", 0)
+// ErrorLog returns a logger for http.Server.ErrorLog. It logs the HTTP server's failed TLS handshakes through the
+// Source's refusals, with the rate limit. It passes all other lines to fallback, or discards them if fallback is nil.
+func (s *Source) ErrorLog(fallback *log.Logger) *log.Logger {
+	if fallback == nil {
+		fallback = log.New(io.Discard, "", 0)
 	}
-	return log.New(serverLog{&s.refused, rest}, "", 0)
+	return log.New(serverLog{&s.refused, fallback}, "", 0)
 }
 
 type serverLog struct {
-	refused *refusals
-	rest    *log.Logger
+	refused  *refusals
+	fallback *log.Logger
 }
 
 func (l serverLog) Write(line []byte) (int, error) {
@@ -101,10 +104,10 @@ func (l serverLog) Write(line []byte) (int, error) {
 	// One that only connects and goes, as some do to see whether a port is open, is
 	// none to speak of.
 	if !ok || !strings.HasPrefix(text, handshakePrefix) || !strings.Contains(reason, "tls: ") {
-		l.rest.Print(text)
+		l.fallback.Print(text)
 		return len(line), nil
 	}
 	check, _, _ := strings.Cut(reason, ": current time ")
-	l.refused.tell(peer, check, reason)
+	l.refused.report(peer, check, reason)
 	return len(line), nil
 }

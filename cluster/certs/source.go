@@ -22,13 +22,15 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"fencepost/internal/keyfile"
 )
 
 const (
-	// lookEvery is how often the files are looked at, at the most.
-	lookEvery = 2 * time.Second
-	// lookBound is how long a handshake waits for that: files can be on another machine.
-	lookBound = 500 * time.Millisecond
+	// reloadInterval is the minimum time between two automatic reloads of the files.
+	reloadInterval = 2 * time.Second
+	// reloadWait is how long a handshake waits for a reload. The files may be on a slow network file system.
+	reloadWait = 500 * time.Millisecond
 	// hungAfter is how long reading the files may take before they count as unreadable.
 	hungAfter = 10 * time.Second
 )
@@ -61,10 +63,11 @@ type Source struct {
 	rejected atomic.Pointer[error]     // the result of the last reload; nil: there was none
 	reading  atomic.Pointer[time.Time] // when the running reload began; nil: none runs
 
-	looking sync.Mutex // held while they are looked at, and only Reload waits for it; guards what follows
-	looked  time.Time
-	broken  [sha256.Size]byte // what was found and cannot be used; it is told once
-	warned  warning
+	// reloadMu is held during a reload, and guards the fields below. Handshakes never wait for it.
+	reloadMu   sync.Mutex
+	lastReload time.Time
+	lastBad    [sha256.Size]byte // a hash that identifies the last logged problem, so that it is not logged again
+	warned     warning
 }
 
 // set is what the files had at one time. It does not change.
@@ -90,7 +93,7 @@ func Open(f Files, o Options) (*Source, error) {
 		o.Now = time.Now
 	}
 	s := &Source{files: f, Options: o}
-	s.refused = refusals{Options: o, told: map[string]time.Time{}}
+	s.refused = refusals{Options: o, loggedAt: map[string]time.Time{}}
 	raw, err := f.read()
 	if err != nil {
 		return nil, err
@@ -100,10 +103,10 @@ func Open(f Files, o Options) (*Source, error) {
 		return nil, err
 	}
 	s.current.Store(first)
-	s.looked = o.Now()
+	s.lastReload = o.Now()
 	if first.pair != nil && o.Host != "" {
 		o.Logger.Info("certificate", "use", o.Use, "file", f.Cert, "valid_until", stamp(first.ends))
-		s.warn(first, s.looked)
+		s.warn(first, s.lastReload) // logs a warning if the certificate expires soon
 	}
 	return s, nil
 }
@@ -115,10 +118,10 @@ func (s *Source) Look() { s.look() }
 
 // Reload reads the files now, and waits for that. It returns what Rejected says then.
 func (s *Source) Reload() error {
-	s.looking.Lock()
-	defer s.looking.Unlock()
+	s.reloadMu.Lock()
+	defer s.reloadMu.Unlock()
 	now := s.Now()
-	s.looked = now
+	s.lastReload = now
 	s.reading.Store(&now)
 	s.update(s.current.Load(), now)
 	s.reading.Store(nil)
@@ -140,78 +143,86 @@ func (s *Source) Rejected() error {
 }
 
 func (s *Source) look() *set {
-	if !s.looking.TryLock() {
+	if !s.reloadMu.TryLock() {
 		return s.current.Load()
 	}
-	have := s.current.Load()
+	loaded := s.current.Load()
 	now := s.Now()
-	if since := now.Sub(s.looked); since >= 0 && since < lookEvery {
-		s.looking.Unlock()
-		return have
+	// Skip the reload if the last one was recent. If the clock was set back, since is negative, and the reload runs.
+	if since := now.Sub(s.lastReload); since >= 0 && since < reloadInterval {
+		s.reloadMu.Unlock()
+		return loaded
 	}
-	s.looked = now
+	s.lastReload = now
 	s.reading.Store(&now)
-	read := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(read)
-		defer s.looking.Unlock()
+		defer close(done)
+		defer s.reloadMu.Unlock()
 		defer s.reading.Store(nil)
-		s.update(have, now)
+		s.update(loaded, now)
 	}()
 	select {
-	case <-read:
-	case <-time.After(lookBound):
+	case <-done:
+	case <-time.After(reloadWait):
 		s.Logger.Warn("certificate files cannot be read in time: what was read before stays meanwhile", "use", s.Use, "file", s.files.Cert)
 	}
 	return s.current.Load()
 }
 
-// update reads the files. have is what was read before.
-func (s *Source) update(have *set, now time.Time) {
-	next, err := s.readAnew(have, now)
+// update performs one reload: it replaces loaded, the set in use, if the files have changed and are usable. It
+// logs the result, and any expiry warning that is due. The caller holds reloadMu.
+func (s *Source) update(loaded *set, now time.Time) {
+	next, err := s.readIfChanged(loaded, now)
 	switch {
 	case err != nil:
 		s.Logger.Error("certificate files were changed and cannot be used: what was read before stays", "use", s.Use, "error", err)
 	case next != nil:
 		close(s.current.Swap(next).replaced)
-		have = next
+		loaded = next
 		s.Logger.Info("certificate files were read anew", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(next.ends))
 	}
-	if have.pair != nil && s.Host != "" {
-		s.warn(have, now)
+	if loaded.pair != nil && s.Host != "" {
+		s.warn(loaded, now)
 	}
 }
 
-// readAnew is what the files have now; nil: nothing else than before, or nothing that
-// can be used, which it says once.
-func (s *Source) readAnew(have *set, now time.Time) (*set, error) {
+// readIfChanged reads the files, and returns one of three results:
+//   - a new set, if the files differ from loaded and are usable;
+//   - an error, if they are unusable;
+//   - nil, nil if there is nothing new to log: the files equal loaded, or have the same problem as last time.
+//
+// It also updates s.rejected, which keeps the error for as long as the problem lasts.
+func (s *Source) readIfChanged(loaded *set, now time.Time) (*set, error) {
 	raw, err := s.files.read()
 	defer func() { s.rejected.Store(&err) }()
 	var next *set
 	if err == nil {
-		if slices.EqualFunc(raw[:], have.raw[:], bytes.Equal) {
-			s.broken = [sha256.Size]byte{}
+		if slices.EqualFunc(raw[:], loaded.raw[:], bytes.Equal) {
+			s.lastBad = [sha256.Size]byte{}
 			return nil, nil
 		}
 		if next, err = s.parse(raw); err == nil {
 			err = cmp.Or(cutOff(s.files.CA, raw[2]), cutOff(s.files.ClientCA, raw[3]))
 		}
 	}
-	if err == nil && !next.valid(now) && have.valid(now) {
+	// Never replace a valid certificate with one that has expired or is not yet valid.
+	if err == nil && !next.valid(now) && loaded.valid(now) {
 		err = fmt.Errorf("%s is valid from %s to %s only, and it is %s", s.files.Cert, stamp(next.begins), stamp(next.ends), stamp(now))
 	}
 	if err == nil {
-		s.broken = [sha256.Size]byte{}
+		s.lastBad = [sha256.Size]byte{}
 		return next, nil
 	}
-	what := sha256.Sum256(bytes.Join(raw[:], []byte{0}))
+	// The files are unusable. Identify the problem by a hash of their contents, to return it only once.
+	fingerprint := sha256.Sum256(bytes.Join(raw[:], []byte{0}))
 	if len(raw[0])+len(raw[1])+len(raw[2])+len(raw[3]) == 0 { // not even read
-		what = sha256.Sum256([]byte(err.Error()))
+		fingerprint = sha256.Sum256([]byte(err.Error()))
 	}
-	if what == s.broken {
+	if fingerprint == s.lastBad {
 		return nil, nil
 	}
-	s.broken = what
+	s.lastBad = fingerprint
 	return nil, err
 }
 
@@ -240,78 +251,82 @@ func (f *Files) read() (raw [4][]byte, err error) {
 }
 
 func (s *Source) parse(raw [4][]byte) (*set, error) {
-	p := &set{raw: raw, rootKeys: publicKeys{}, clientKeys: publicKeys{}, replaced: make(chan struct{})}
+	parsed := &set{raw: raw, rootKeys: publicKeys{}, clientKeys: publicKeys{}, replaced: make(chan struct{})}
 	var err error
 	if s.files.CA != "" {
-		if p.roots, err = authorities(s.files.CA, raw[2], p.rootKeys); err != nil {
+		if parsed.roots, err = authorities(s.files.CA, raw[2], parsed.rootKeys); err != nil {
 			return nil, err
 		}
 	}
 	if s.files.ClientCA != "" {
-		if p.clients, err = authorities(s.files.ClientCA, raw[3], p.clientKeys); err != nil {
+		if parsed.clients, err = authorities(s.files.ClientCA, raw[3], parsed.clientKeys); err != nil {
 			return nil, err
 		}
 	}
-	p.authorities, p.clientCAs = certificatesIn(raw[2]), certificatesIn(raw[3])
+	parsed.authorities, parsed.clientCAs = certificatesIn(raw[2]), certificatesIn(raw[3])
 	if s.files.Cert == "" {
-		return p, nil
+		return parsed, nil
 	}
 	pair, err := tls.X509KeyPair(raw[0], raw[1])
 	if err != nil {
-		return nil, fmt.Errorf("certificate %s with key %s: %w", s.files.Cert, s.files.Key, err)
+		// If the private key has a passphrase, report that, because Go's own error doesn't say so.
+		return nil, fmt.Errorf("certificate %s with key %s: %w", s.files.Cert, s.files.Key, cmp.Or(keyfile.CheckUnencrypted(raw[1]), err))
 	}
-	p.pair, p.begins, p.ends = &pair, pair.Leaf.NotBefore, pair.Leaf.NotAfter
+	parsed.pair, parsed.begins, parsed.ends = &pair, pair.Leaf.NotBefore, pair.Leaf.NotAfter
 	if s.Host == "" {
-		return p, nil
+		return parsed, nil
 	}
-	if err := s.acceptable(p); err != nil {
+	if err := s.verifyAsPeer(parsed); err != nil {
 		return nil, fmt.Errorf("certificate %s: the other nodes would refuse it: %w", s.files.Cert, err)
 	}
-	return p, nil
+	return parsed, nil
 }
 
-// acceptable says why the other nodes would not take the certificate of this one, at
-// whatever time, if they would not; and takes note of until when they would.
-func (s *Source) acceptable(p *set) error {
-	if err := p.pair.Leaf.VerifyHostname(s.Host); err != nil {
+// verifyAsPeer verifies this node's certificate as the other nodes would: as a server certificate for s.Host and,
+// if there are client CAs, as a client certificate. Expiry is not an error here. Instead, verifyAsPeer lowers
+// parsed.ends if a CA in the chain expires before the certificate does.
+func (s *Source) verifyAsPeer(parsed *set) error {
+	if err := parsed.pair.Leaf.VerifyHostname(s.Host); err != nil {
 		return err
 	}
-	between := x509.NewCertPool()
-	for _, der := range p.pair.Certificate[1:] {
+	intermediates := x509.NewCertPool()
+	for _, der := range parsed.pair.Certificate[1:] {
 		c, err := x509.ParseCertificate(der)
 		if err != nil {
 			return err
 		}
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
 	at := s.Now()
-	if at.Before(p.begins) {
-		at = p.begins
-	} else if at.After(p.ends) {
-		at = p.ends
+	if at.Before(parsed.begins) {
+		at = parsed.begins
+	} else if at.After(parsed.ends) {
+		at = parsed.ends
 	}
-	check := func(what, file string, roots *x509.CertPool, use x509.ExtKeyUsage) error {
-		chains, err := p.pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{use}})
+	// check verifies the certificate for one use, against roots, the CAs from file. role names that use in errors.
+	check := func(role, file string, roots *x509.CertPool, use x509.ExtKeyUsage) error {
+		chains, err := parsed.pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{use}})
 		var invalid x509.CertificateInvalidError
 		switch {
 		case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-			if invalid.Cert.NotAfter.Before(p.ends) {
-				p.ends = invalid.Cert.NotAfter
+			if invalid.Cert.NotAfter.Before(parsed.ends) {
+				parsed.ends = invalid.Cert.NotAfter
 			}
 			return nil
 		case err != nil && file == "":
-			return fmt.Errorf("%s, by the system's authorities: %w", what, err)
+			return fmt.Errorf("%s, by the system's authorities: %w", role, err)
 		case err != nil:
-			return fmt.Errorf("%s, by %s: %w", what, file, err)
+			return fmt.Errorf("%s, by %s: %w", role, file, err)
 		}
-		if end := endOf(chains); end.Before(p.ends) {
-			p.ends = end
+		if end := endOf(chains); end.Before(parsed.ends) {
+			parsed.ends = end
 		}
 		return nil
 	}
-	err := check("as of one that is dialled", s.files.CA, p.roots, x509.ExtKeyUsageServerAuth)
-	if p.clients != nil {
-		err = errors.Join(err, check("as of one that dials", s.files.ClientCA, p.clients, x509.ExtKeyUsageClientAuth))
+	// First verify it as a server's certificate, and then as a client's.
+	err := check("as of one that is dialled", s.files.CA, parsed.roots, x509.ExtKeyUsageServerAuth)
+	if parsed.clients != nil {
+		err = errors.Join(err, check("as of one that dials", s.files.ClientCA, parsed.clients, x509.ExtKeyUsageClientAuth))
 	}
 	return err
 }

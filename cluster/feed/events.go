@@ -69,11 +69,11 @@ func wakeAtOnce() int {
 	return 32
 }
 
-// New makes a feed that keeps so many events and, beside them, so many
-// renewals, for at most so many watchers at a time.
-func New(events, watchers int) *Feed {
+// New returns a feed that keeps up to maxEvents events, and as many renewals in addition. It allows maxWatchers
+// watchers at a time.
+func New(maxEvents, maxWatchers int) *Feed {
 	return &Feed{
-		max: watchers, wake: make(chan struct{}, 1), history: newRing(events), renewals: newRing(events),
+		max: maxWatchers, wake: make(chan struct{}, 1), history: newRing(maxEvents), renewals: newRing(maxEvents),
 		few: signal{waiting: map[*Watcher]struct{}{}}, all: signal{waiting: map[*Watcher]struct{}{}},
 	}
 }
@@ -115,7 +115,7 @@ func split(index uint64, events []fsm.Event) (others, renewed Entry) {
 	renewed = Entry{Index: index, Events: make([]fsm.Event, 0, n)}
 	for _, e := range events {
 		e.Decided = nil // for the leader alone, and not small
-		own(&e)
+		copyStrings(&e)
 		if e.Kind == fsm.EventRenewed {
 			renewed.Events = append(renewed.Events, e)
 		} else {
@@ -125,8 +125,9 @@ func split(index uint64, events []fsm.Event) (others, renewed Entry) {
 	return others, renewed
 }
 
-// own copies the texts of an event. Otherwise the history would keep the whole records that they are parts of.
-func own(e *fsm.Event) {
+// copyStrings replaces the strings of an event with copies, which share one allocation. The originals are
+// substrings of whole records of the state, which the feed would otherwise keep in memory.
+func copyStrings(e *fsm.Event) {
 	all := e.Name + e.Holder + e.Principal + e.PreviousHolder + e.Lease
 	for _, text := range [...]*string{&e.Name, &e.Holder, &e.Principal, &e.PreviousHolder, &e.Lease} {
 		n := len(*text)
@@ -170,17 +171,17 @@ func (f *Feed) Kept() int {
 // wakes some at a time.
 func (f *Feed) Announce() {
 	f.mu.Lock()
-	var told []map[*Watcher]struct{}
+	var toWake []map[*Watcher]struct{}
 	for _, s := range [...]*signal{&f.few, &f.all} {
 		if s.due {
-			told = append(told, s.waiting)
+			toWake = append(toWake, s.waiting)
 			s.waiting, s.due = map[*Watcher]struct{}{}, false
 		}
 	}
 	f.mu.Unlock()
 	woken := 0
 	step := wakeAtOnce()
-	for _, waiting := range told {
+	for _, waiting := range toWake {
 		for w := range waiting {
 			await.Signal(w.wake)
 			woken++
@@ -244,8 +245,8 @@ func (f *Feed) Since(t time.Time, renewals bool) (from uint64, kept time.Time, c
 	}
 	// A full ring drops its oldest entry with each new one, so a watch that began there would be overtaken at once.
 	entries := shorter.from(shorter.oldest)
-	if spare := len(entries) / 16; spare > 0 && 2*shorter.events > shorter.maxEvents {
-		return entries[spare].Index, entries[spare-1].Time, false
+	if skip := len(entries) / 16; skip > 0 && 2*shorter.events > shorter.maxEvents {
+		return entries[skip].Index, entries[skip-1].Time, false
 	}
 	return shorter.oldest, shorter.goneUntil, false
 }
@@ -299,13 +300,14 @@ func (w *Watcher) Next(ctx context.Context, quiet time.Duration) ([]Entry, error
 	}
 }
 
-// read takes what there is. If that is nothing, the watcher can wait to be woken.
-func (w *Watcher) read(wait bool) ([]Entry, error) {
+// read returns the available entries without blocking. If there are none and register is true, it registers the
+// watcher to be woken by Announce.
+func (w *Watcher) read(register bool) ([]Entry, error) {
 	f := w.feed
 	f.mu.RLock()
 	entries, err := w.take()
 	f.mu.RUnlock()
-	if err != nil || len(entries) > 0 || !wait {
+	if err != nil || len(entries) > 0 || !register {
 		return entries, err
 	}
 	f.mu.Lock()
@@ -332,11 +334,12 @@ func (w *Watcher) take() ([]Entry, error) {
 	if oldest := f.oldest(w.renewals); w.next < oldest {
 		return nil, &CompactedError{oldest}
 	}
-	news, renewed := f.history.from(w.next), []Entry(nil)
+	// Get the unread entries of each ring that this watcher reads.
+	others, renewed := f.history.from(w.next), []Entry(nil)
 	if w.renewals {
 		renewed = f.renewals.from(w.next)
 	}
-	if len(news)+len(renewed) == 0 {
+	if len(others)+len(renewed) == 0 {
 		w.next = max(w.next, f.index+1)
 		clear(w.buffer[:cap(w.buffer)]) // an idle watcher holds on to nothing
 		return nil, nil
@@ -344,9 +347,9 @@ func (w *Watcher) take() ([]Entry, error) {
 	if w.buffer == nil {
 		w.buffer = make([]Entry, 0, entriesAtOnce)
 	}
-	entries := merge(w.buffer, news, renewed)
+	entries := merge(w.buffer, others, renewed) // in index order, and only as many as fit into the buffer
 	w.next = entries[len(entries)-1].Index + 1
-	if len(entries) == len(news)+len(renewed) {
+	if len(entries) == len(others)+len(renewed) { // all were taken, so also skip the later entries without events
 		w.next = f.index + 1
 	}
 	return entries, nil

@@ -53,7 +53,10 @@ func (r *ring) drop() {
 	e := &r.entries[r.head]
 	r.events -= len(e.Events)
 	r.bytes -= weight(e.Events)
-	r.oldest, r.goneUntil = e.Index+1, e.Time
+	r.oldest = e.Index + 1
+	if e.Time.IsZero() || e.Time.After(r.goneUntil) { // a new leader's wall clock may be behind the former one's
+		r.goneUntil = e.Time
+	}
 	*e = Entry{} // for the garbage collector
 	r.head++
 	if kept := len(r.entries) - r.head; r.head > kept {
@@ -77,14 +80,14 @@ func (r *ring) from(index uint64) []Entry {
 	return kept[at:]
 }
 
-// since is the index from which on entries are from this time or later; next if none is.
-func (r *ring) since(t time.Time, next uint64) uint64 {
+// since returns the index of the first kept entry whose time is t or later, or fallback if there is none.
+func (r *ring) since(t time.Time, fallback uint64) uint64 {
 	for _, e := range r.entries[r.head:] { // clocks of leaders differ, so times are not sorted
 		if !e.Time.Before(t) {
 			return e.Index
 		}
 	}
-	return next
+	return fallback
 }
 
 // weight is how many bytes of text events hold on to.

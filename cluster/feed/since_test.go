@@ -33,3 +33,14 @@ func TestSinceSaysWhetherEventsAreGone(t *testing.T) {
 	expect(10, false, 21, false)
 	expect(22, false, 22, true)
 }
+
+// The entry that is dropped last need not have the latest time: a new leader's wall clock may be behind.
+func TestSinceNoticesGoneEventsAfterTheClockWentBack(t *testing.T) {
+	f := New(2, 1)
+	for i, second := range []int64{100, 50, 51, 52} {
+		f.Append(uint64(i+1), time.Unix(second, 0), []fsm.Event{{Kind: fsm.EventPut}})
+	}
+	if _, _, complete := f.Since(time.Unix(90, 0), false); complete {
+		t.Error("the events since 90 are said to be complete, although that of 100 is gone")
+	}
+}

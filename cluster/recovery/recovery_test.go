@@ -66,15 +66,20 @@ func stoppedNode(t *testing.T, entries []*raft.Log, at, term uint64) string {
 // readLog reads the log of a stopped node, whose entries all can be decoded.
 func readLog(t *testing.T, dir string) (storage.Info, []storage.Entry) {
 	t.Helper()
+	log, err := storage.OpenLog(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
 	var entries []storage.Entry
-	info, err := storage.ReadLog(dir, func(e storage.Entry) error {
+	err = log.Each(0, 0, func(e storage.Entry) error {
 		entries = append(entries, e)
 		return e.Err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return info, entries
+	return log.Info(), entries
 }
 
 // survivor is the directory of a node that has a snapshot, members, leases and keys.
@@ -251,10 +256,10 @@ func TestP14_RecoverTakesNoEntryThatCannotBe(t *testing.T) {
 	}
 	unknown := append(testdir.Advances(t, 1, 2, 1), &raft.Log{Index: 3, Term: 1, Type: raft.LogCommand, Data: []byte{0xc2, 0x3e, 0x01, 'x'}})
 	dir := stoppedNode(t, unknown, 0, 0)
-	if _, err := Open(dir, Options{}); !errors.Is(err, fsm.ErrUnknown) {
+	if _, err := Open(dir, Options{}); !errors.Is(err, fsm.ErrUnsupported) {
 		t.Errorf("an entry of a later version: %v", err)
 	}
-	if _, err := Open(dir, Options{}); !errors.Is(err, fsm.ErrUnknown) {
+	if _, err := Open(dir, Options{}); !errors.Is(err, fsm.ErrUnsupported) {
 		t.Errorf("the directory was not let go: %v", err)
 	}
 	if _, err := Open(stoppedNode(t, nil, 0, 0), Options{}); err == nil || !strings.Contains(err.Error(), "nothing to recover") {

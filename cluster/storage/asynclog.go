@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// patience is how long anything waits for a write in the background. Once it has taken longer,
-	// appends queue behind it, and the followers' disks may stand in for this node's.
-	patience = 50 * time.Millisecond
+	// slowWriteAfter is how long a background write may take before it counts as slow. From then on, new appends
+	// are queued instead of waiting for it, and WaitDurable also accepts the followers' copies of an entry.
+	slowWriteAfter = 50 * time.Millisecond
 	// followersPoll is how often WaitDurable then checks what the followers have stored.
 	followersPoll = 5 * time.Millisecond
 	// maxUnwritten is how many entries may wait for the disk. hasRoom limits their bytes.
@@ -77,8 +77,8 @@ func (w *write) endsWithin(timeout time.Duration) bool {
 	}
 }
 
-// isSlow waits until the write has ended, or has taken longer than patience.
-func (w *write) isSlow() bool { return !w.endsWithin(patience - time.Since(w.began)) }
+// isSlow reports whether the write takes longer than slowWriteAfter. It blocks until that is known.
+func (w *write) isSlow() bool { return !w.endsWithin(slowWriteAfter - time.Since(w.began)) }
 
 func (w *write) failed() bool {
 	select {
@@ -139,7 +139,7 @@ func (l *AsyncLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.
 
 // enqueue has entries written in the background, or returns false if they may not be.
 func (l *AsyncLog) enqueue(logs []*raft.Log) bool {
-	if !l.mayDefer(logs) {
+	if !l.mayWriteInBackground(logs) {
 		return false
 	}
 	l.mu.Lock()
@@ -147,15 +147,15 @@ func (l *AsyncLog) enqueue(logs []*raft.Log) bool {
 	if l.pending != nil && l.pending.failed() {
 		return false
 	}
-	all := l.unwritten
+	queue := l.unwritten
 	for _, entry := range logs {
-		own := *entry // the original belongs to whoever proposed it
-		all = append(all, &own)
+		copied := *entry // queue a copy, because the original is part of Raft's record of the proposal
+		queue = append(queue, &copied)
 	}
-	if len(all) > maxUnwritten || !l.hasRoom(all) {
+	if len(queue) > maxUnwritten || !l.hasRoom(queue) {
 		return false
 	}
-	l.unwritten = all
+	l.unwritten = queue
 	if l.pending == nil {
 		l.beginWrite()
 	}
@@ -184,8 +184,8 @@ func (l *AsyncLog) write(w *write) {
 	}
 }
 
-// mayDefer says whether these are commands of the term that this node leads.
-func (l *AsyncLog) mayDefer(logs []*raft.Log) bool {
+// mayWriteInBackground reports whether all the entries are commands of the term in which this node is the leader.
+func (l *AsyncLog) mayWriteInBackground(logs []*raft.Log) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for _, entry := range logs {
@@ -254,15 +254,17 @@ func (l *AsyncLog) storedTerm() uint64 {
 	return l.term
 }
 
-// HandleHeartbeat runs handle outside of Raft's main goroutine, if that can change nothing
-// but the time of the last contact: the heartbeat is of this node's term, the node follows,
-// and its term does not change meanwhile. It returns false if it has not run handle.
-func (l *AsyncLog) HandleHeartbeat(term uint64, follows func() bool, handle func()) bool {
+// HandleHeartbeat lets a heartbeat of the given term bypass Raft's main goroutine, if that is safe. It then calls
+// handle, which processes the heartbeat, and returns true. Otherwise it returns false.
+//
+// It is safe if this node is a follower in that same term, and no change of the term is in progress. The heartbeat
+// then only updates the time of the last contact with the leader.
+func (l *AsyncLog) HandleHeartbeat(term uint64, isFollower func() bool, handle func()) bool {
 	if !l.termChange.TryLock() {
 		return false
 	}
 	defer l.termChange.Unlock()
-	if term != l.storedTerm() || !follows() {
+	if term != l.storedTerm() || !isFollower() {
 		return false
 	}
 	handle()

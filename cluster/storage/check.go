@@ -9,27 +9,30 @@ import (
 	"fencepost/fsm"
 )
 
-// checkStored reads everything that a node has stored before Raft does, and refuses to start if
-// something is missing. Raft would take an older snapshot if the newest is damaged, and panic at an
-// entry that it cannot read. A node that starts with fewer entries or votes than it had could undo
-// what a majority has acknowledged (P9).
+// checkStored verifies a node's log, vote and snapshots before Raft reads them. It returns an error if anything is
+// damaged or missing, and the node then refuses to start. Raft itself would fall back to an older snapshot if the
+// newest is damaged, and panic at an unreadable entry. A node that starts with fewer entries or votes than it had
+// could undo what a majority has acknowledged (P9).
 //
-// Damaged snapshots that nothing depends on are deleted, so that Raft does not see them.
-func checkStored(f *storedFiles) error {
-	s := &StoredLog{files: f}
-	if err := s.read(); err != nil {
+// checkStored also deletes damaged snapshots that are not needed, so that Raft does not see them.
+func checkStored(files *storedFiles) error {
+	stored := &StoredLog{files: files}
+	// Verify the snapshots, and read every entry. Afterwards, stored.snapshot is the newest intact snapshot,
+	// stored.first and stored.last are the log's bounds, and stored.at reads an entry.
+	if err := stored.read(); err != nil {
 		return adviseWipe(err)
 	}
 	log := logcheck.Log{
-		Term: s.info.CurrentTerm, VotedInTerm: s.info.VotedInTerm,
-		SnapshotIndex: s.snapshot.Index, SnapshotTerm: s.snapshot.Term,
-		First: s.first, Last: s.last, Entry: s.at,
+		Term: stored.info.CurrentTerm, VotedInTerm: stored.info.VotedInTerm,
+		SnapshotIndex: stored.snapshot.Index, SnapshotTerm: stored.snapshot.Term,
+		First: stored.first, Last: stored.last, Entry: stored.at,
 	}
 	if err := log.Check(); err != nil {
-		return adviseWipe(fmt.Errorf("the log in %s is damaged: %w", f.dir, err))
+		return adviseWipe(fmt.Errorf("the log in %s is damaged: %w", files.dir, err))
 	}
-	for _, d := range s.snapshot.damaged {
-		if err := os.RemoveAll(d.path); err != nil {
+	// None of the damaged snapshots is needed, or stored.read would have failed.
+	for _, damaged := range stored.snapshot.damaged {
+		if err := os.RemoveAll(damaged.path); err != nil {
 			return fmt.Errorf("delete a damaged snapshot: %w", err)
 		}
 	}
@@ -39,7 +42,7 @@ func checkStored(f *storedFiles) error {
 // adviseWipe adds what to do if files are damaged. It does not if only the disk or a permission
 // prevents reading them, or if a newer version has written them, since they may be whole.
 func adviseWipe(err error) error {
-	if unreadable(err) || errors.Is(err, fsm.ErrUnknown) {
+	if unreadable(err) || errors.Is(err, fsm.ErrUnsupported) {
 		return err
 	}
 	return fmt.Errorf("%w: wipe the data directory, and the node joins again as a new member", err)

@@ -44,7 +44,7 @@ func startError(t *testing.T, dir string) error {
 }
 
 func readError(dir string) error {
-	_, err := ReadLog(dir, nil)
+	_, err := openAndRead(dir, nil)
 	return err
 }
 
@@ -154,7 +154,7 @@ func TestP9_ALogOfAnotherTermDoesNotMakeUpForADamagedSnapshot(t *testing.T) {
 }
 
 func TestP9_AnAbandonedEntryProvesNoCommit(t *testing.T) {
-	info, err := ReadLog(madeLog(t, []*raft.Log{tick(t, 1, 1, 900)}, 5, 2, 0), nil)
+	info, err := openAndRead(madeLog(t, []*raft.Log{tick(t, 1, 1, 900)}, 5, 2, 0), nil)
 	if err != nil || info.Committed != 5 {
 		t.Errorf("got %d, %v, want the snapshot's index, 5", info.Committed, err)
 	}

@@ -30,7 +30,7 @@ func TestNobodyIsToldToWipeALaterVersionsData(t *testing.T) {
 	}
 
 	_, err = openDir(t, dir, "n1")
-	if !errors.Is(err, fsm.ErrUnknown) || strings.Contains(err.Error(), "wipe") {
+	if !errors.Is(err, fsm.ErrUnsupported) || strings.Contains(err.Error(), "wipe") {
 		t.Errorf("got %v", err)
 	}
 }

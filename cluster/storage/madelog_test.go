@@ -108,7 +108,7 @@ func TestReadLogLeavesOutWhatASnapshotReplaced(t *testing.T) {
 		})
 	}
 	gap := append(testdir.Advances(t, 1, 3, 1), testdir.Advances(t, 10, 12, 2)...)
-	if info, err := ReadLog(madeLog(t, gap, 0, 0, 0), nil); err == nil || !strings.Contains(err.Error(), "no snapshot reaches so far") {
+	if info, err := openAndRead(madeLog(t, gap, 0, 0, 0), nil); err == nil || !strings.Contains(err.Error(), "no snapshot reaches so far") {
 		t.Errorf("a gap that no snapshot explains: %+v, %v", info, err)
 	}
 }
@@ -135,7 +135,7 @@ func TestReadLogTellsWhatItCannotDecode(t *testing.T) {
 		{Index: 6, Term: 1, Type: raft.LogConfiguration, Data: []byte("\xc1")},
 	}, testdir.Advances(t, 7, 7, 1)...)
 	var got []Entry
-	if _, err := ReadLog(madeLog(t, logs, 0, 0, 0), func(e Entry) error { got = append(got, e); return nil }); err != nil {
+	if _, err := openAndRead(madeLog(t, logs, 0, 0, 0), func(e Entry) error { got = append(got, e); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if len(got) != len(logs) {

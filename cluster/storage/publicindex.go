@@ -24,24 +24,26 @@ func (j jumps) public(index uint64) uint64 {
 	return j[i-1].base + index
 }
 
-// restoring is an entry that may have restored a backup.
-type restoring struct {
+// restoreEntry is a log entry with a RestoreCommit command, which is the last step of restoring a backup. The
+// command may have been refused, and then caused no jump.
+type restoreEntry struct {
 	index  uint64 // Raft's
 	commit *fsmpb.RestoreCommit
 }
 
-// findJumps finds the restores in the log that changed the base. A RestoreCommit does not say
-// itself whether it restored anything. For those behind the newest snapshot the snapshot tells: its
-// base and floor identify the last one that did. That one names the base before it, which
-// identifies the one before, and so on. For later ones the entries are applied to the snapshot's
-// state.
-func (s *StoredLog) findJumps(all []restoring, last uint64, snapshot StoredSnapshot) error {
-	ahead := len(all)
-	for ahead > 0 && all[ahead-1].index > snapshot.Index {
-		ahead--
+// findJumps sets s.jumps. restores are the log's RestoreCommit entries, last is the log's last Raft index, and
+// snapshot is the newest Raft snapshot.
+//
+// An entry does not record whether its restore succeeded. For the entries that the newest snapshot covers,
+// jumpsUpTo deduces that from the snapshot. For later ones, findJumps applies the log to the snapshot's state, and
+// watches the base.
+func (s *StoredLog) findJumps(restores []restoreEntry, last uint64, snapshot StoredSnapshot) error {
+	inSnapshot := len(restores) // how many of the restores the snapshot covers
+	for inSnapshot > 0 && restores[inSnapshot-1].index > snapshot.Index {
+		inSnapshot--
 	}
-	s.jumps = behind(all[:ahead], snapshot)
-	if ahead == len(all) {
+	s.jumps = jumpsUpTo(restores[:inSnapshot], snapshot)
+	if inSnapshot == len(restores) {
 		return nil
 	}
 	state, err := snapshot.Read()
@@ -73,13 +75,23 @@ func (s *StoredLog) findJumps(all []restoring, last uint64, snapshot StoredSnaps
 	return nil
 }
 
-// behind are the jumps up to a snapshot.
-func behind(all []restoring, snapshot StoredSnapshot) jumps {
+// jumpsUpTo returns the jumps up to a snapshot, given the RestoreCommit entries that the snapshot covers.
+//
+// It goes through the entries backwards, starting with the snapshot's base. An entry whose jump leads to that base
+// was a successful restore. That entry also records the base before its jump, with which the search continues.
+func jumpsUpTo(restores []restoreEntry, snapshot StoredSnapshot) jumps {
 	base, found := snapshot.base, jumps{}
-	at := snapshot.restoreFloor - min(snapshot.base, snapshot.restoreFloor) // the entry that led to this base
-	for i := len(all) - 1; i >= 0; i-- {
-		r := all[i]
-		if to, err := fsm.JumpOf(r.commit).To(r.commit.Base + r.index); err != nil || to-r.index != base || len(found) == 0 && r.index != at {
+	// restoreFloor is the public index of the newest jump, or 0 if there was none. Subtracting the base gives that
+	// jump's Raft index. min prevents an underflow.
+	lastJumpIndex := snapshot.restoreFloor - min(snapshot.base, snapshot.restoreFloor)
+	for i := len(restores) - 1; i >= 0; i-- {
+		r := restores[i]
+		// Compute the public index to which this entry would have jumped, from its public index before the jump. Skip
+		// the entry in three cases:
+		//   - The jump would have been refused.
+		//   - The jump would have led to another base than the one that we look for.
+		//   - We still look for the newest jump, and the entry is not at lastJumpIndex.
+		if to, err := fsm.JumpOf(r.commit).To(r.commit.Base + r.index); err != nil || to-r.index != base || len(found) == 0 && r.index != lastJumpIndex {
 			continue
 		}
 		found = append(found, jump{r.index, base})

@@ -62,19 +62,6 @@ type Info struct {
 	Committed uint64
 }
 
-// ReadLog calls see with all entries of a stopped node's log, in order. A nil see reads only the
-// Info. An error of see ends it and is returned.
-func ReadLog(dir string, see func(Entry) error) (Info, error) {
-	s, err := OpenLog(dir)
-	if err != nil {
-		return Info{}, err
-	}
-	if see != nil {
-		err = s.Each(0, 0, see)
-	}
-	return s.Info(), errors.Join(err, s.Close())
-}
-
 // StoredLog is the log of a stopped node, open for reading; the node cannot start
 // meanwhile. It is for one goroutine.
 type StoredLog struct {
@@ -139,14 +126,16 @@ func (s *StoredLog) Replay() (Replayed, error) {
 		return Replayed{}, err
 	}
 	replica := fsm.NewReplica(state)
-	last := Replayed{State: state, Index: s.snapshot.Index, Term: s.snapshot.Term}
-	for i := last.Index + 1; s.first != 0 && i <= s.last; i++ {
+	result := Replayed{State: state, Index: s.snapshot.Index, Term: s.snapshot.Term}
+	for i := result.Index + 1; s.first != 0 && i <= s.last; i++ { // s.first is 0 if the log is empty
 		l, err := s.at(i)
 		if err != nil {
-			return last, err
+			return result, err
 		}
-		if l.Term < last.Term { // a leader's snapshot replaced this entry and those that follow
-			last.Ignored = int(s.last - i + 1)
+		// Terms never decrease in a valid log. So this entry and all later ones are left over from before the
+		// snapshot, which came from a leader and replaced them.
+		if l.Term < result.Term {
+			result.Ignored = int(s.last - i + 1)
 			break
 		}
 		if l.Type == raft.LogCommand {
@@ -155,39 +144,31 @@ func (s *StoredLog) Replay() (Replayed, error) {
 				_, _, err = replica.Apply(i, l.Term, c)
 			}
 			if err != nil {
-				return last, fmt.Errorf("entry %d of the log cannot be applied: %w", state.PublicIndex(i), err)
+				return result, fmt.Errorf("entry %d of the log cannot be applied: %w", state.PublicIndex(i), err)
 			}
 		}
-		last.Index, last.Term = i, l.Term
+		result.Index, result.Term = i, l.Term
 	}
-	return last, nil
+	return result, nil
 }
 
 // Close lets the node start again.
 func (s *StoredLog) Close() error { return s.files.close() }
 
-// Each calls see with the entries between two public indexes, both included, in order; to 0: up to
-// the last one. An error of see ends it and is returned.
-func (s *StoredLog) Each(from, to uint64, see func(Entry) error) error {
+// Each calls visit, in order, for the entries whose public indexes lie between from and to, inclusive. If to is 0,
+// there is no upper limit. Each stops at the first error, and returns it.
+func (s *StoredLog) Each(from, to uint64, visit func(Entry) error) error {
 	first, last := s.entries(from, to)
 	for i := first; i != 0 && i <= last; i++ {
 		l, err := s.at(i)
 		if err != nil {
 			return err
 		}
-		if err := see(s.entry(l)); err != nil {
+		if err := visit(s.entry(l)); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// Range is the first and last index that there is between two others; 0, 0: none.
-func (s *StoredLog) Range(from, to uint64) (first, last uint64) {
-	if first, last = s.entries(from, to); first == 0 {
-		return 0, 0
-	}
-	return s.jumps.public(first), s.jumps.public(last)
 }
 
 // Count is how many entries there are between two indexes. It can be fewer than there are indexes,
@@ -243,7 +224,7 @@ func (s *StoredLog) read() (err error) {
 	if err := logcheck.NoGap(snapshot.Index, first); err != nil {
 		return fmt.Errorf("%w: data directory %s is not whole", err, f.dir)
 	}
-	var restores []restoring
+	var restores []restoreEntry // the entries that may have restored a backup
 	if first, restores, err = s.scan(first, last, snapshot); err != nil {
 		return err
 	}
@@ -270,17 +251,19 @@ func (s *StoredLog) covers(d snapshotDir, first, last uint64) bool {
 	return err == nil && l.Term == d.term
 }
 
-// scan finds where the log really begins, how far it is surely committed, and which entries may
-// have restored a backup.
+// scan reads the entries on disk, from first to last. It returns the Raft index at which the valid log begins, and
+// the entries that may have restored a backup. It also sets Info.Committed and Info.Abandoned.
 //
-// If a follower gets a snapshot from its leader, the entries that it had before stay on its disk until
-// the next one comes. Either they end before the snapshot's entry, or the entry at that index has another
-// term. Raft never looks at them again, and they may never have been committed.
-func (s *StoredLog) scan(first, last uint64, snapshot StoredSnapshot) (begin uint64, restores []restoring, err error) {
+// The valid log may begin after first. When a follower installs a snapshot from its leader, its old entries stay
+// on disk until the next entry arrives. Such abandoned entries either end before the snapshot's index, or have a
+// different term at that index. Raft never reads them again, and they may never have been committed.
+func (s *StoredLog) scan(first, last uint64, snapshot StoredSnapshot) (begin uint64, restores []restoreEntry, err error) {
 	begin = first
-	var found int
-	abandon := func(at uint64) {
-		begin, found, s.info.Abandoned, restores = at+1, 0, s.info.Abandoned+found, nil
+	var scanned int // how many entries were read since begin
+	// abandon declares the entries up to and including index through as abandoned. It counts them, moves begin past
+	// them, and forgets the restores and the committed index that they showed.
+	abandon := func(through uint64) {
+		begin, scanned, s.info.Abandoned, restores = through+1, 0, s.info.Abandoned+scanned, nil
 		s.info.Committed = s.info.Snapshot.Index
 	}
 	for i := first; i != 0 && i <= last; i++ {
@@ -288,7 +271,7 @@ func (s *StoredLog) scan(first, last uint64, snapshot StoredSnapshot) (begin uin
 		if err != nil {
 			return 0, nil, err
 		}
-		found++
+		scanned++
 		if i == snapshot.Index && l.Term != snapshot.Term {
 			abandon(i)
 			continue
@@ -296,7 +279,7 @@ func (s *StoredLog) scan(first, last uint64, snapshot StoredSnapshot) (begin uin
 		if e := s.entry(l); e.Command != nil {
 			s.info.Committed = max(s.info.Committed, e.Command.GetTick().GetDigestIndex())
 			if c := e.Command.GetRestoreCommit(); c != nil {
-				restores = append(restores, restoring{i, c})
+				restores = append(restores, restoreEntry{i, c})
 			}
 		}
 	}

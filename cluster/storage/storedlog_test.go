@@ -12,11 +12,23 @@ import (
 	"fencepost/scripts/testkit/testdir"
 )
 
+// openAndRead opens a stopped node's log, and calls see, unless it is nil, with each entry.
+func openAndRead(dir string, see func(Entry) error) (Info, error) {
+	s, err := OpenLog(dir)
+	if err != nil {
+		return Info{}, err
+	}
+	if see != nil {
+		err = s.Each(0, 0, see)
+	}
+	return s.Info(), errors.Join(err, s.Close())
+}
+
 func readUnchanged(t *testing.T, dir string) (Info, []Entry) {
 	t.Helper()
 	before := testdir.Contents(t, dir)
 	var entries []Entry
-	info, err := ReadLog(dir, func(e Entry) error {
+	info, err := openAndRead(dir, func(e Entry) error {
 		entries = append(entries, e)
 		return nil
 	})
@@ -88,7 +100,7 @@ func TestReadLogWithATornJournal(t *testing.T) {
 
 	damaged := copied(t, dir)
 	spoil(t, filepath.Join(damaged, filepath.Base(path)), at-journalPage+recordHeadSize) // the record before, of one page
-	if _, err := ReadLog(damaged, nil); !errors.Is(err, errDamaged) {
+	if _, err := openAndRead(damaged, nil); !errors.Is(err, errDamaged) {
 		t.Fatalf("a damaged record before others: %v", err)
 	}
 }
@@ -147,7 +159,7 @@ func TestReadLogRefuses(t *testing.T) {
 			dir := copied(t, dead)
 			c.spoil(t, dir)
 			before := testdir.Contents(t, dir)
-			if info, err := ReadLog(dir, nil); err == nil || !strings.Contains(err.Error(), c.want) {
+			if info, err := openAndRead(dir, nil); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %+v, %v; want an error about %q", info, err, c.want)
 			}
 			if after := testdir.Contents(t, dir); after != before {
@@ -156,14 +168,14 @@ func TestReadLogRefuses(t *testing.T) {
 		})
 	}
 	missing := filepath.Join(t.TempDir(), "missing")
-	if _, err := ReadLog(missing, nil); err == nil || !strings.Contains(err.Error(), "no data directory") {
+	if _, err := openAndRead(missing, nil); err == nil || !strings.Contains(err.Error(), "no data directory") {
 		t.Errorf("a missing directory: %v", err)
 	}
 	if _, err := os.Stat(missing); !os.IsNotExist(err) {
 		t.Errorf("the directory was made: %v", err)
 	}
 	empty := t.TempDir()
-	if _, err := ReadLog(empty, nil); err == nil {
+	if _, err := openAndRead(empty, nil); err == nil {
 		t.Error("an empty directory was read")
 	}
 	if left, _ := os.ReadDir(empty); len(left) > 0 {

@@ -19,9 +19,9 @@ type watchedStore struct {
 	raft.StableStore
 
 	started time.Time // what the slots count from
-	// One slot for each writer that Raft has: appends and votes come from its
-	// main goroutine, compaction from the snapshot goroutine.
-	append, compact, stable slot
+	// There is one timer for each kind of write, because they can overlap: appends and votes come from Raft's main
+	// goroutine, appends also from AsyncLog's background writes, and compaction from Raft's snapshot goroutine.
+	append, compact, stable writeTimer
 
 	flushes flushMeter
 
@@ -29,9 +29,10 @@ type watchedStore struct {
 	fail func(what string, err error) // ends the process; nil: nobody does
 }
 
-// slot holds when the write in progress began, in nanoseconds after the store was opened; 0: there
-// is none. A large write counts as begun later, by the time that its size allows.
-type slot struct{ since atomic.Int64 }
+// writeTimer holds when the write in progress began, in nanoseconds after watchedStore.started, or 0 if no write is
+// in progress. A large write gets extra time (timeToWrite): its recorded start is that much later than the real one,
+// and so may lie in the future.
+type writeTimer struct{ since atomic.Int64 }
 
 // slowestDisk is how many bytes per second a disk must take. A large write is given the time
 // that it takes at this rate, beside the bound for small ones.
@@ -44,20 +45,21 @@ func watchStore(logs raft.LogStore, stable raft.StableStore) *watchedStore {
 	return &watchedStore{LogStore: logs, StableStore: stable, started: time.Now().Add(-time.Second)}
 }
 
-func (s *watchedStore) timed(sl *slot, bytes int, write func() error) error {
-	sl.since.Store(int64(time.Since(s.started) + timeToWrite(bytes)))
-	defer sl.since.Store(0)
+// timed calls write, which writes the given number of bytes, while timer shows it as in progress.
+func (s *watchedStore) timed(timer *writeTimer, bytes int, write func() error) error {
+	timer.since.Store(int64(time.Since(s.started) + timeToWrite(bytes)))
+	defer timer.since.Store(0)
 	return write()
 }
 
 func (s *watchedStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-func (s *watchedStore) StoreLogs(ls []*raft.Log) error {
+func (s *watchedStore) StoreLogs(logs []*raft.Log) error {
 	bytes := 0
-	for _, l := range ls {
+	for _, l := range logs {
 		bytes += len(l.Data)
 	}
-	write := func() error { return s.LogStore.StoreLogs(ls) }
+	write := func() error { return s.LogStore.StoreLogs(logs) }
 	return s.checkReplaced(s.timed(&s.append, bytes, func() error { return s.flushes.time(bytes, write) }))
 }
 
@@ -88,9 +90,10 @@ func (s *watchedStore) DeleteRange(first, last uint64) error {
 // write's time begins anew.
 func (s *watchedStore) noteProgress() {
 	now := int64(time.Since(s.started))
-	for _, sl := range []*slot{&s.append, &s.compact} {
-		if since := sl.since.Load(); since != 0 && since < now {
-			sl.since.CompareAndSwap(since, now)
+	for _, timer := range []*writeTimer{&s.append, &s.compact} {
+		// Skip a timer that is idle, or whose start still lies in the future.
+		if since := timer.since.Load(); since != 0 && since < now {
+			timer.since.CompareAndSwap(since, now)
 		}
 	}
 }
@@ -103,14 +106,14 @@ func (s *watchedStore) SetUint64(key []byte, value uint64) error {
 	return s.timed(&s.stable, 0, func() error { return s.StableStore.SetUint64(key, value) })
 }
 
-// looks is how often the watchdog looks in the bound of a write.
-const looks = 10
+// checksPerBound is how many times the watchdog checks the timers within the time limit of a write.
+const checksPerBound = 10
 
 // watch calls exit once a write has taken longer than bound. It must have seen the write for as
 // long: a process that was stopped during a write, and goes on, gets time to finish it.
 func (s *watchedStore) watch(ctx context.Context, bound time.Duration, exit func(why string)) {
 	var seen sightings
-	for ticks := time.Tick(bound / looks); await.Next(ctx, ticks); {
+	for ticks := time.Tick(bound / checksPerBound); await.Next(ctx, ticks); { // Next waits for a tick; false if ctx is done
 		if s.stalled(&seen, int64(time.Since(s.started)), bound) {
 			exit(fmt.Sprintf("a write to the log has taken longer than %s: the disk is stalled", bound))
 			return
@@ -126,13 +129,13 @@ type sightings [3]struct {
 
 // stalled looks at the writes in progress once.
 func (s *watchedStore) stalled(seen *sightings, now int64, bound time.Duration) bool {
-	for i, sl := range [...]*slot{&s.append, &s.compact, &s.stable} {
-		since := sl.since.Load()
+	for i, timer := range [...]*writeTimer{&s.append, &s.compact, &s.stable} {
+		since := timer.since.Load()
 		if seen[i].since != since {
 			seen[i].since, seen[i].times = since, 0
 		}
 		seen[i].times++
-		if since != 0 && time.Duration(now-since) > bound && seen[i].times > looks {
+		if since != 0 && time.Duration(now-since) > bound && seen[i].times > checksPerBound {
 			return true
 		}
 	}

@@ -21,8 +21,8 @@ func TestAPauseIsNoStalledDisk(t *testing.T) {
 	if s.stalled(&seen, at(time.Second), bound) || s.stalled(&seen, at(time.Hour), bound) {
 		t.Error("a pause of the process was taken for a stalled disk")
 	}
-	for i := range time.Duration(looks) {
-		if ended := s.stalled(&seen, at(time.Hour+i*bound/looks), bound); ended != (i == looks-2) {
+	for i := range time.Duration(checksPerBound) {
+		if ended := s.stalled(&seen, at(time.Hour+i*bound/checksPerBound), bound); ended != (i == checksPerBound-2) {
 			t.Fatalf("after %d more looks: %v", i+1, ended)
 		} else if ended {
 			break

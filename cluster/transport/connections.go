@@ -17,7 +17,8 @@ import (
 // Every connection begins with this and the greeting of the cluster.
 const (
 	greetingMagic = "FPRAFT1\n"
-	greetingBound = 5 * time.Second
+	// greetingTimeout is the least time that an incoming connection gets for all three steps.
+	greetingTimeout = 5 * time.Second
 )
 
 // Options say how a node speaks to the others.
@@ -143,8 +144,8 @@ func (s *streamLayer) greet(raw net.Conn) {
 // welcome hears who has connected, and says whether it is of this cluster. The
 // connection that it returns is the one to use, or to close.
 func (s *streamLayer) welcome(c net.Conn) (_ net.Conn, ours bool) {
-	timeout := max(greetingBound, 2*s.timeout) // of the handshake and the greeting together
-	bound := time.Now().Add(timeout)
+	timeout := max(greetingTimeout, 2*s.timeout) // for all steps together
+	deadline := time.Now().Add(timeout)
 	if s.tls != nil {
 		secured, err := s.tls.accepted(c, timeout) // which has said why not
 		if err != nil {
@@ -152,7 +153,7 @@ func (s *streamLayer) welcome(c net.Conn) (_ net.Conn, ours bool) {
 		}
 		c = secured
 	}
-	c.SetReadDeadline(bound)
+	c.SetReadDeadline(deadline)
 	got := make([]byte, len(s.greeting))
 	if _, err := io.ReadFull(c, got); err != nil {
 		return c, false
@@ -161,7 +162,7 @@ func (s *streamLayer) welcome(c net.Conn) (_ net.Conn, ours bool) {
 		return c, false
 	}
 	if s.secrets != nil {
-		c.SetWriteDeadline(bound)
+		c.SetWriteDeadline(deadline)
 		secret, err := proveAsListener(c, s.secrets.NodeSecrets(), s.greeting+s.own)
 		if err != nil {
 			s.log.Warn("refused a Raft connection", "from", c.RemoteAddr(), "error", err)

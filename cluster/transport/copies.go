@@ -50,7 +50,7 @@ func (f *copyFilter) await(id raft.ServerID, sent stamp, args *raft.AppendEntrie
 	}
 	last := args.PrevLogEntry + uint64(len(args.Entries))
 	for !f.decided(args.Term, sent, last) {
-		if !f.pause(id, args.Term, contactLook) {
+		if !f.pause(id, args.Term, pollEvery) {
 			return errOnlyACopy
 		}
 	}

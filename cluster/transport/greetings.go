@@ -31,21 +31,21 @@ func (g *greetings) add(c net.Conn) bool {
 	}
 	g.open = append(g.open, c)
 	if len(g.open) > maxGreetings {
-		i := g.dispensable()
+		i := g.oldestOfBusiestHost()
 		g.open[i].Close() // which ends its greeting
 		g.open = slices.Delete(g.open, i, i+1)
 	}
 	return true
 }
 
-// dispensable is the oldest of the host that has most.
-func (g *greetings) dispensable() (index int) {
-	of := map[string]int{}
+// oldestOfBusiestHost returns the index in open of the oldest connection of the host with the most connections.
+func (g *greetings) oldestOfBusiestHost() (index int) {
+	perHost := map[string]int{}
 	for _, c := range g.open {
-		of[host(c)]++
+		perHost[host(c)]++
 	}
-	most := slices.Max(slices.Collect(maps.Values(of)))
-	return slices.IndexFunc(g.open, func(c net.Conn) bool { return of[host(c)] == most })
+	most := slices.Max(slices.Collect(maps.Values(perHost)))
+	return slices.IndexFunc(g.open, func(c net.Conn) bool { return perHost[host(c)] == most })
 }
 
 func (g *greetings) done(c net.Conn) {

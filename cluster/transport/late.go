@@ -21,7 +21,7 @@ import (
 func (rc *receiver) awaitRaft() *raft.Raft {
 	for rc.node.Raft() == nil {
 		select {
-		case <-time.After(contactLook):
+		case <-time.After(pollEvery):
 		case <-rc.closed:
 			return nil
 		}
@@ -38,8 +38,10 @@ func (rc *receiver) awaitRaft() *raft.Raft {
 // passSnapshot gives Raft a snapshot only if this node lacks its last entry. Raft would put the
 // state and the members back to the snapshot's, whatever has followed in the log.
 func (rc *receiver) passSnapshot(r *raft.Raft, rpc raft.RPC, snapshot *raft.InstallSnapshotRequest) {
-	// Raft answers this after all earlier messages. It also makes a candidate follow the sender.
-	compared, ok := rc.ask(raft.RPC{Command: skipApplied(*appendAfter(snapshot), r.AppliedIndex())})
+	// Ask Raft whether its log has the snapshot's last entry. appendAfter builds an empty append that succeeds only if
+	// so, and skipApplied makes it succeed also if that entry has been applied. Raft answers the append after all
+	// earlier messages. If this node is a candidate, the append also makes it follow the sender.
+	compared, ok := rc.deliverAndWait(raft.RPC{Command: skipApplied(*appendAfter(snapshot), r.AppliedIndex())})
 	if !ok {
 		return
 	}
@@ -57,7 +59,7 @@ func (rc *receiver) passSnapshot(r *raft.Raft, rpc raft.RPC, snapshot *raft.Inst
 	rpc = rc.withIdleTimeout(rpc)
 	rc.installing <- struct{}{}
 	go func() { // probes are answered meanwhile
-		answer, ok := rc.ask(rpc)
+		answer, ok := rc.deliverAndWait(rpc)
 		<-rc.installing
 		if ok {
 			rpc.RespChan <- answer
@@ -79,10 +81,10 @@ func skipSnapshot(rpc raft.RPC, answer raft.RPCResponse) {
 // candidate just after the check, so further entries wait until the term or the election is over.
 func (rc *receiver) passTimeoutNow(r *raft.Raft, rpc raft.RPC, call *raft.TimeoutNowRequest) {
 	_, leader := r.LeaderWithID()
-	votes := slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
+	isVoter := slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
 		return s.ID == rc.node.ID && s.Suffrage == raft.Voter
 	})
-	if !votes || r.State() != raft.Follower || string(leader) != string(call.ID) {
+	if !isVoter || r.State() != raft.Follower || string(leader) != string(call.ID) {
 		rpc.Respond(nil, raft.ErrLeadershipLost)
 		return
 	}
@@ -91,7 +93,7 @@ func (rc *receiver) passTimeoutNow(r *raft.Raft, rpc raft.RPC, call *raft.Timeou
 		return
 	}
 	term := r.CurrentTerm()
-	answer, ok := rc.ask(rpc)
+	answer, ok := rc.deliverAndWait(rpc)
 	if !ok {
 		return
 	}

@@ -213,7 +213,7 @@ func TestACallForAnElectionIsRefusedFromAFormerLeaderOrAtAnUnfitNode(t *testing.
 		},
 		"it is a candidate that knows the leader": func(n *scriptedNode) {
 			n.standInVain()
-			n.transport.receiver.ask(raft.RPC{Command: snapshotOf(2, 9, 2), Reader: strings.NewReader(snapshotData)})
+			n.transport.receiver.deliverAndWait(raft.RPC{Command: snapshotOf(2, 9, 2), Reader: strings.NewReader(snapshotData)})
 		},
 	} {
 		withFollower(t, func(t *testing.T, n *scriptedNode) {
@@ -231,7 +231,7 @@ func TestP9_NoEntriesReachANodeThatBecameACandidateJustBeforeACall(t *testing.T)
 			time.Sleep(5 * time.Minute)
 			return false
 		}
-		n.transport.Abstain()
+		n.abstain()
 		<-n.send(&raft.TimeoutNowRequest{RPCHeader: headerOf("n2")})
 		expect(t, "the state", n.raft.State(), raft.Candidate)
 

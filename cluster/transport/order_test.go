@@ -162,7 +162,7 @@ func TestP7_NoAppendWaitsForOneThatASlowDiskHasRefused(t *testing.T) {
 		n.send(appendOf(2, 2, 2, 2))
 		queued := n.send(overlapping(3, 2))
 
-		time.Sleep(overlapPatience)
+		time.Sleep(maxOverlapWait)
 
 		n.wantRefusal(queued)
 		n.wantRefusal(held)

@@ -6,12 +6,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower's disk may become slow while many appends are in flight. Each would need a flush, and
-// a renewal would wait for all of them (P7). So the follower refuses overlapping appends that have
-// to wait, and the leader sends their entries again in a single one.
+// This file is the follower's side of overlapping appends. A follower's disk may become slow while many appends are in
+// flight. Each would need a flush, and a lease's renewal would wait for all of those flushes, which could cost the
+// lease (P7). So the follower refuses overlapping appends that have to wait too long, and the leader resends their
+// entries in a single append.
+//
+// The receiver's fields that are used here:
+//
+//   - inbox is the unbuffered channel from which Raft's main goroutine takes messages.
+//   - waited is how long consecutive overlapping appends have waited for Raft, in nanoseconds.
+//   - order holds back appends that arrive before their predecessor. It is told of each delivery and each refusal.
 
-// overlapPatience is how long overlapping appends wait for Raft's main goroutine, one after the other.
-const overlapPatience = 40 * time.Millisecond
+// maxOverlapWait is how long consecutive overlapping appends may wait, in total, for Raft's main goroutine.
+const maxOverlapWait = 40 * time.Millisecond
 
 // answerHeartbeat lets Raft handle a heartbeat, and announces in the answer that this node orders appends.
 func (rc *receiver) answerHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
@@ -42,7 +49,7 @@ func (rc *receiver) deliverOverlapping(rpc raft.RPC) {
 	case rc.inbox <- rpc:
 		rc.order.noteDelivered(rpc.Command)
 	case <-rc.closed:
-	case <-time.After(overlapPatience - time.Duration(rc.waited.Load())):
+	case <-time.After(maxOverlapWait - time.Duration(rc.waited.Load())):
 		rc.refuseOverlapping(rpc)
 	}
 }

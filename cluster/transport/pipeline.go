@@ -22,7 +22,10 @@ func (f follower) appendGap() time.Duration {
 	roundTrip := f.heartbeats.Min()
 	took, known := f.appends.Median()
 	flush := took - roundTrip
-	if !known || !f.ordersAppends || f.silent || roundTrip < minRoundTrip || flush > min(roundTrip, overlapPatience) {
+	// Appends don't overlap if none has been timed yet, if the follower can't put them in order, if its last heartbeat
+	// failed, if it is too near, or if its flush is too slow. A flush may take no longer than the round trip, and no
+	// longer than a follower lets overlapping appends wait for its disk (maxOverlapWait).
+	if !known || !f.ordersAppends || f.silent || roundTrip < minRoundTrip || flush > min(roundTrip, maxOverlapWait) {
 		return 0
 	}
 	return max(took/pipeline.Depth, flush)
@@ -109,7 +112,7 @@ func (p pipelineTarget) refreshCommit(args *raft.AppendEntriesRequest) {
 // which is no reason to end the pipeline. If the follower's disk is slow, the follower ends it (overlaps.go).
 func (p pipelineTarget) Acknowledged(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, took time.Duration, overlapped bool) {
 	p.t.followers.update(p.id, args.Term, func(f *follower) {
-		waited := overlapped && took > f.heartbeats.Min()+overlapPatience
+		waited := overlapped && took > f.heartbeats.Min()+maxOverlapWait
 		if len(args.Entries) > 0 && !waited {
 			f.appends.Add(took)
 		}

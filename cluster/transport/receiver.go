@@ -219,8 +219,8 @@ func (rc *receiver) deliver(rpc raft.RPC) {
 	}
 }
 
-// ask gives Raft a message, and returns its answer, or false if the transport is closed first.
-func (rc *receiver) ask(rpc raft.RPC) (raft.RPCResponse, bool) {
+// deliverAndWait gives Raft a message and returns Raft's answer. It returns false if the transport is closed first.
+func (rc *receiver) deliverAndWait(rpc raft.RPC) (raft.RPCResponse, bool) {
 	answers := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = answers
 	rc.deliver(rpc)

@@ -78,13 +78,13 @@ func TestAMessageWaitsUntilRaftHasStarted(t *testing.T) {
 		n.running.Store(nil)
 		first := n.hold(overlapping(2, 2))
 		n.running.Store(n.raft)
-		elapse(contactLook)
+		elapse(pollEvery)
 		n.wantSuccess(first)
 
 		n.running.Store(nil)
 		last := n.hold(overlapping(3, 2))
 		n.transport.Close()
-		elapse(contactLook)
+		elapse(pollEvery)
 		expect(t, "answers after a start that has failed", len(last), 0)
 	})
 }

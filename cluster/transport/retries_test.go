@@ -133,7 +133,7 @@ func TestRaftSeesOnlyTheFirstFailuresOfANodeThatAnswersHeartbeats(t *testing.T) 
 			contact := func() {
 				elapse(time.Millisecond)
 				n.appendTo("n4", appendOf(2, 0, 0))
-				elapse(contactLook)
+				elapse(pollEvery)
 			}
 			var result <-chan error
 			for i := range reportedFailures + 1 {
@@ -145,7 +145,7 @@ func TestRaftSeesOnlyTheFirstFailuresOfANodeThatAnswersHeartbeats(t *testing.T) 
 			elapse(retryPause) // another attempt fails
 
 			c.end(n)
-			elapse(contactLook)
+			elapse(pollEvery)
 			if c.want == nil {
 				contact()
 				elapse(retryPause)

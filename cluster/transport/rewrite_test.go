@@ -44,10 +44,13 @@ func TestAVoterWhosePromotionWasMissedGetsVotesWhileNobodyLeads(t *testing.T) {
 	}
 }
 
+// abstain keeps the node from asking for pre-votes. It resigns term 0, which it never led, so nothing else changes.
+func (n *scriptedNode) abstain() { n.transport.Resign(0, 24*time.Hour) }
+
 // standInVain makes the node a candidate that gets no pre-vote.
 func (n *scriptedNode) standInVain() {
 	n.t.Helper()
-	n.transport.Abstain()
+	n.abstain()
 	elapse(5 * time.Minute)
 	expect(n.t, "the state", n.raft.State(), raft.Candidate)
 }
@@ -73,7 +76,7 @@ func TestACandidateForgetsTheSenderOfASnapshot(t *testing.T) {
 	withFollower(t, func(t *testing.T, n *scriptedNode) {
 		n.standInVain()
 		// As if it had become a candidate just after the receiver's checks.
-		n.transport.receiver.ask(raft.RPC{Command: snapshotOf(2, 9, 2), Reader: strings.NewReader(snapshotData)})
+		n.transport.receiver.deliverAndWait(raft.RPC{Command: snapshotOf(2, 9, 2), Reader: strings.NewReader(snapshotData)})
 		expect(t, "the leader", n.raft.Leader(), NoAddress("n2"))
 
 		expect(t, "the pre-vote", n.grants(preVoteOf(headerOf("n3"))), true)

@@ -31,7 +31,7 @@ func TestTwoNodesTakeTheNewestSecretThatBothHave(t *testing.T) {
 			t.Errorf("%s dials %s: got %q, want %q on both sides", tt.dialer, tt.listener, got, tt.want)
 		}
 	}
-	if got := hinted([]string{"A", "B"}, make([]byte, challengeBytes)); got != "A" {
+	if got := hintedSecret([]string{"A", "B"}, make([]byte, challengeBytes)); got != "A" {
 		t.Errorf("a dialer without hints gets %s", got)
 	}
 }

@@ -28,20 +28,20 @@ const (
 
 var errSecret = errors.New("the other side does not know the secret of this cluster's nodes")
 
-// unproved explains a failed read of the other side's part. One with another secret hangs up, but so does one
-// that has given up waiting. And silence says nothing about secrets.
-func unproved(err error) error {
+// proofReadError explains why the other side's message could not be read. A timeout says nothing about secrets. A closed
+// connection may mean that the other side has a different secret, but also that it has given up waiting.
+func proofReadError(err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("the other side did not answer the greeting in time: %w", err)
 	}
 	return fmt.Errorf("%w, or has hung up for another reason: %w", errSecret, err)
 }
 
-// proof answers both challenges. who tells the two sides apart, or one could send back the
-// other's own proof.
-func proof(secret, greeting, who string, dialer, listener []byte) []byte {
+// proof returns the HMAC of the dialer's and the listener's challenges, the greeting, and the role of the side that
+// proves. Without the role, one side could send back the other's own proof.
+func proof(secret, greeting, role string, dialer, listener []byte) []byte {
 	mac := hmac.New(sha256.New, []byte(secret))
-	for _, part := range [][]byte{[]byte(who), dialer, listener, []byte(greeting)} {
+	for _, part := range [][]byte{[]byte(role), dialer, listener, []byte(greeting)} {
 		mac.Write(part)
 	}
 	return mac.Sum(nil)
@@ -66,8 +66,8 @@ func hintingChallenge(secrets []string) []byte {
 	return b
 }
 
-// hinted is the newest secret that a challenge hints at, or else the oldest.
-func hinted(secrets []string, challenge []byte) string {
+// hintedSecret returns the newest secret for which the challenge has a hint, or else the oldest secret.
+func hintedSecret(secrets []string, challenge []byte) string {
 	for _, secret := range slices.Backward(secrets) {
 		if bytes.Contains(challenge[nonceBytes:], hint(secret, challenge[:nonceBytes])) {
 			return secret
@@ -83,7 +83,7 @@ func proveAsDialer(c io.ReadWriter, secrets []string, greeting string) (secret s
 	}
 	got := make([]byte, challengeBytes+sha256.Size)
 	if _, err := io.ReadFull(c, got); err != nil {
-		return "", unproved(err)
+		return "", proofReadError(err)
 	}
 	theirs := got[:challengeBytes]
 	for _, secret := range secrets {
@@ -98,15 +98,15 @@ func proveAsDialer(c io.ReadWriter, secrets []string, greeting string) (secret s
 func proveAsListener(c io.ReadWriter, secrets []string, greeting string) (secret string, err error) {
 	theirs := make([]byte, challengeBytes)
 	if _, err := io.ReadFull(c, theirs); err != nil {
-		return "", unproved(err)
+		return "", proofReadError(err)
 	}
-	own, secret := challenge(), hinted(secrets, theirs)
+	own, secret := challenge(), hintedSecret(secrets, theirs)
 	if _, err := c.Write(append(own, proof(secret, greeting, "listener", theirs, own)...)); err != nil {
 		return "", err
 	}
 	got := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(c, got); err != nil {
-		return "", unproved(err)
+		return "", proofReadError(err)
 	}
 	if !hmac.Equal(got, proof(secret, greeting, "dialer", theirs, own)) {
 		return "", errSecret

@@ -67,8 +67,8 @@ func latestTerm(message any) uint64 {
 	return 0 // TimeoutNow has none
 }
 
-// answer checks what came back from a call that succeeded.
-func (t termLimiter) answer(err error, message any) error {
+// checkAnswer returns err if the call failed, and otherwise checks the term of the answer.
+func (t termLimiter) checkAnswer(err error, message any) error {
 	if err != nil {
 		return err
 	}
@@ -76,17 +76,17 @@ func (t termLimiter) answer(err error, message any) error {
 }
 
 func (t termLimiter) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	return t.answer(t.Network.AppendEntries(id, to, args, resp), resp)
+	return t.checkAnswer(t.Network.AppendEntries(id, to, args, resp), resp)
 }
 
 func (t termLimiter) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.answer(t.Network.RequestVote(id, to, args, resp), resp)
+	return t.checkAnswer(t.Network.RequestVote(id, to, args, resp), resp)
 }
 
 func (t termLimiter) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return t.answer(t.Network.RequestPreVote(id, to, args, resp), resp)
+	return t.checkAnswer(t.Network.RequestPreVote(id, to, args, resp), resp)
 }
 
 func (t termLimiter) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	return t.answer(t.Network.InstallSnapshot(id, to, args, resp, data), resp)
+	return t.checkAnswer(t.Network.InstallSnapshot(id, to, args, resp, data), resp)
 }

@@ -11,8 +11,8 @@ import (
 	"fencepost/cluster/certs"
 )
 
-// expiredLook is how often the certificates of open connections are checked.
-const expiredLook = time.Second
+// expiryCheckEvery is how often the certificates of open connections are checked.
+const expiryCheckEvery = time.Second
 
 // tlsLayer is TLS on the connections of a cluster. Both sides show a certificate of the cluster's
 // authority before anything else.
@@ -41,21 +41,23 @@ func newTLSLayer(c *certs.Source) *tlsLayer {
 	return &tlsLayer{certs: c, open: make(map[*expiringConn]struct{})}
 }
 
-// accepted makes the handshake on a connection that another node has opened.
-func (s *tlsLayer) accepted(raw net.Conn, bound time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), bound)
+// accepted performs the TLS handshake on a connection that another node has opened.
+func (s *tlsLayer) accepted(raw net.Conn, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return s.keep(s.certs.Server(ctx, raw))
+	return s.track(s.certs.Server(ctx, raw))
 }
 
-// dialled makes the handshake on a connection to the node at this address.
-func (s *tlsLayer) dialled(raw net.Conn, address string, bound time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), bound)
+// dialled performs the TLS handshake on a connection that this node has opened to address.
+func (s *tlsLayer) dialled(raw net.Conn, address string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return s.keep(s.certs.Client(ctx, raw, certs.HostOf(address)))
+	return s.track(s.certs.Client(ctx, raw, certs.HostOf(address)))
 }
 
-func (s *tlsLayer) keep(c *tls.Conn, end time.Time, err error) (net.Conn, error) {
+// track takes the results of a handshake, and adds a successful connection to those that sweep checks. end is when the
+// first certificate of either side expires.
+func (s *tlsLayer) track(c *tls.Conn, end time.Time, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +78,7 @@ func (t *expiringConn) Close() error {
 // sweep closes connections whose certificates are no longer valid, until done is closed. Raft then
 // opens others, with new certificates.
 func (s *tlsLayer) sweep(done <-chan struct{}) {
-	for ticks := time.Tick(expiredLook); ; {
+	for ticks := time.Tick(expiryCheckEvery); ; {
 		select {
 		case <-done:
 			return

@@ -64,8 +64,8 @@ func (n Node) currentTerm() uint64 {
 const CaughtUp = 100
 
 const (
-	// contactLook is how often replication to a lost node looks whether it is back.
-	contactLook = 10 * time.Millisecond
+	// pollEvery is how often a waiting goroutine checks its condition, such as whether an unreachable node is back.
+	pollEvery = 10 * time.Millisecond
 	// reportedFailures is how many failed appends in a row Raft gets to see, and logs.
 	reportedFailures = 3
 	// patientAttempts is how often an append may time out before it counts as failed. That outlasts the
@@ -96,7 +96,6 @@ type Transport struct {
 	router    *router
 	followers followers
 	receiver  *receiver
-	abstains  atomic.Int32 // calls of Abstain that are not resumed
 	extra     *extraHeartbeats
 	resigned  atomic.Pointer[resignation]
 }
@@ -141,16 +140,10 @@ func (t *Transport) Resign(term uint64, abstain time.Duration) {
 	t.resigned.Store(&resignation{term, time.Now().Add(abstain)})
 }
 
-// Abstain keeps this node from standing in elections until resume is called. It still votes.
-func (t *Transport) Abstain() (resume func()) {
-	t.abstains.Add(1)
-	return func() { t.abstains.Add(-1) }
-}
-
 func (t *Transport) hasResigned(term uint64) bool { return term != 0 && t.resigned.Load().term == term }
 
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if r := t.resigned.Load(); args.Term > r.term && (time.Now().Before(r.abstainUntil) || t.abstains.Load() > 0) {
+	if r := t.resigned.Load(); args.Term > r.term && time.Now().Before(r.abstainUntil) {
 		return ErrResigned
 	}
 	if t.node.OutOfRoom != nil && t.node.OutOfRoom() {
@@ -255,13 +248,14 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 	if err := t.maySend(args.Term); err != nil {
 		return err
 	}
-	var has raft.AppendEntriesResponse
-	if err := t.replicate(id, to, appendAfter(args), &has); err != nil {
+	// appendAfter builds an empty append that succeeds only if the node has the log up to the snapshot's end.
+	var check raft.AppendEntriesResponse
+	if err := t.replicate(id, to, appendAfter(args), &check); err != nil {
 		return err
 	}
-	if has.Success || has.Term > args.Term {
-		resp.Success = has.Success
-		resp.Term = has.Term
+	if check.Success || check.Term > args.Term { // the node needs no snapshot, or this leader has been deposed
+		resp.Success = check.Success
+		resp.Term = check.Term
 		return nil
 	}
 	began := time.Now()
@@ -294,7 +288,7 @@ func (r notifyingReader) Read(b []byte) (int, error) {
 // awaitContact waits until a heartbeat has been answered since then, or there is no reason to
 // wait any more.
 func (t *Transport) awaitContact(id raft.ServerID, term uint64, since time.Time) {
-	for !t.followers.get(id).heard.After(since) && t.pause(id, term, contactLook) {
+	for !t.followers.get(id).heard.After(since) && t.pause(id, term, pollEvery) {
 	}
 }
 

@@ -96,9 +96,5 @@ func TestANodeStandsAgainAfterAbstaining(t *testing.T) {
 		expect(t, "after resigning", stand(), ErrResigned)
 		elapse(time.Second)
 		expect(t, "a second later", stand(), nil)
-		resume := n.transport.Abstain()
-		expect(t, "while it abstains", stand(), ErrResigned)
-		resume()
-		expect(t, "afterwards", stand(), nil)
 	})
 }

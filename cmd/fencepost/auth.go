@@ -29,8 +29,8 @@ The file has the programs and people that may use the cluster (principals), the 
 of their auth tokens, and their permissions. Every node needs the same file, and reads it
 again when it changes:
 
-  fencepost auth add payroll --acquire payroll --write salary/ --read salary/
-  fencepost auth add ops --admin --read ''
+  fencepost auth add mailer --acquire mail --write mail/ --read mail/
+  fencepost auth add oncall --admin --read ''
   fencepost server --auth-file auth.yaml ...
 
 Permissions are for all names that begin with what you give, and '' is all names. What
@@ -84,15 +84,15 @@ func editExisting(path string, change func(*access.Policy) error) (saved *access
 	return saved, err
 }
 
-// editPrincipal changes a principal that exists, and returns it.
-func editPrincipal(path, name string, change func(*access.Principal) error) (one *access.Principal, err error) {
+// editPrincipal applies change to an existing principal, saves the file, and returns the changed principal.
+func editPrincipal(path, name string, change func(*access.Principal) error) (principal *access.Principal, err error) {
 	_, err = editExisting(path, func(p *access.Policy) error {
-		if one = p.Principals[name]; one == nil {
+		if principal = p.Principals[name]; principal == nil {
 			return fmt.Errorf("%s has no principal %q", path, name)
 		}
-		return change(one)
+		return change(principal)
 	})
-	return one, err
+	return principal, err
 }
 
 func permissionFlags(c *cobra.Command, p *access.Principal) {
@@ -105,12 +105,14 @@ func permissionFlags(c *cobra.Command, p *access.Principal) {
 	f.BoolVar(&p.Backup, "backup", false, "may save backups, which have all keys, but not restore them")
 }
 
-// printToken prints a token alone on standard output, and what happened on standard error.
-func (e *environment) printToken(token, happened, ifLost string, document any) (err error) {
+// printToken prints a new auth token alone on stdout, and summary on stderr. With -o json it prints document instead.
+// token is empty for a principal that uses a certificate. If printing fails, the auth token is lost, because the file
+// has only its hash. The error then includes ifLost, which says how to get another.
+func (e *environment) printToken(token, summary, ifLost string, document any) (err error) {
 	if e.output == outputJSON {
 		err = e.printJSON(document)
 	} else {
-		fmt.Fprintln(e.stderr, happened)
+		fmt.Fprintln(e.stderr, summary)
 		if token != "" {
 			_, err = fmt.Fprintln(e.stdout, token)
 		}
@@ -121,69 +123,91 @@ func (e *environment) printToken(token, happened, ifLost string, document any) (
 	return nil
 }
 
-const expiresAtOnce = "--expires must be in the future; for a token that never expires, leave it out"
+const expiresNotInFuture = "--expires must be in the future; for a token that never expires, leave it out"
 
 func newAuthAddCommand(env *environment, path *string) *cobra.Command {
-	one := &access.Principal{}
+	principal := &access.Principal{}
 	var expires permissions.Deadline
+	var replace bool
 	c := &cobra.Command{
 		Use: "add NAME", Short: "Add a principal, and print its auth token", Args: arguments(1, "NAME"),
 		Long: `Add a principal, and print its auth token. It is shown only once: the file has its
-hash. Adding a principal that exists replaces its auth tokens and permissions. To change
-only one of these, use rotate, or grant and revoke.
+hash. A name that exists is refused. To change that principal's permissions, use grant and
+revoke. To give it a new auth token, use rotate.
 
 With --certificate it needs no auth token, but a client certificate with that common name.`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			name, token, replaced := args[0], "", false
 			switch {
 			case access.Expired(expires.Time):
-				return exit.UsageError(errors.New(expiresAtOnce))
-			case one.Certificate == "":
+				return exit.UsageError(errors.New(expiresNotInFuture))
+			case principal.Certificate == "": // without --certificate, the principal gets an auth token
 				token = access.NewToken()
-				one.TokenHash, one.TokenExpires = access.Hash(token), expires.Time
+				principal.TokenHash, principal.TokenExpires = access.Hash(token), expires.Time
 			case !expires.Time.IsZero():
 				return exit.UsageError(errors.New("--expires is for a token, and does not go with --certificate"))
 			}
-			_, missing := os.Stat(*path)
+			_, statErr := os.Stat(*path) // fails if access.Edit is about to create the file
 			err := access.Edit(*path, func(p *access.Policy) error {
-				replaced, p.Principals[name] = p.Principals[name] != nil, one
+				existing := p.Principals[name]
+				if existing != nil && !replace {
+					return principalExists(*path, name, existing)
+				}
+				replaced = existing != nil
+				p.Principals[name] = principal
 				return nil
 			})
 			if err != nil {
 				return err
 			}
-			env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{name: one}})
-			happened, document := fmt.Sprintf("Added %s to %s.", name, *path), map[string]any{"name": name, "token": token}
+			// Warn only about the new principal, by checking a policy that has no others.
+			env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{name: principal}})
+			summary, document := fmt.Sprintf("Added %s to %s.", name, *path), map[string]any{"name": name, "token": token}
 			if replaced {
-				happened = fmt.Sprintf("Replaced %s in %s: its earlier credentials and permissions are gone.", name, *path)
+				summary = fmt.Sprintf("Replaced %s in %s: its earlier credentials and permissions are gone.", name, *path)
 				document["replaced"] = true
 			}
-			if missing != nil { // perhaps the user is in the wrong directory
-				happened += fmt.Sprintf("\n%s is a new file, with a new node secret. If your cluster has one already, delete this one, and name that with --auth-file.", absolute(*path))
+			// The file did not exist before. Point that out, because the user may be in the wrong directory.
+			if statErr != nil {
+				summary += fmt.Sprintf("\n%s is a new file, with a new node secret. If your cluster has one already, delete this one, and name that with --auth-file.", absolute(*path))
 			}
-			return env.printToken(token, happened, "repeat the command", document)
+			return env.printToken(token, summary, "repeat the command with --replace", document)
 		},
 	}
-	permissionFlags(c, one)
-	c.Flags().StringVar(&one.Certificate, "certificate", "", "common name of the client certificate that it uses in place of an auth token")
+	permissionFlags(c, principal)
+	c.Flags().StringVar(&principal.Certificate, "certificate", "", "common name of the client certificate that it uses in place of an auth token")
 	c.Flags().Var(&expires, "expires", "when the auth token stops working: a duration such as 90d, a date, or a time in RFC 3339")
+	c.Flags().BoolVar(&replace, "replace", false, "if the principal exists, discard its credentials and permissions; not from the environment")
+	options.Declare(c.Flags(), "replace", options.NoVariable)
 	return c
 }
 
+// principalExists returns the error with which 'auth add' refuses a name that is already in the file.
+func principalExists(path, name string, existing *access.Principal) error {
+	text := fmt.Sprintf("%s already has the principal %q. Its credentials and permissions are as before.\n"+
+		"To give it more permissions, use 'fencepost auth grant'. To discard its credentials and permissions, add --replace.", path, name)
+	// If the user repeated "auth add NAME > NAME.token", the shell has already emptied the file with the auth token.
+	if existing.TokenHash != "" {
+		text += "\nIf your shell has just emptied the file with its auth token, 'fencepost auth rotate' makes a new one."
+	}
+	return errors.New(text)
+}
+
 func newAuthGrantCommand(env *environment, path *string) *cobra.Command {
-	return changingPermissions(env, path, &cobra.Command{
+	return asPermissionCommand(env, path, &cobra.Command{
 		Use: "grant NAME", Short: "Give a principal more permissions",
 		Long: `Give a principal more permissions. Its auth tokens stay as they are.
 
   fencepost auth grant payroll --read bonus/ --write bonus/`,
-	}, func(name string, to, more *access.Principal) ([]string, error) {
-		env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{name: more}})
-		return permissions.Grant(name, to, more), nil
+	}, func(name string, principal, added *access.Principal) ([]string, error) {
+		// Warn only about the added permissions, by checking a policy that has no others.
+		env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{name: added}})
+		return permissions.Grant(name, principal, added), nil
 	})
 }
 
 func newAuthRevokeCommand(env *environment, path *string) *cobra.Command {
-	return changingPermissions(env, path, &cobra.Command{
+	return asPermissionCommand(env, path, &cobra.Command{
 		Use: "revoke NAME", Short: "Take permissions from a principal",
 		Long: `Take permissions from a principal. Its auth tokens stay as they are.
 
@@ -195,8 +219,9 @@ renew, so their leases expire.`,
 	}, permissions.Revoke)
 }
 
-// changingPermissions completes a command that changes a principal by the permissions in its flags.
-func changingPermissions(env *environment, path *string, c *cobra.Command, change func(name string, one, given *access.Principal) (warnings []string, err error)) *cobra.Command {
+// asPermissionCommand adds the flags and the run function that 'auth grant' and 'auth revoke' share to c, and returns
+// c. change gets the principal from the file, which it modifies, and the permissions given in the flags.
+func asPermissionCommand(env *environment, path *string, c *cobra.Command, change func(name string, principal, given *access.Principal) (warnings []string, err error)) *cobra.Command {
 	given := &access.Principal{}
 	permissionFlags(c, given)
 	c.Args = arguments(1, "NAME")
@@ -205,8 +230,8 @@ func changingPermissions(env *environment, path *string, c *cobra.Command, chang
 			return exit.UsageError(errors.New("name a permission: --read, --acquire, --write, --watch, --admin or --backup"))
 		}
 		var warnings []string
-		one, err := editPrincipal(*path, args[0], func(one *access.Principal) (err error) {
-			warnings, err = change(args[0], one, given)
+		principal, err := editPrincipal(*path, args[0], func(principal *access.Principal) (err error) {
+			warnings, err = change(args[0], principal, given)
 			return err
 		})
 		if err != nil {
@@ -215,7 +240,8 @@ func changingPermissions(env *environment, path *string, c *cobra.Command, chang
 		for _, w := range warnings {
 			env.warn("%s", w)
 		}
-		return env.printf(permissions.Document(args[0], one), "%s now has %s\n", args[0], permissions.Flags(one))
+		// permissions.Flags writes the principal's permissions as flags, such as --read "jobs/".
+		return env.printf(permissions.Document(args[0], principal), "%s now has %s\n", args[0], permissions.Flags(principal))
 	}
 	return c
 }
@@ -233,43 +259,44 @@ With --keep-old, the old token also ends by itself; --keep-old 0s ends a leaked 
 once. A rotation never extends the old token's own expiry. Permissions and leases stay.`
 
 func newAuthRotateCommand(env *environment, path *string) *cobra.Command {
-	var r permissions.Rotation
+	var rotation permissions.Rotation // the values of --expires, --keep-old and --replace-new
 	var finish bool
 	c := &cobra.Command{
 		Use: "rotate NAME", Short: "Print a new auth token, and keep the old one working", Args: arguments(1, "NAME"), Long: rotateHelp,
 		RunE: func(_ *cobra.Command, args []string) error {
 			name, token := args[0], ""
-			if finish && r != (permissions.Rotation{}) {
+			if finish && rotation != (permissions.Rotation{}) {
 				return exit.UsageError(errors.New("--finish makes no token, and does not go with --expires, --keep-old or --replace-new"))
-			} else if access.Expired(r.Expires.Time) {
-				return exit.UsageError(errors.New(expiresAtOnce))
+			} else if access.Expired(rotation.Expires.Time) {
+				return exit.UsageError(errors.New(expiresNotInFuture))
 			}
-			one, err := editPrincipal(*path, name, func(one *access.Principal) (err error) {
+			principal, err := editPrincipal(*path, name, func(principal *access.Principal) (err error) {
 				if finish {
-					return permissions.FinishRotation(name, one)
+					return permissions.FinishRotation(name, principal)
 				}
-				token, err = r.Begin(name, one)
+				token, err = rotation.Begin(name, principal)
 				return err
 			})
 			if err != nil {
 				return err
 			}
-			document := permissions.Document(name, one)
+			document := permissions.Document(name, principal)
 			if finish {
 				return env.printf(document, "dropped the old token of %s\n", name)
 			}
 			document["token"] = token
 			ifLost := "repeat the command"
-			if one.OldTokenHash != "" {
+			// While the old token is kept, a plain repetition would be refused, because it would make a third token.
+			if principal.OldTokenHash != "" {
 				ifLost += " with --replace-new"
 			}
-			return env.printToken(token, permissions.Rotated(name, one), ifLost, document)
+			return env.printToken(token, permissions.Rotated(name, principal), ifLost, document)
 		},
 	}
 	f := c.Flags()
-	f.Var(&r.Expires, "expires", "when the new auth token stops working: a duration such as 90d, a date, or a time in RFC 3339")
-	f.Var(&r.KeepOld, "keep-old", "when the old auth token stops working, in the same forms")
-	f.BoolVar(&r.ReplaceNew, "replace-new", false, "replace the new auth token of an unfinished rotation, for example because it was lost")
+	f.Var(&rotation.Expires, "expires", "when the new auth token stops working: a duration such as 90d, a date, or a time in RFC 3339")
+	f.Var(&rotation.KeepOld, "keep-old", "when the old auth token stops working, in the same forms")
+	f.BoolVar(&rotation.ReplaceNew, "replace-new", false, "replace the new auth token of an unfinished rotation, for example because it was lost")
 	f.BoolVar(&finish, "finish", false, "drop the old auth token")
 	return c
 }
@@ -290,16 +317,16 @@ In a directory of 'fencepost init', 'fencepost init push' copies the file and wa
 Run the commands on one copy of the file. Nodes may get it in any order, and restart at
 any time. Don't finish before all have the first step: a node without it is cut off.`,
 		RunE: func(*cobra.Command, []string) error {
-			p, err := editExisting(*path, func(p *access.Policy) error { return permissions.RotateSecret(p, finish) })
+			policy, err := editExisting(*path, func(policy *access.Policy) error { return permissions.RotateSecret(policy, finish) })
 			if err != nil {
 				return err
 			}
-			happened, next := "added a new node secret", ", and then 'fencepost auth rotate-secret --finish'"
+			summary, nextStep := "added a new node secret", ", and then 'fencepost auth rotate-secret --finish'"
 			if finish {
-				happened, next = "dropped the old node secret", ""
+				summary, nextStep = "dropped the old node secret", ""
 			}
-			return env.printf(map[string]any{"permissions": p.Digest(), "finished": finish},
-				"%s; the file's digest is %s\nCopy it to all nodes, run 'fencepost auth wait'%s.\n", happened, p.Digest(), next)
+			return env.printf(map[string]any{"permissions": policy.Digest(), "finished": finish},
+				"%s; the file's digest is %s\nCopy it to all nodes, run 'fencepost auth wait'%s.\n", summary, policy.Digest(), nextStep)
 		},
 	}
 	c.Flags().BoolVar(&finish, "finish", false, "drop the old secret")
@@ -376,20 +403,20 @@ func newAuthCanCommand(env *environment, path *string) *cobra.Command {
 The actions are read, acquire, write, watch, admin and backup. A principal whose tokens
 have all expired may do nothing.`,
 		RunE: func(_ *cobra.Command, args []string) error {
-			p, err := access.Load(*path)
+			policy, err := access.Load(*path)
 			if err != nil {
 				return err
 			}
-			env.warnAbout(p)
+			env.warnAbout(policy)
 			action, prefix := access.Action(args[1]), strings.Join(args[2:], "")
 			if !slices.Contains(access.Actions(), action) {
 				return exit.UsageError(fmt.Errorf("%q is none of %v", args[1], access.Actions()))
 			}
-			allowed := p.Allows(args[0], action, prefix)
-			if p.Principals[args[0]] == nil {
+			allowed := policy.Allows(args[0], action, prefix)
+			if policy.Principals[args[0]] == nil {
 				return fmt.Errorf("%s has no principal %q", *path, args[0])
 			}
-			if allowed && !permissions.CanAuthenticate(p.Principals[args[0]]) {
+			if allowed && !permissions.CanAuthenticate(policy.Principals[args[0]]) {
 				allowed = false // warnAbout has said why
 			}
 			if allowed || env.output == outputJSON {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"fencepost/httpapi/access"
 )
 
 // addPrincipal adds one to the file, and returns its token.
@@ -46,6 +48,41 @@ func TestAuthCommands(t *testing.T) {
 			t.Errorf("auth %q: %d %s%s, want %d with %q", tt.args, code, stdout, stderr, tt.code, tt.want)
 		}
 	}
+}
+
+func TestAuthAddReplacesOnlyWithItsFlag(t *testing.T) {
+	t.Setenv("FENCEPOST_REPLACE", "true")
+	file := filepath.Join(t.TempDir(), "auth.yaml")
+	first := addPrincipal(t, file, "payroll", "--acquire", "payroll")
+	addPrincipal(t, file, "machine", "--certificate", "machine.example.com")
+	addPrincipal(t, file, "metrics") // has no permissions
+	read := func() string {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	before := read()
+	for name, hasToken := range map[string]bool{"payroll": true, "metrics": true, "machine": false} {
+		for _, flag := range []string{"--admin", "--output=json", "--certificate=other", "--replace=false"} {
+			code, stdout, stderr := command(t, "", "auth", "add", name, flag, "--auth-file", file)
+			if code != exitRefused || stdout != "" || read() != before {
+				t.Fatalf("%s %s: got %d %q %s, and the file\n%s", name, flag, code, stdout, stderr, read())
+			}
+			advises := func(text string) bool { return strings.Contains(stderr, text) }
+			if !advises("as before") || !advises("auth grant") || !advises("--replace") || advises("auth rotate") != hasToken {
+				t.Errorf("%s %s: got %s", name, flag, stderr)
+			}
+		}
+	}
+
+	second := addPrincipal(t, file, "payroll", "--read", "salary/", "--replace")
+	if after := read(); strings.Contains(after, access.Hash(first)) || !strings.Contains(after, access.Hash(second)) {
+		t.Errorf("want only the new auth token in\n%s", after)
+	}
+	exitsWith(t, exitRefused, "", "auth", "can", "payroll", "acquire", "payroll", "--auth-file", file)
+	addPrincipal(t, file, "newcomer", "--replace")
 }
 
 // A node does not serve everybody by accident.

@@ -61,7 +61,7 @@ func TestAuthRotate(t *testing.T) {
 		{"rotate a --keep-old 0s", 0, "no longer works", "3"},
 		{"rotate a", 0, "The old one does not expire", "34"},
 		{"can a read x", 0, "yes", "34"},
-		{"add a", 0, "Replaced a", "5"},
+		{"add a --replace", 0, "Replaced a", "5"},
 		{"rotate b", exitRefused, `no principal "b"`, "5"},
 		{"add b --certificate c --expires 1d", exitUsage, "is for a token", "5"},
 		{"add b --certificate c", 0, "Added b", "5"},

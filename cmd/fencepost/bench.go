@@ -23,7 +23,7 @@ const (
 )
 
 func newBenchCommand(env *environment) *cobra.Command {
-	counts := []string{"1", "16", "64", "256"}
+	clientCounts := []string{"1", "16", "64", "256"}
 	cfg := bench.Config{Works: bench.Works(), Duration: 3 * time.Second}
 	c := &cobra.Command{
 		Use:   "bench",
@@ -46,7 +46,7 @@ and are removed at the end.
   expiry           let a lease expire; measures how late the next client gets it`,
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			for _, s := range counts {
+			for _, s := range clientCounts {
 				n, err := options.Decimal[int](s)
 				if err != nil || n < 1 || n > benchMaxClients {
 					return exit.UsageError(fmt.Errorf("--clients must be whole numbers from 1 to %d, not %q", benchMaxClients, s))
@@ -69,11 +69,12 @@ and are removed at the end.
 			return bench.Run(cmd.Context(), cfg, env.stderr, func(cells []bench.Cell) error { return printCells(env, cells) })
 		},
 	}
-	c.Flags().StringSliceVar(&counts, "clients", counts, "numbers of clients to run with")
+	c.Flags().StringSliceVar(&clientCounts, "clients", clientCounts, "numbers of clients to run with")
 	options.Number(c.Flags(), &cfg.SharedClients, "shared-clients", 0, benchMaxClients, "Go clients that the --clients share, as goroutines of a program do; 0: each has its own")
 	options.Number(c.Flags(), &cfg.Rate, "rate", 0, benchMaxRate, "operations a second, of all clients together; 0: as many as they can")
 	options.Duration(c.Flags(), &cfg.Duration, "duration", 100*time.Millisecond, options.MaxSpan, "of each cell")
 	c.Flags().StringSliceVar(&cfg.Works, "works", cfg.Works, "which work to do")
+	options.DeclareChoices(c.Flags(), "works", bench.Works()...)
 	options.Number(c.Flags(), &cfg.StoppedReaders, "stopped-readers", 0, benchMaxClients, "streams of all events that are opened before each cell, and never read")
 	options.Number(c.Flags(), &cfg.Held, "hold", 0, benchMaxHeld, "leases, with a key each, that are held meanwhile; says how much memory the leader uses then")
 	return options.DeclareCommand(c, options.QueuesMessages)
@@ -104,10 +105,8 @@ func leaderURL(ctx context.Context, env *environment) (string, error) {
 	}
 	for _, n := range s.Nodes {
 		if n.Leader {
-			scheme, _, found := strings.Cut(env.endpoints[0], "://")
-			if !found {
-				scheme = "http"
-			}
+			// The status has only host:port, so take http or https from the first endpoint.
+			scheme, _, _ := strings.Cut(env.endpoints[0], "://")
 			return scheme + "://" + n.HTTPAddr, nil
 		}
 	}

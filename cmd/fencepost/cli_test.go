@@ -209,7 +209,7 @@ func TestWriteFlagsReachTheRequest(t *testing.T) {
 
 func TestExitCodes(t *testing.T) {
 	t.Parallel()
-	held := problemAnswer(wire.Problem{Code: wire.CodeLeaseHeld, Holder: pointer("other"), Token: 41, ExpiresInMS: pointer(uint64(2000))})
+	held := problemAnswer(wire.Problem{Code: wire.CodeLeaseHeld, Holder: pointer("other"), HolderToken: 41, ExpiresInMS: pointer(uint64(2000))})
 	refusing := newFakeNode(t, map[string]http.HandlerFunc{
 		"POST /v1/leases/held/acquire": held,
 		"POST /v1/leases/lost/renew":   problemAnswer(wire.Problem{Code: wire.CodeLeaseLost, Reason: wire.ReasonSuperseded, Token: 5}),

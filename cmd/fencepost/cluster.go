@@ -53,9 +53,9 @@ The last table shows each limit for the node where it is fullest.`,
 				return err
 			}
 			if s.Removed {
-				var gone string
-				if s, gone = env.stillMembers(ctx, s); gone != "" && env.output != outputJSON {
-					fmt.Fprintln(env.stdout, gone)
+				var notice string
+				if s, notice = env.statusFromMember(ctx, s); notice != "" && env.output != outputJSON {
+					fmt.Fprintln(env.stdout, notice)
 				}
 			}
 			if stopped := s; stopped.ReplacedBy != "" {
@@ -70,7 +70,7 @@ The last table shows each limit for the node where it is fullest.`,
 				}
 			}
 			env.warnOfOwnCertificate()
-			_, quorum := status.Health(s)
+			_, hasQuorum := status.Health(s)
 			switch {
 			case env.output == outputJSON:
 				err = env.printJSON(s)
@@ -78,7 +78,7 @@ The last table shows each limit for the node where it is fullest.`,
 			default:
 				err = status.Print(env.stdout, s)
 			}
-			if err == nil && !quorum {
+			if err == nil && !hasQuorum {
 				err = exit.With(exit.Unavailable, nil)
 			}
 			return err
@@ -99,32 +99,33 @@ func (e *environment) warnOfOwnCertificate() {
 	}
 }
 
-// stillMembers asks each endpoint, since one of them is a node that was
-// removed: the status is of the first that was not, and gone names the others.
-func (e *environment) stillMembers(ctx context.Context, removed *wire.Cluster) (s *wire.Cluster, gone string) {
+// statusFromMember looks for a better status than removed, which came from a node that was removed from the cluster.
+// It asks every endpoint, and returns the status of the first node that is still a member. If there is none, it
+// returns removed itself. notice is a message that names the endpoints of the removed nodes.
+func (e *environment) statusFromMember(ctx context.Context, removed *wire.Cluster) (s *wire.Cluster, notice string) {
 	s = removed
-	var urls []string
-	for url, got := range e.eachStatus(ctx) {
-		if got.Removed {
-			urls = append(urls, url)
+	var removedURLs []string
+	for url, answer := range e.eachStatus(ctx) {
+		if answer.Removed {
+			removedURLs = append(removedURLs, url)
 		} else if s.Removed {
-			s = got
+			s = answer
 		}
 	}
-	return s, "REMOVED: " + cmp.Or(strings.Join(urls, ", "), "a node") + " was removed from its cluster. Stop it, or wipe its data directory, and it joins again as a new member."
+	return s, "REMOVED: " + cmp.Or(strings.Join(removedURLs, ", "), "a node") + " was removed from its cluster. Stop it, or wipe its data directory, and it joins again as a new member."
 }
 
 // clusterInsteadOf returns the status to show if a node has stopped for a recovery. That is the status of
 // its own cluster if that still serves, or else of the new cluster, or else the stopped node's.
 func (e *environment) clusterInsteadOf(ctx context.Context, stopped *wire.Cluster) *wire.Cluster {
 	shown := stopped
-	for _, got := range e.eachStatus(ctx) {
+	for _, answer := range e.eachStatus(ctx) {
 		switch {
-		case got.Removed:
-		case got.ClusterID == stopped.ClusterID && status.Serves(got):
-			return got
-		case got.ClusterID == stopped.ReplacedBy && shown == stopped:
-			shown = got
+		case answer.Removed: // skip it
+		case answer.ClusterID == stopped.ClusterID && status.Serves(answer): // Serves: it has a leader and a quorum
+			return answer
+		case answer.ClusterID == stopped.ReplacedBy && shown == stopped: // the first answer from the new cluster
+			shown = answer
 		}
 	}
 	return shown
@@ -139,17 +140,17 @@ func (e *environment) eachStatus(ctx context.Context) iter.Seq2[string, *wire.Cl
 			return // the caller's own client would have met it
 		}
 		opts = append(opts, client.WithoutRetry(), client.WithLogger(slog.New(slog.DiscardHandler)))
-		var asking sync.WaitGroup
-		defer asking.Wait()
+		var wg sync.WaitGroup
+		defer wg.Wait()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		answers := make([]chan *wire.Cluster, len(e.endpoints))
 		for i, url := range e.endpoints {
 			answers[i] = make(chan *wire.Cluster, 1)
-			asking.Go(func() { answers[i] <- statusAt(ctx, url, opts) })
+			wg.Go(func() { answers[i] <- statusAt(ctx, url, opts) })
 		}
 		for i, url := range e.endpoints {
-			if got := <-answers[i]; got != nil && !yield(url, got) {
+			if answer := <-answers[i]; answer != nil && !yield(url, answer) {
 				return
 			}
 		}
@@ -163,11 +164,11 @@ func statusAt(ctx context.Context, url string, opts []client.Option) *wire.Clust
 		return nil
 	}
 	defer c.Close()
-	got, err := c.Cluster(ctx)
+	answer, err := c.Cluster(ctx)
 	if err != nil {
 		return nil
 	}
-	return got
+	return answer
 }
 
 // needMember fails if all endpoints that answer were removed. They answer like nodes in an election,
@@ -179,33 +180,27 @@ func (e *environment) needMember(ctx context.Context, c *client.Client) error {
 	if err != nil || !s.Removed {
 		return nil
 	}
-	if s, _ = e.stillMembers(ctx, s); !s.Removed || ctx.Err() != nil {
+	// Let the caller go on if another endpoint is a member, or if the time ran out before all had answered.
+	if s, _ = e.statusFromMember(ctx, s); !s.Removed || ctx.Err() != nil {
 		return nil
 	}
 	return exit.With(exit.Unavailable, errors.New("nothing was changed: the nodes that answer were removed from the cluster. Put a running member into --endpoints"))
 }
 
 func newTransferCommand(env *environment) *cobra.Command {
-	var to string
 	c := &cobra.Command{
-		Use: "transfer [NAME]", Short: "Hand leadership to another node",
-		Args: cobra.MatchAll(arguments(0, "NAME"), func(_ *cobra.Command, args []string) error {
-			if len(args) == 1 && to != "" && to != args[0] {
-				return fmt.Errorf("%q and --to %q name different nodes: leave out --to", args[0], to)
-			}
-			return nil
-		}),
+		Use: "transfer [NAME]", Short: "Hand leadership to another node", Args: arguments(0, "NAME"),
 		Long: `Hand leadership to another node. This takes milliseconds.
 
 Without a name, the healthy voter with the newest log gets it. A node that is stopped
 with SIGTERM hands over by itself.`,
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
+			var to string
 			if len(args) == 1 {
-				if to = args[0]; to == "" {
+				to = args[0]
+				if to == "" {
 					env.warn("NAME is empty, and counts as left out")
 				}
-			} else if to != "" {
-				fmt.Fprintln(env.stderr, "--to is deprecated: give the node's name as an argument")
 			}
 			leader, err := c.Transfer(ctx, to)
 			if err != nil {
@@ -214,8 +209,6 @@ with SIGTERM hands over by itself.`,
 			return env.printf(wire.Transferred{Leader: leader}, "%s leads\n", leader)
 		}),
 	}
-	// Not MarkDeprecated: cobra would print its warning to stdout, in front of the JSON.
-	c.Flags().StringVar(&to, "to", "", "deprecated: the same as NAME")
 	return options.DeclareCommand(c, options.NodeArgument)
 }
 
@@ -263,7 +256,7 @@ is needed. This command is for one that asked before its peers were there, and f
 seeing why a join is refused. The node enters the cluster once one of its --peers
 lists it; it has a vote when it has caught up.`,
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
-			node, err := introduce(ctx, env, args[0])
+			node, err := joinRequestFor(ctx, env, args[0])
 			if err != nil {
 				return err
 			}
@@ -275,27 +268,30 @@ lists it; it has a vote when it has caught up.`,
 	}
 }
 
-// introduce asks a node who it is.
-func introduce(ctx context.Context, env *environment, url string) (*wire.JoinRequest, error) {
+// joinRequestFor asks the node at url for its identity and addresses, and returns the request that adds it as a
+// member.
+func joinRequestFor(ctx context.Context, env *environment, url string) (*wire.JoinRequest, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+cluster.PeerStatusPath, nil)
 	if err != nil {
 		return nil, exit.UsageError(fmt.Errorf("%q is not a URL like http://host:port: %w", url, err))
 	}
-	asking, err := env.directClient(req)
+	httpClient, err := env.directClient(req) // a plain HTTP client with the user's credentials
 	if err != nil {
 		return nil, err
 	}
-	resp, err := asking.Do(req)
+	resp, err := httpClient.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("the node to join does not answer: %w", err)
 	}
 	defer resp.Body.Close()
-	var f cluster.PeerStatus
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&f); err != nil || f.ID == "" || resp.StatusCode != http.StatusOK {
+	var peer cluster.PeerStatus
+	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&peer); err != nil || peer.ID == "" || resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s is not a fencepost node: it answered %s", url, resp.Status)
 	}
-	if f.Removed {
-		return nil, fmt.Errorf("node %s was removed from its cluster: wipe its data directory, and it joins again as a new member", f.Name)
+	if peer.Removed {
+		return nil, fmt.Errorf("node %s was removed from its cluster: wipe its data directory, and it joins again as a new member", peer.Name)
 	}
-	return &wire.JoinRequest{Name: f.Name, ID: f.ID, RaftAddr: f.RaftAddr, HTTPAddr: f.HTTPAddr, Voter: true, ClusterID: f.ClusterID, Member: f.ClusterID != ""}, nil
+	// A node that has a cluster ID has been a member before. Member says so, and makes the cluster refuse the node if
+	// it was removed since.
+	return &wire.JoinRequest{Name: peer.Name, ID: peer.ID, RaftAddr: peer.RaftAddr, HTTPAddr: peer.HTTPAddr, Voter: true, ClusterID: peer.ClusterID, Member: peer.ClusterID != ""}, nil
 }

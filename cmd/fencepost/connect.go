@@ -27,9 +27,10 @@ import (
 // defaultTimeout is the default of --timeout.
 const defaultTimeout = 10 * time.Second
 
-// connectTimeout is how long a command tries to reach any node at all. An election or
-// the restart of one node does not count: others listen then.
-const connectTimeout = 500 * time.Millisecond
+// defaultConnectTimeout is how long most subcommands retry while no node accepts a connection, unless --timeout is
+// given. It is short, so that a command fails quickly if no node runs. During an election, or the restart of one
+// node, other nodes still accept connections, so the longer defaultTimeout applies.
+const defaultConnectTimeout = 500 * time.Millisecond
 
 // connected makes a command of a function that needs the client of this run.
 func (e *environment) connected(do func(ctx context.Context, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
@@ -46,29 +47,32 @@ func (e *environment) connected(do func(ctx context.Context, c *client.Client, a
 // connect makes the client of this run, and bounds the run by --timeout and a wait. The
 // caller calls done.
 func (e *environment) connect(ctx context.Context, wait time.Duration) (c *client.Client, bounded context.Context, done func(), err error) {
-	if c, err = e.client(client.WithConnectTimeout(e.patience)); err != nil {
+	if c, err = e.client(client.WithConnectTimeout(e.connectTimeout)); err != nil {
 		return nil, nil, nil, err
 	}
-	if e.key != "" {
-		ctx = client.WithIdempotencyKey(ctx, e.key)
+	if e.idempotencyKey != "" {
+		ctx = client.WithIdempotencyKey(ctx, e.idempotencyKey)
 	}
 	bounded, cancel := lock.WaitBound(ctx, wait, e.timeout)
 	return c, bounded, func() { cancel(); c.Close() }, nil
 }
 
-// client makes the client of this run. The caller closes it.
-func (e *environment) client(more ...client.Option) (*client.Client, error) {
+// client creates a client from the global flags and the extra options. The caller must close it.
+func (e *environment) client(extra ...client.Option) (*client.Client, error) {
 	opts, err := e.clientOptions()
 	if err != nil {
 		return nil, err
 	}
-	// This client only tells bad endpoints from bad files. The review of the flags has warned of those without TLS.
-	plain, err := client.New(e.endpoints, client.WithLogger(slog.New(slog.DiscardHandler)))
+	// Create a throwaway client from the endpoints alone, so that an error here is known to be about the endpoints,
+	// and not about a TLS or auth token file. Its log is discarded, because the warning about endpoints without TLS
+	// was already printed when the flags were read.
+	throwaway, err := client.New(e.endpoints, client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return nil, exit.UsageError(fmt.Errorf("%s: %w", e.sources.Of("endpoints"), err))
 	}
-	plain.Close()
-	c, err := client.New(e.endpoints, slices.Concat(opts, []client.Option{client.WithLogger(display.FileWarnings(e.stderr))}, more)...)
+	throwaway.Close()
+	// This logger prints only the client's warnings about auth token files and TLS files.
+	c, err := client.New(e.endpoints, slices.Concat(opts, []client.Option{client.WithLogger(display.FileWarnings(e.stderr))}, extra)...)
 	return c, exit.UsageError(err)
 }
 
@@ -100,6 +104,9 @@ func (e *environment) directClient(req *http.Request) (*http.Client, error) {
 	}
 	return &http.Client{
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf, DisableKeepAlives: true},
+		// Nodes never redirect, so don't follow a redirect. Go would send the auth token along to the same host, even
+		// from https to http.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, nil
 }
 
@@ -128,11 +135,11 @@ func (e *environment) bearerToken() (string, error) {
 	case e.authToken != "":
 		return "", exit.UsageError(fmt.Errorf("%s and %s are both set: give one of them", e.sources.Of("auth-token"), e.sources.Of("auth-token-file")))
 	}
-	token, once, err := options.ReadToken(e.tokenFile)
+	token, readableOnce, err := options.ReadToken(e.tokenFile)
 	if err != nil {
 		return "", exit.UsageError(fmt.Errorf("%s: %w", e.sources.Of("auth-token-file"), err))
 	}
-	if once {
+	if readableOnce {
 		e.authToken, e.tokenFile = token, ""
 	}
 	return token, nil

@@ -45,6 +45,7 @@ PGHOST and so on as usual; the demo makes a database of its own, and drops it.`,
 		},
 	}
 	c.Flags().StringVar(&database, "sql", "", "tell it with a real database: sqlite or postgres")
+	options.DeclareChoices(c.Flags(), "sql", string(guard.SQLite), string(guard.Postgres))
 	c.Flags().Lookup("sql").NoOptDefVal = string(guard.SQLite)
 	c.AddCommand(newDemoWorkerCommand(env))
 	notOnWindows(c, "run and pause servers")

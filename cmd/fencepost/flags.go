@@ -15,26 +15,29 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// claimFlags are the flags of acquire and lock that say what lease is wanted.
-func claimFlags(f *pflag.FlagSet, a *lock.Claim) {
+// This file defines flags that several subcommands share.
+
+// claimFlags adds the flags with which 'acquire' and 'lock' describe the lease that they want. The flags store their
+// values in claim, which holds the parameters of the acquire.
+func claimFlags(f *pflag.FlagSet, claim *lock.Claim) {
 	limits := httpapi.DefaultLimits()
-	a.Slots, a.Take = 1, 1
-	ttlFlag(f, &a.TTL, "the lease expires this long after you acquired or last renewed it")
-	options.Wait(f, &a.Wait, "wait", "how long to wait if somebody else holds the lease: 10s, for example, or forever")
+	claim.Slots, claim.Take = 1, 1 // the defaults: an exclusive lease
+	ttlFlag(f, &claim.TTL, "the lease expires this long after you acquired or last renewed it")
+	options.Wait(f, &claim.Wait, "wait", "how long to wait if somebody else holds the lease: 10s, for example, or forever")
 	options.Declare(f, "wait", options.Milliseconds)
-	options.Duration(f, &a.Grace, "grace", 0, span(limits.MaxGraceMS), "extra time after the lease has expired, before anybody else can get it (at most 1m)")
+	options.Duration(f, &claim.Grace, "grace", 0, fromMillis(limits.MaxGraceMS), "extra time after the lease has expired, before anybody else can get it (at most 1m)")
 	options.Declare(f, "grace", options.Milliseconds)
-	options.Number(f, &a.Slots, "slots", 1, fsm.MaxSlots, "how many slots the lease has; with more than 1, several holders can share it")
-	options.Number(f, &a.Take, "take", 1, fsm.MaxSlots, "how many slots to take: 1 to share the lease, all of them to have it alone")
+	options.Number(f, &claim.Slots, "slots", 1, fsm.MaxSlots, "how many slots the lease has; with more than 1, several holders can share it")
+	options.Number(f, &claim.Take, "take", 1, fsm.MaxSlots, "how many slots to take: 1 to share the lease, all of them to have it alone")
 }
 
 func ttlFlag(f *pflag.FlagSet, ttl *time.Duration, usage string) {
 	limits := httpapi.DefaultLimits()
-	options.Duration(f, ttl, "ttl", span(limits.MinTTLMS), span(limits.MaxTTLMS), usage)
+	options.Duration(f, ttl, "ttl", fromMillis(limits.MinTTLMS), fromMillis(limits.MaxTTLMS), usage)
 	options.Declare(f, "ttl", options.Milliseconds)
 }
 
-func span(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
+func fromMillis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
 func tokenFlag(f *pflag.FlagSet, token *uint64) {
 	options.Number(f, token, "token", 1, wire.MaxNumber, "fencing token, as 'acquire' printed it; also as FENCEPOST_TOKEN")
@@ -48,5 +51,5 @@ func needToken(token uint64) error {
 }
 
 func keyFlag(c *cobra.Command, env *environment) {
-	c.Flags().StringVar(&env.key, exit.KeyFlag, "", "repeats an earlier request safely: it is applied only once, and you get its outcome (default: a random key)")
+	c.Flags().StringVar(&env.idempotencyKey, exit.KeyFlag, "", "repeats an earlier request safely: it is applied only once, and you get its outcome (default: a random key)")
 }

@@ -12,7 +12,7 @@ import (
 
 func TestAdviceOnAHeldLeaseFitsTheCommand(t *testing.T) {
 	t.Parallel()
-	held := problemAnswer(wire.Problem{Code: wire.CodeLeaseHeld, Holder: pointer("other"), Token: 41})
+	held := problemAnswer(wire.Problem{Code: wire.CodeLeaseHeld, Holder: pointer("other"), HolderToken: 41})
 	node := newFakeNode(t, map[string]http.HandlerFunc{
 		"POST /v1/leases/team/job/acquire": held,
 		"POST /v1/leases/-job/acquire":     held,

@@ -30,17 +30,18 @@ watermark), and refuses older ones.`
 	return options.DeclareCommand(c, options.KeyArgument)
 }
 
-// A writing is the flags that every guarded write has.
-type writing struct {
-	token    uint64
-	guard    string
-	lease    string
-	version  uint64
-	absent   bool
-	flagsSet func(name string) bool
+// writeFlags holds the flags that put, delete and fence share.
+type writeFlags struct {
+	token     uint64
+	guard     string
+	lease     string
+	version   uint64
+	absent    bool
+	flagGiven func(name string) bool // reports whether the user has set a flag
 }
 
-func (w *writing) flags(c *cobra.Command, env *environment) {
+// register adds the flags to c.
+func (w *writeFlags) register(c *cobra.Command, env *environment) {
 	f := c.Flags()
 	tokenFlag(f, &w.token)
 	f.StringVar(&w.guard, "guard", string(client.Latest), "latest: refuse the write once somebody else has got the lease; held: as soon as the lease has ended")
@@ -53,28 +54,29 @@ func (w *writing) flags(c *cobra.Command, env *environment) {
 	f.BoolVar(&w.absent, "if-absent", false, "only if the key does not exist")
 	options.Declare(f, "if-absent", options.Check)
 	keyFlag(c, env)
-	w.flagsSet = f.Changed
+	w.flagGiven = f.Changed
 }
 
-func (w *writing) write() (client.Write, error) {
+// write validates the flags, and returns them as the options of a guarded write.
+func (w *writeFlags) write() (client.Write, error) {
 	if err := needToken(w.token); err != nil {
 		return client.Write{}, err
 	}
 	if w.guard != string(client.Latest) && w.guard != string(client.Held) {
 		return client.Write{}, exit.UsageError(fmt.Errorf("--guard %q is neither latest nor held", w.guard))
 	}
-	if w.absent && w.flagsSet("if-version") {
+	if w.absent && w.flagGiven("if-version") {
 		return client.Write{}, exit.UsageError(errors.New("use either --if-version or --if-absent, not both"))
 	}
 	out := client.Write{Token: w.token, Guard: client.Guard(w.guard), Lease: w.lease}
-	if w.absent || w.flagsSet("if-version") {
+	if w.absent || w.flagGiven("if-version") {
 		out.IfVersion = &w.version
 	}
 	return out, nil
 }
 
 func newPutCommand(env *environment) *cobra.Command {
-	var w writing
+	var w writeFlags
 	var file, contentType string
 	var open bool
 	c := &cobra.Command{
@@ -88,7 +90,7 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 			if _, err := w.write(); err != nil {
 				return err // before stdin is waited for
 			}
-			value, err := env.value(cmd.Context(), args[1:], file)
+			value, err := env.readValue(cmd.Context(), args[1:], file)
 			if err != nil {
 				return err
 			}
@@ -102,7 +104,7 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 			})(cmd, args)
 		},
 	}
-	w.flags(c, env)
+	w.register(c, env)
 	c.Flags().StringVar(&file, "file", "", "read the value from this file; - is standard input")
 	options.Declare(c.Flags(), "file", options.File, options.WorkingDirectoryFirst)
 	c.Flags().StringVar(&contentType, "content-type", "application/octet-stream", "stored with the value")
@@ -110,8 +112,9 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 	return c
 }
 
-// value is what put writes: exactly one of argument, stdin and file.
-func (e *environment) value(ctx context.Context, args []string, file string) ([]byte, error) {
+// readValue returns the value that put is to write. args are the arguments after the key. The value must come from
+// exactly one source: the argument, stdin ("-"), or the file of --file.
+func (e *environment) readValue(ctx context.Context, args []string, file string) ([]byte, error) {
 	switch {
 	case (len(args) == 1) == (file != ""):
 		return nil, exit.UsageError(errors.New("give the value once: as an argument, as - for stdin, or with --file"))
@@ -125,8 +128,8 @@ func (e *environment) value(ctx context.Context, args []string, file string) ([]
 	return b, nil
 }
 
-// connected is that of environment, for a command that writes as its flags say.
-func (w *writing) connected(env *environment, do func(ctx context.Context, c *client.Client, key string, write client.Write) error) func(*cobra.Command, []string) error {
+// connected is like environment.connected, but also passes do the key (the first argument) and the validated flags.
+func (w *writeFlags) connected(env *environment, do func(ctx context.Context, c *client.Client, key string, write client.Write) error) func(*cobra.Command, []string) error {
 	return env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 		write, err := w.write()
 		if err != nil {
@@ -137,7 +140,7 @@ func (w *writing) connected(env *environment, do func(ctx context.Context, c *cl
 }
 
 func newDeleteCommand(env *environment) *cobra.Command {
-	var w writing
+	var w writeFlags
 	c := &cobra.Command{
 		Use: "delete KEY --token N", SuggestFor: []string{"del", "rm", "remove"}, Short: "Delete a key", Args: arguments(1, "KEY"),
 		Long: "Delete a key. A token that was too old to change it is still refused after that.\nAn admin can delete many keys with 'fencepost kv delete-prefix'.",
@@ -149,7 +152,7 @@ func newDeleteCommand(env *environment) *cobra.Command {
 			return env.table(r, []string{"KEY", "DELETED", "WATERMARK"}, []string{r.Key, yesNo(r.Deleted), number(r.Watermark)})
 		}),
 	}
-	w.flags(c, env)
+	w.register(c, env)
 	return c
 }
 
@@ -163,74 +166,74 @@ It works in steps, and --timeout applies to each. If it stops halfway, it says h
 has deleted and exits with 4. Repeat it to delete the rest.`
 
 func newDeletePrefixCommand(env *environment) *cobra.Command {
-	var d prefix.Deletion
+	var deletion prefix.Deletion // the settings of this run; its methods list or delete the keys
 	var dryRun, yes bool
 	c := &cobra.Command{
 		Use: "delete-prefix PREFIX", Short: "Delete all keys that begin with a prefix, as an admin", Long: deletePrefixHelp, Args: arguments(1, "PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			d.Prefix, d.Timeout = args[0], env.timeout
+			deletion.Prefix, deletion.Timeout = args[0], env.timeout
 			switch {
-			case d.Prefix == "":
+			case deletion.Prefix == "":
 				return exit.UsageError(errors.New("the prefix is empty, which would delete all keys: is a variable not set?"))
 			case !dryRun && !yes && (env.output == outputJSON || env.config == stream.Stdio):
 				return exit.UsageError(errors.New("-o json and --config - can't ask for confirmation: add --yes or --dry-run"))
 			}
-			if d.Client, err = env.client(client.WithConnectTimeout(env.patience)); err != nil {
+			if deletion.Client, err = env.client(client.WithConnectTimeout(env.connectTimeout)); err != nil {
 				return err
 			}
-			defer d.Client.Close()
+			defer deletion.Client.Close()
 			if dryRun {
-				return env.listPrefix(cmd.Context(), d)
+				return env.listPrefix(cmd.Context(), deletion)
 			}
-			return env.deletePrefix(cmd.Context(), d, yes)
+			return env.deletePrefix(cmd.Context(), deletion, yes)
 		},
 	}
 	f := c.Flags()
 	f.BoolVar(&dryRun, "dry-run", false, "change nothing: list the keys, with their count and bytes")
 	options.Declare(f, "dry-run", options.Check)
 	f.BoolVar(&yes, "yes", false, "do not ask")
-	options.Number(f, &d.AsOf, "as-of", 1, wire.MaxNumber, "keep keys written after this index, which a dry run prints (default: now)")
+	options.Number(f, &deletion.AsOf, "as-of", 1, wire.MaxNumber, "keep keys written after this index, which a dry run prints (default: now)")
 	options.Declare(f, "as-of", options.Check)
 	return c
 }
 
 func (e *environment) listPrefix(ctx context.Context, d prefix.Deletion) (err error) {
-	var r prefix.Report
+	var report prefix.Report
 	if e.output == outputJSON {
-		r, err = d.Collect(ctx)
+		report, err = d.Collect(ctx) // puts the keys into the report
 	} else {
-		r, err = d.List(ctx, e.stdout)
+		report, err = d.List(ctx, e.stdout) // prints the keys as they arrive
 	}
 	if err != nil {
 		return err
 	}
-	return e.printf(r, "%s\n", r)
+	return e.printf(report, "%s\n", report)
 }
 
 func (e *environment) deletePrefix(ctx context.Context, d prefix.Deletion, yes bool) error {
 	if !yes {
-		r, err := d.Preview(ctx, e.stdout)
+		report, err := d.Preview(ctx, e.stdout)
 		if err != nil {
 			return err
 		}
-		fmt.Fprintln(e.stdout, r)
-		if r.Count == 0 {
+		fmt.Fprintln(e.stdout, report)
+		if report.Count == 0 {
 			return nil
 		}
-		d.AsOf = r.AsOf
+		d.AsOf = report.AsOf // keep the keys that are written after the preview
 		if !confirmed(ctx, e) {
 			return errors.New("nothing was deleted: the answer was not yes. In a script, add --yes")
 		}
 	}
-	r, err := d.Delete(ctx)
+	report, err := d.Delete(ctx)
 	if err != nil && exit.Code(err) != exit.Unknown {
 		return err
 	}
-	return cmp.Or(err, e.printf(r, "%s\n", r))
+	return cmp.Or(err, e.printf(report, "%s\n", report))
 }
 
 func newFenceCommand(env *environment) *cobra.Command {
-	var w writing
+	var w writeFlags
 	c := &cobra.Command{
 		Use: "fence KEY --token N", Short: "Refuse older tokens on a key from now on, without changing its value", Args: arguments(1, "KEY"),
 		RunE: w.connected(env, func(ctx context.Context, c *client.Client, key string, write client.Write) error {
@@ -244,12 +247,12 @@ func newFenceCommand(env *environment) *cobra.Command {
 			return env.table(r, []string{"KEY", "WATERMARK"}, []string{r.Key, number(r.Watermark)})
 		}),
 	}
-	w.flags(c, env)
+	w.register(c, env)
 	return c
 }
 
 func newGetCommand(env *environment) *cobra.Command {
-	var r reading
+	var reads reader
 	c := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print a value",
@@ -257,8 +260,8 @@ func newGetCommand(env *environment) *cobra.Command {
 characters are escaped. With -o json: version, token and watermark, too.`,
 		Args: arguments(1, "KEY"),
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
-			k, err := r.key(ctx, c, args[0])
-			r.tellLag(env)
+			k, err := reads.key(ctx, c, args[0])
+			reads.printLag(env)
 			if err != nil {
 				return err
 			}
@@ -266,7 +269,7 @@ characters are escaped. With -o json: version, token and watermark, too.`,
 				return env.printJSON(struct {
 					keyDocument
 					lagDocument
-				}{keyDocument{k.Key, &k.Value, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease}, r.lagDocument})
+				}{keyDocument{k.Key, &k.Value, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease}, reads.lagDocument})
 			}
 			if stream.IsTerminal(env.stdout) {
 				_, err = fmt.Fprintln(env.stdout, strings.TrimSuffix(display.Printable(string(k.Value)), "\n"))
@@ -276,7 +279,7 @@ characters are escaped. With -o json: version, token and watermark, too.`,
 			return err
 		}),
 	}
-	r.flags(c)
+	reads.register(c)
 	return c
 }
 
@@ -293,18 +296,18 @@ type keyDocument struct {
 
 func newKeyListCommand(env *environment) *cobra.Command {
 	var values bool
-	var r reading
+	var reads reader
 	c := &cobra.Command{
 		Use: "list [PREFIX]", Short: "List keys", Args: arguments(0, "PREFIX"),
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			if values && env.output != outputJSON {
 				return exit.UsageError(errors.New("--values needs -o json: values may be any bytes"))
 			}
-			keys, err := allPages("keys", args, func(p client.Page) ([]*client.Key, string, error) { return r.keys(ctx, c, p, values) })
+			keys, err := allPages("keys", args, func(p client.Page) ([]*client.Key, string, error) { return reads.keys(ctx, c, p, values) })
 			if err != nil {
 				return err
 			}
-			r.tellLag(env)
+			reads.printLag(env)
 			documents := []keyDocument{}
 			rows := [][]string{{"KEY", "VERSION", "TOKEN", "WATERMARK", "LEASE", "CONTENT TYPE"}}
 			for _, k := range keys {
@@ -318,25 +321,25 @@ func newKeyListCommand(env *environment) *cobra.Command {
 			return env.table(struct {
 				Keys []keyDocument `json:"keys"`
 				lagDocument
-			}{documents, r.lagDocument}, rows...)
+			}{documents, reads.lagDocument}, rows...)
 		}),
 	}
 	c.Flags().BoolVar(&values, "values", false, "print values, too (with -o json)")
-	r.flags(c)
+	reads.register(c)
 	return options.DeclareCommand(c, options.PrefixArgument)
 }
 
 func leaseOrOpen(lease string) string { return cmp.Or(lease, "(open)") }
 
-// moving is the flags of kv move.
-type moving struct {
+// moveFlags holds the flags of 'kv move'.
+type moveFlags struct {
 	token, toToken uint64
 	from, to       string
 	open, force    bool
 }
 
 func newMoveCommand(env *environment) *cobra.Command {
-	var m moving
+	var m moveFlags
 	c := &cobra.Command{
 		Use:   "move KEY {--to LEASE | --open} --token N",
 		Short: "Give a key to another lease, or open it to all",
@@ -371,7 +374,8 @@ then move.
 	return c
 }
 
-func (m *moving) check() error {
+// check accepts three combinations: --to with both tokens, --to with --to-token and --force, and --open with --token.
+func (m *moveFlags) check() error {
 	switch {
 	case m.open == (m.to != ""):
 		return errors.New("give either --to or --open")
@@ -385,7 +389,8 @@ func (m *moving) check() error {
 	return nil
 }
 
-func (m *moving) run(ctx context.Context, c *client.Client, key string) error {
+// run moves or opens the key. If it needs the current owner and --from was not given, it first reads the key.
+func (m *moveFlags) run(ctx context.Context, c *client.Client, key string) error {
 	to := client.LeaseToken{Lease: m.to, Token: m.toToken}
 	if m.force {
 		return c.ForceMove(ctx, key, to)

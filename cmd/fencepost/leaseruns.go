@@ -68,18 +68,15 @@ func (e *environment) readablePrefixes(ctx context.Context) []string {
 }
 
 func (e *environment) whoAmI(ctx context.Context, endpoint string) (caller wire.Caller, err error) {
-	if !strings.Contains(endpoint, "://") {
-		endpoint = "http://" + endpoint
-	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(endpoint, "/")+"/v1/whoami", nil)
 	if err != nil {
 		return caller, err
 	}
-	asking, err := e.directClient(req)
+	httpClient, err := e.directClient(req) // a plain HTTP client with the user's credentials
 	if err != nil {
 		return caller, err
 	}
-	resp, err := asking.Do(req)
+	resp, err := httpClient.Do(req)
 	if err != nil {
 		return caller, err
 	}

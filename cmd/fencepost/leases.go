@@ -24,11 +24,11 @@ import (
 // defaultTTL is of acquire and lock.
 const defaultTTL = 10 * time.Second
 
-// cancelBound is how long an interrupted acquire tries to cancel itself.
-const cancelBound = 2 * time.Second
+// cancelTimeout is how long 'acquire' tries to cancel its request after it was interrupted.
+const cancelTimeout = 2 * time.Second
 
 func newAcquireCommand(env *environment) *cobra.Command {
-	want := lock.Claim{TTL: defaultTTL}
+	claim := lock.Claim{TTL: defaultTTL} // the parameters of the acquire, which the flags fill
 	var metadata map[string]string
 	c := &cobra.Command{
 		Use: "acquire NAME", SuggestFor: []string{"grant", "lease"},
@@ -43,47 +43,55 @@ With -o token, only the token is printed:
 		Args:        arguments(1, "NAME"),
 		Annotations: map[string]string{outputsKey: outputToken},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, ctx, done, err := env.connect(cmd.Context(), want.Wait)
+			c, ctx, done, err := env.connect(cmd.Context(), claim.Wait) // the deadline is --wait plus --timeout
 			if err != nil {
 				return err
 			}
 			defer done()
-			want.Holder = cmp.Or(want.Holder, defaultHolder())
-			lock.WarnIfNested(ctx, env.stderr, c, args[0], want)
-			told := lock.TellWaiting(ctx, env.stderr, c, args[0], want.Wait)
-			g, err := c.Grant(ctx, args[0], append(want.Options(), client.Metadata(metadata))...)
-			told()
-			if err != nil && env.key == "" && cmd.Context().Err() != nil {
-				return gaveUp(cmd.Context(), c, args[0], err)
+			claim.Holder = cmp.Or(claim.Holder, defaultHolder())
+			// Warn if this runs inside a 'fencepost lock' that holds the same lease, and would have to wait for it.
+			lock.WarnIfNested(ctx, env.stderr, c, args[0], claim)
+			// If the wait takes more than a moment, show on stderr who holds the lease.
+			stopReporting := lock.TellWaiting(ctx, env.stderr, c, args[0], claim.Wait)
+			// Grant acquires the lease, and does not renew it in the background.
+			grant, err := c.Grant(ctx, args[0], append(claim.Options(), client.Metadata(metadata))...)
+			stopReporting()
+			// A signal has interrupted the acquire. Cancel it, unless the user gave an idempotency key, with which
+			// the command can be repeated to learn its outcome.
+			if err != nil && env.idempotencyKey == "" && cmd.Context().Err() != nil {
+				return cancelAcquire(cmd.Context(), c, args[0], err)
 			}
 			if err != nil {
 				return err
 			}
 			if env.output == outputToken {
-				return env.printf(nil, "%d\n", g.Token)
+				return env.printf(nil, "%d\n", grant.Token) // nil: no JSON document is needed in this format
 			}
-			return env.table(g.Acquired,
+			return env.table(grant.Acquired,
 				[]string{"NAME", "TOKEN", "HOLDER", "EXPIRES IN", "PREVIOUS TOKEN"},
-				[]string{g.Name, number(g.Token), g.Holder, display.Millis(g.ExpiresInMS), numberOrDash(g.PreviousToken)},
+				[]string{grant.Name, number(grant.Token), grant.Holder, display.Millis(grant.ExpiresInMS), numberOrDash(grant.PreviousToken)},
 			)
 		},
 	}
-	claimFlags(c.Flags(), &want)
-	c.Flags().StringVar(&want.Holder, "holder", "", "who holds the lease, for others to see (default user@host)")
+	claimFlags(c.Flags(), &claim)
+	c.Flags().StringVar(&claim.Holder, "holder", "", "who holds the lease, for others to see (default user@host)")
 	options.Pairs(c.Flags(), &metadata, "metadata", "shown with the lease; for several pairs, repeat the flag, or put commas between them")
 	keyFlag(c, env)
 	return options.DeclareCommand(c, options.LeaseArgument, options.QueuesMessages)
 }
 
-// gaveUp takes back an acquire that was interrupted: nobody would use what it gets.
-func gaveUp(ctx context.Context, c *client.Client, name string, err error) error {
-	var out *client.OutcomeError
-	if !errors.As(err, &out) || !out.Unknown {
+// cancelAcquire cancels an interrupted acquire whose outcome is unknown, because nobody would use the lease if it
+// were granted. err is the acquire's error. It is returned unchanged if the outcome is known, or if the cancellation
+// fails.
+func cancelAcquire(ctx context.Context, c *client.Client, name string, err error) error {
+	var outcome *client.OutcomeError
+	if !errors.As(err, &outcome) || !outcome.Unknown {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelBound)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
-	if _, failed := c.Cancel(ctx, name, out.Key); failed != nil {
+	// Cancel finds the acquire by its idempotency key, outcome.Key.
+	if _, cancelErr := c.Cancel(ctx, name, outcome.Key); cancelErr != nil {
 		return err
 	}
 	return fmt.Errorf("interrupted: acquire %s was cancelled", name)
@@ -134,7 +142,9 @@ func newReleaseCommand(env *environment) *cobra.Command {
 }
 
 func newLeasesCommand(env *environment) *cobra.Command {
-	var r reading
+	// reads adds --stale, and makes stale reads if that flag is given. It then keeps their lag, which is how far
+	// behind the answering node may be: printLag prints the lag on stderr, and lagDocument adds it to the JSON.
+	var reads reader
 	c := &cobra.Command{
 		Use: "leases [PREFIX | NAME]", Short: "List leases: who holds them, and which ended recently", Args: arguments(0, "PREFIX"),
 		Long: `List leases: who holds them, and which ended recently.
@@ -154,32 +164,35 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 'fencepost jobs' lists all such jobs. With --stale, the runs are left out.`,
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			all, err := allPages("leases", args, func(p client.Page) ([]wire.Lease, string, error) {
-				page, err := r.leases(ctx, c, p)
+				page, err := reads.leases(ctx, c, p)
 				if err != nil {
 					return nil, "", err
 				}
 				return page.Leases, page.Next, nil
 			})
 			name := strings.Join(args, "")
-			if isForbidden(err) && name != "" && !r.stale {
+			// The user may not read the lease. But the records of its jobs are keys, which the user may be allowed to
+			// read: show the last runs from those.
+			if isForbidden(err) && name != "" && !reads.stale {
 				return env.printOnlyRuns(ctx, c, name, err)
 			}
 			if err != nil {
 				return err
 			}
-			named := len(args) == 1 && len(all) > 0 && all[0].Name == args[0] // it sorts before all longer names
-			if named && all[0].QueueLength > 0 {
-				if all[0], err = r.withWaiters(ctx, c, all[0]); err != nil {
+			// If a lease has exactly the given name, it sorts first, and its details are printed after the table.
+			exactMatch := len(args) == 1 && len(all) > 0 && all[0].Name == args[0]
+			if exactMatch && all[0].QueueLength > 0 {
+				if all[0], err = reads.withWaiters(ctx, c, all[0]); err != nil {
 					return err
 				}
 			}
 			lease := &wire.Lease{Name: name}
-			if named {
+			if exactMatch {
 				lease = &all[0]
 			}
-			r.tellLag(env)
+			reads.printLag(env)
 			var runs []lastruns.Run
-			if !r.stale {
+			if !reads.stale {
 				runs = env.lastRuns(ctx, c, lease, name)
 			}
 			if len(all) == 0 && len(runs) == 0 {
@@ -191,7 +204,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 			err = env.table(struct {
 				leasesDocument
 				lagDocument
-			}{leasesDocument{all, runs}, r.lagDocument}, leaseRows(all)...)
+			}{leasesDocument{all, runs}, reads.lagDocument}, leaseRows(all)...)
 			if err != nil || env.output == outputJSON {
 				return err
 			}
@@ -201,12 +214,12 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 			return lastruns.Print(env.stdout, name, runs)
 		}),
 	}
-	r.flags(c)
+	reads.register(c)
 	return options.DeclareCommand(c, options.LeaseArgument, options.PrefixArgument)
 }
 
-// withWaiters reads a listed lease again, because a list has no waiters.
-func (r *reading) withWaiters(ctx context.Context, c *client.Client, listed wire.Lease) (wire.Lease, error) {
+// withWaiters fetches the lease listed once more, by its name, because the API's list leaves out the waiters.
+func (r *reader) withWaiters(ctx context.Context, c *client.Client, listed wire.Lease) (wire.Lease, error) {
 	l, err := r.lease(ctx, c, listed.Name)
 	if err != nil {
 		return listed, err

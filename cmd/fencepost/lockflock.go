@@ -11,6 +11,7 @@ import (
 
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 )
 
 // People bring command lines from flock(1). lock refuses them, and says what to write instead.
@@ -30,7 +31,8 @@ func checkLockArguments(cmd *cobra.Command, args []string) error {
 func explainFlockFlag(cmd *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if advice := flockAdvice(cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName())); advice != "" {
-			return exit.UsageError(fmt.Errorf("%w: %s (an argument that begins with - goes after --)", err, advice))
+			// DashHint reminds the user that an argument which begins with a dash goes after "--".
+			return exit.UsageError(fmt.Errorf("%w: %s%s", err, advice, options.DashHint))
 		}
 	}
 	return cmd.Parent().FlagErrorFunc()(cmd, err)

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,7 +10,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"fencepost/cluster/certs"
 	"fencepost/cmd/fencepost/internal/display"
@@ -21,6 +18,7 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/cmd/fencepost/internal/server"
 	"fencepost/cmd/fencepost/internal/stream"
+	"fencepost/internal/endpointlist"
 )
 
 // environment is what a command may touch outside itself, and the flags that all
@@ -30,23 +28,23 @@ type environment struct {
 	stdout, stderr io.Writer
 	messages       *logwriter.Writer // the same as stderr, for a command with options.QueuesMessages
 
-	endpoints []string
-	authToken string
-	tokenFile string
-	tls       certs.Files // what a client shows and trusts; a server serves its API with it
-	output    string
-	timeout   time.Duration
-	config    string
-	key       string // --idempotency-key, of the commands that have it
-	sources   options.Sources
-	system    string // as runtime.GOOS, if it is not that
+	endpoints      []string
+	authToken      string
+	tokenFile      string
+	tls            certs.Files // what a client shows and trusts; a server serves its API with it
+	output         string
+	timeout        time.Duration
+	config         string
+	idempotencyKey string // --idempotency-key; empty if it was not given
+	sources        options.Sources
+	system         string // as runtime.GOOS, if it is not that
 
 	server  server.Config    // the flags of 'fencepost server'
 	hangups <-chan os.Signal // only for a server
 
-	patience time.Duration // for how long a command tries, though no node listens
-	logJSON  bool          // warnings are part of a log in JSON
-	started  bool          // the command line was understood, and the command runs
+	connectTimeout time.Duration // how long the client retries while no node accepts a connection
+	logJSON        bool          // warnings are part of a log in JSON
+	started        bool          // the command line was understood, and the command runs
 }
 
 // run executes one command line and returns the process's exit code; the table
@@ -57,7 +55,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 }
 
 func (e *environment) run(ctx context.Context, args []string) int {
-	e.patience = connectTimeout
+	e.connectTimeout = defaultConnectTimeout
 	root := newRootCommand(e)
 	root.SetArgs(args)
 	found, _, _ := root.Find(args)
@@ -103,7 +101,7 @@ environment overrides the file:
 		Version:       describeBuild().Version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Args:          isCommand,
+		Args:          rejectUnknownSubcommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			if err := env.checkPlatform(cmd); err != nil {
@@ -116,7 +114,7 @@ environment overrides the file:
 				return err
 			}
 			if cmd.Flags().Changed("timeout") {
-				env.patience = env.timeout
+				env.connectTimeout = env.timeout
 			}
 			env.started = true
 			return nil
@@ -126,19 +124,12 @@ environment overrides the file:
 	root.SetOut(env.stdout)
 	root.SetErr(env.stderr)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if none, ok := errors.AsType[*pflag.NotExistError](err); ok {
-			long, _, _ := strings.Cut(none.GetSpecifiedShortnames(), "=") // behind a single dash that should be two: -ttl 5s, -ttl=5s
-			if cmd.Flags().Lookup(long) != nil {
-				return exit.UsageError(fmt.Errorf("%w: did you mean --%s with two dashes?", err, long))
-			}
-			suggestion := options.SuggestFlag(cmd, cmp.Or(long, none.GetSpecifiedName()))
-			err = fmt.Errorf("%w%s (an argument that begins with - goes after --)", err, suggestion)
-		}
-		return exit.UsageError(err)
+		return exit.UsageError(options.ExplainFlagError(cmd, err))
 	})
 	f := root.PersistentFlags()
 	endpoints := []string{"http://127.0.0.1:7001", "http://127.0.0.1:7002", "http://127.0.0.1:7003"} // of 'make run' and 'make cluster'
-	f.StringSliceVar(&env.endpoints, "endpoints", endpoints, "the nodes, separated by commas: host:port, or a URL")
+	// The trait Connection marks the flags that only clients use. TLS marks the TLS flags, which a server uses too.
+	f.StringSliceVar(&env.endpoints, "endpoints", endpoints, "the nodes, separated by commas: URLs, or host:port, which means https if you give a TLS file or another endpoint is https")
 	options.Declare(f, "endpoints", options.Connection, options.SkipsEmptyItems)
 	f.StringVar(&env.authToken, "auth-token", "", "your auth token, if the cluster has permissions; to keep it out of the process list, set FENCEPOST_AUTH_TOKEN or use --config")
 	options.Declare(f, "auth-token", options.Connection, options.AuthToken)
@@ -151,11 +142,13 @@ environment overrides the file:
 	f.StringVar(&env.tls.Key, "tls-key", "", "PEM file with the key of --tls-cert")
 	options.Declare(f, "tls-key", options.TLS, options.File, options.PrivateKey, options.Check)
 	f.StringVarP(&env.output, "output", "o", outputText, "what to print: text or json")
+	options.Declare(f, "output", options.FixedWords) // the value is one of a few words, in any letter case
 	options.Duration(f, &env.timeout, "timeout", time.Millisecond, options.MaxSpan, "how long to retry. Without this flag, a command (but not lock) fails at once if no node is running")
 	f.StringVar(&env.config, "config", "", "YAML file with flags; - is standard input")
 
-	add(root, "Leases and keys:", newLockCommand(env), newAcquireCommand(env), newRenewCommand(env), newReleaseCommand(env), newLeasesCommand(env), newJobsCommand(env), newKVCommand(env), newWatchCommand(env), newHistoryCommand(env), newGuardCommand(env))
-	add(root, "Running a cluster:", newInitCommand(env), newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newUnblockCommand(env), updatingFolders(env, newAuthCommand(env)), newDebugCommand(env))
+	addGroup(root, "Leases and keys:", newLockCommand(env), newAcquireCommand(env), newRenewCommand(env), newReleaseCommand(env), newLeasesCommand(env), newJobsCommand(env), newKVCommand(env), newWatchCommand(env), newHistoryCommand(env), newGuardCommand(env))
+	// updatingFolders makes 'auth' also update the nodes' folders in a directory of 'fencepost init'.
+	addGroup(root, "Running a cluster:", newInitCommand(env), newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newUnblockCommand(env), updatingFolders(env, newAuthCommand(env)), newDebugCommand(env))
 	root.AddCommand(newVersionCommand(env), &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: exit.Help})
 	options.AcceptSpellings(root)
 	addCompletions(env, root)
@@ -166,25 +159,38 @@ environment overrides the file:
 func configure(env *environment, cmd *cobra.Command, args []string) (err error) {
 	var warnings []string
 	env.sources, warnings, err = options.Fill(cmd, args, env.input())
+	if err != nil {
+		return err
+	}
+	// An endpoint without a scheme gets https if a TLS file is given, or if another endpoint has https.
+	env.endpoints = endpointlist.WithSchemes(env.endpoints, env.tls != certs.Files{})
+	// These warn of endpoints that use plain HTTP although the user evidently wants TLS.
+	warnings = append(warnings, options.ClearTextWarnings(cmd, env.endpoints)...)
 	env.logJSON, _ = cmd.Flags().GetBool("log-json") // false if the command has no such flag
 	for _, w := range warnings {
 		env.warn("%s", w)
 	}
-	return err
+	return nil
 }
 
 func (e *environment) checkOutput(cmd *cobra.Command) error {
-	if can := outputs(cmd); !slices.Contains(can, e.output) {
-		return exit.UsageError(fmt.Errorf("--output %q is not one of: %s", e.output, strings.Join(can, ", ")))
+	formats := outputs(cmd)
+	switch {
+	case slices.Contains(formats, e.output):
+		return nil
+	case e.output == "" || options.IsWord(e.output): // the value looks like a plain word, so it is safe to quote
+		return exit.UsageError(fmt.Errorf("--output %q is not one of: %s", e.output, strings.Join(formats, ", ")))
 	}
-	return nil
+	// Any argument that begins with -o is parsed as this flag, and may be a secret. So the error does not quote it.
+	return exit.UsageError(fmt.Errorf("the value of -o or --output is not one of: %s%s", strings.Join(formats, ", "), options.DashHint))
 }
 
 func (e *environment) input() stream.Input {
 	return stream.Input{Stdin: e.stdin, Taken: e.started && e.config == stream.Stdio}
 }
 
-func add(root *cobra.Command, title string, commands ...*cobra.Command) {
+// addGroup adds subcommands to root, which the help lists together under title.
+func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: title, Title: title})
 	for _, c := range commands {
 		c.GroupID = title
@@ -197,7 +203,7 @@ func add(root *cobra.Command, title string, commands ...*cobra.Command) {
 func newGroupCommand(use, short string, commands ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short,
-		Args: isCommand,
+		Args: rejectUnknownSubcommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var names []string
 			for _, sub := range cmd.Commands() {
@@ -212,14 +218,15 @@ func newGroupCommand(use, short string, commands ...*cobra.Command) *cobra.Comma
 	return c
 }
 
-// isCommand is for a command that only holds others: what it gets is none of their names.
-func isCommand(cmd *cobra.Command, args []string) error {
+// rejectUnknownSubcommand validates the arguments of a command that only holds subcommands. Cobra has already matched
+// the known subcommands, so any argument that remains is an unknown one.
+func rejectUnknownSubcommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
 	err := fmt.Errorf("unknown command %q for %q", args[0], cmd.CommandPath())
-	if like := suggestions(cmd, args[0]); len(like) > 0 {
-		err = fmt.Errorf("%w: did you mean '%s'?", err, strings.Join(like, "' or '"))
+	if similar := suggestions(cmd, args[0]); len(similar) > 0 {
+		err = fmt.Errorf("%w: did you mean '%s'?", err, strings.Join(similar, "' or '"))
 	}
 	return err
 }
@@ -247,13 +254,13 @@ func suggestions(cmd *cobra.Command, word string) (paths []string) {
 	return paths
 }
 
-// arguments is for a command that takes arguments of these names, and needs the first
-// ones.
-func arguments(needed int, names ...string) cobra.PositionalArgs {
+// arguments returns a validator for positional arguments. names lists all arguments that the command accepts, and
+// required says how many of them, from the start, must be given.
+func arguments(required int, names ...string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		switch {
-		case len(args) < needed:
-			return fmt.Errorf("%s is missing", strings.Join(names[len(args):needed], " "))
+		case len(args) < required:
+			return fmt.Errorf("%s is missing", strings.Join(names[len(args):required], " "))
 		case len(args) > len(names):
 			return fmt.Errorf("unexpected argument %q", args[len(names)])
 		}

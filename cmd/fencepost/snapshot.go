@@ -19,9 +19,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// slowestBytes is the slowest rate, in bytes per second, at which a restore is
-// waited for beyond --timeout.
-const slowestBytes = 1 << 20
+// This file defines the subcommands of 'fencepost snapshot', which save, inspect and restore backups. They have
+// nothing to do with Raft snapshots. Package backupfile reads and writes the files.
+
+// minRestoreBytesPerSecond is the slowest rate that a restore allows for. The restore's deadline is --timeout plus
+// the time that the backup takes at this rate.
+const minRestoreBytesPerSecond = 1 << 20
 
 func newSnapshotCommand(env *environment) *cobra.Command {
 	return newGroupCommand("snapshot", "Back up and restore", newSnapshotSaveCommand(env), newSnapshotRestoreCommand(env), newSnapshotInspectCommand(env))
@@ -51,9 +54,10 @@ func backupInfoOf(file string, b *fsm.Backup) backupInfo {
 	}
 }
 
-func (i backupInfo) print(env *environment, what string) error {
+// print prints the summary. label follows the file's name, as in "FILE: saved".
+func (i backupInfo) print(env *environment, label string) error {
 	return env.printf(i, "%s: %s, complete and undamaged\ncluster %s at index %d, taken %s, format %d\n%d keys, %s of data, newest token %d\n",
-		i.File, what, i.ClusterID, i.Index, i.Taken, i.Format, i.Keys, display.Bytes(i.DataBytes), i.NewestToken)
+		i.File, label, i.ClusterID, i.Index, i.Taken, i.Format, i.Keys, display.Bytes(i.DataBytes), i.NewestToken)
 }
 
 func newSnapshotSaveCommand(env *environment) *cobra.Command {
@@ -93,27 +97,29 @@ At the end, the command tells the cluster that the backup is saved, for its metr
 }
 
 func (e *environment) saveBackup(ctx context.Context, c *client.Client, path string, keep int) (err error) {
-	var b *fsm.Backup
+	var backup *fsm.Backup
 	if keep > 0 {
-		path, b, err = e.backups().SaveInto(ctx, c, path)
+		path, backup, err = e.backups().SaveInto(ctx, c, path) // path becomes that of the new file
 	} else {
-		b, err = e.backups().Save(ctx, c, path)
+		backup, err = e.backups().Save(ctx, c, path)
 	}
 	if err != nil {
 		return err
 	}
-	e.backups().Report(ctx, c, path, b)
+	e.backups().Report(ctx, c, path, backup) // tells the cluster that the backup is saved, for its metrics
 	if keep > 0 {
-		// Only a warning: a scheduler that retried would soon replace all backups with new ones.
-		if err := backupfile.Prune(path, b, keep); err != nil {
+		// Prune deletes the older backups. If that fails, only warn. If the command failed instead, a scheduler might
+		// run it again and again, and the new backups would soon replace all older ones.
+		if err := backupfile.Prune(path, backup, keep); err != nil {
 			e.warn("the backup is saved, but deleting older ones failed: %v", err)
 		}
 	}
-	report := *e
+	// If the backup itself went to stdout, print the summary on stderr.
+	summaryEnv := *e
 	if stream.Names(path, e.stdout) {
-		report.stdout = e.stderr
+		summaryEnv.stdout = e.stderr
 	}
-	return backupInfoOf(path, b).print(&report, "saved")
+	return backupInfoOf(path, backup).print(&summaryEnv, "saved")
 }
 
 func newSnapshotInspectCommand(env *environment) *cobra.Command {
@@ -152,7 +158,7 @@ made there, the copy is kept in memory, up to 4 GiB:
   gunzip < backup.gz | fencepost snapshot restore - --yes`
 
 func newSnapshotRestoreCommand(env *environment) *cobra.Command {
-	var o client.RestoreOptions
+	var opts client.RestoreOptions
 	var yes bool
 	c := &cobra.Command{
 		Use: "restore FILE", Short: "Replace all keys of the running cluster with those of a backup", Args: arguments(1, "FILE"),
@@ -164,35 +170,38 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 			if !yes && (stream.Names(args[0], env.stdin) || env.config == stream.Stdio) {
 				return exit.UsageError(errors.New("standard input is in use, so the command can't ask for confirmation: add --yes"))
 			}
-			b, err := env.backups().Open(cmd.Context(), args[0])
+			backup, err := env.backups().Open(cmd.Context(), args[0]) // also checks the whole file, before anything is sent
 			if err != nil {
 				return err
 			}
-			defer b.Close()
-			if !yes && !restoreConfirmed(cmd.Context(), env, backupInfoOf(args[0], b.Backup)) {
+			defer backup.Close()
+			if !yes && !restoreConfirmed(cmd.Context(), env, backupInfoOf(args[0], backup.Backup)) {
 				return errors.New("not restored, and nothing was changed: the answer was not yes")
 			}
-			env.patience = client.Forever // the nodes may still be starting, so only --timeout ends the attempts to connect
-			c, ctx, done, err := env.connect(cmd.Context(), time.Duration(1+b.Bytes/slowestBytes)*time.Second)
+			// The nodes may still be starting, so keep trying to connect until the context's deadline.
+			env.connectTimeout = client.Forever
+			// On top of --timeout, allow for the upload at the slowest rate, in whole seconds.
+			c, ctx, done, err := env.connect(cmd.Context(), time.Duration(1+backup.Bytes/minRestoreBytesPerSecond)*time.Second)
 			if err != nil {
 				return err
 			}
 			defer done()
-			r, err := b.Restore(ctx, c, o, env.stderr)
+			restored, err := backup.Restore(ctx, c, opts, env.stderr)
 			if err != nil {
 				return err
 			}
-			return env.printf(r, "restored %d keys of cluster %s at index %d, taken %s\ntokens up to %d are refused from now on, and new ones are greater\n"+
+			return env.printf(restored, "restored %d keys of cluster %s at index %d, taken %s\ntokens up to %d are refused from now on, and new ones are greater\n"+
 				"leases from before block their names until their time is up: see 'fencepost unblock --help'\n",
-				r.Keys, r.ClusterID, r.BackupIndex, r.Taken, r.Index)
+				restored.Keys, restored.ClusterID, restored.BackupIndex, restored.Taken, restored.Index)
 		},
 	}
 	f := c.Flags()
 	f.BoolVar(&yes, "yes", false, "do not ask")
-	f.BoolVar(&o.Force, "force", false, "restore it even if it is another cluster's backup")
-	options.Number(f, &o.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this: the greatest that a system outside has seen")
-	f.BoolVar(&o.ConfirmJump, "confirm-jump", false, "allow a jump that uses up more than half of all tokens, because of --above or the leader's clock")
-	f.StringVar(&env.key, exit.KeyFlag, "", "repeats an earlier restore safely, to learn its outcome")
+	f.BoolVar(&opts.Force, "force", false, "restore it even if it is another cluster's backup")
+	options.Number(f, &opts.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this: the greatest that a system outside has seen")
+	// A restore raises the log's index above all earlier tokens, so that new ones are greater. That is the jump.
+	f.BoolVar(&opts.ConfirmJump, "confirm-jump", false, "allow a jump that uses up more than half of all tokens, because of --above or the leader's clock")
+	f.StringVar(&env.idempotencyKey, exit.KeyFlag, "", "repeats an earlier restore safely, to learn its outcome") // --idempotency-key
 	return c
 }
 

@@ -85,7 +85,7 @@ func TestSaveAndRestoreWaitForNodesThatAreStarting(t *testing.T) {
 	t.Parallel()
 	closed := fmt.Sprintf("127.0.0.1:%d", testtools.BasePort(t, 0))
 	for _, args := range [][]string{{"restore", "--yes", emptyBackupFile(t)}, {"save", filepath.Join(t.TempDir(), "backup")}} {
-		ctx, cancel := context.WithTimeout(t.Context(), 3*connectTimeout)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*defaultConnectTimeout)
 		var stderr strings.Builder
 		run(ctx, append([]string{"snapshot", "--endpoints", closed}, args...), strings.NewReader(""), io.Discard, &stderr)
 		if ctx.Err() == nil {

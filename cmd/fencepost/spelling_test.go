@@ -33,10 +33,10 @@ func spelledAs(t *testing.T, flag string, args ...string) (value string, code in
 
 func TestSpellingsInFlagsVariablesAndTheFile(t *testing.T) {
 	for _, tt := range []struct{ command, flag, typed, want string }{
-		{"leases", "endpoints", "a:1, b:2", "[a:1,b:2]"},
-		{"leases", "endpoints", " a:1 b:2,\r\n", "[a:1,b:2]"},
-		{"leases", "endpoints", "a:1\r\nb:2\r\n", "[a:1,b:2]"},
-		{"leases", "endpoints", `"a:1", "b:2"`, "[a:1,b:2]"},
+		{"leases", "endpoints", "a:1, b:2", "[http://a:1,http://b:2]"},
+		{"leases", "endpoints", " a:1 b:2,\r\n", "[http://a:1,http://b:2]"},
+		{"leases", "endpoints", "a:1\r\nb:2\r\n", "[http://a:1,http://b:2]"},
+		{"leases", "endpoints", `"a:1", "b:2"`, "[http://a:1,http://b:2]"},
 		{"server", "peers", "http://a:1 , http://b:2\nhttp://c:3\n", "[http://a:1,http://b:2,http://c:3]"},
 		{"watch", "kind", "lease, kv", "[lease,kv]"},
 		{"bench", "clients", "1, 16", "[1,16]"},

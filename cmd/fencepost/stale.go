@@ -13,8 +13,10 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
-// A reading makes the reads of a command that has --stale, and keeps their greatest lag.
-type reading struct {
+// A reader performs the reads of a subcommand that has the flag --stale. Without the flag, its reads are
+// linearizable. With it, they are stale reads: any node answers alone, and reports its lag, which is how far behind
+// the cluster it may be. The reader keeps the greatest lag of all its reads, to show it to the user.
+type reader struct {
 	stale bool
 	lagDocument
 }
@@ -24,49 +26,56 @@ type lagDocument struct {
 	LagMS *uint64 `json:"lag_ms,omitempty"` // nil: no stale read was answered
 }
 
-func (r *reading) flags(c *cobra.Command) {
+// register adds --stale to c.
+func (r *reader) register(c *cobra.Command) {
 	c.Flags().BoolVar(&r.stale, "stale", false, "let a node answer that may be behind, or has no leader; stderr says how far behind; not from the environment")
 	// A script that sets FENCEPOST_STALE for 'history' still needs linearizable reads here.
 	options.Declare(c.Flags(), "stale", options.NoVariable)
 }
 
-func (r *reading) key(ctx context.Context, c *client.Client, key string) (*client.Key, error) {
+// The next four methods each make one read: a linearizable one, or with --stale a stale one, whose lag they record.
+
+func (r *reader) key(ctx context.Context, c *client.Client, key string) (*client.Key, error) {
 	if !r.stale {
 		return c.Get(ctx, key)
 	}
 	k, lag, err := c.GetStale(ctx, key)
-	r.noteLag(lag, err)
+	r.recordLag(lag, err)
 	return k, err
 }
 
-func (r *reading) keys(ctx context.Context, c *client.Client, p client.Page, values bool) ([]*client.Key, string, error) {
+// keys returns one page of keys, with their values if values is true. The string is where the next page begins, or
+// "".
+func (r *reader) keys(ctx context.Context, c *client.Client, p client.Page, values bool) ([]*client.Key, string, error) {
 	if !r.stale {
 		return c.List(ctx, p, values)
 	}
 	keys, next, lag, err := c.ListStale(ctx, p, values)
-	r.noteLag(lag, err)
+	r.recordLag(lag, err)
 	return keys, next, err
 }
 
-func (r *reading) lease(ctx context.Context, c *client.Client, name string) (*client.LeaseStatus, error) {
+func (r *reader) lease(ctx context.Context, c *client.Client, name string) (*client.LeaseStatus, error) {
 	if !r.stale {
 		return c.GetLease(ctx, name)
 	}
 	l, lag, err := c.GetLeaseStale(ctx, name)
-	r.noteLag(lag, err)
+	r.recordLag(lag, err)
 	return l, err
 }
 
-func (r *reading) leases(ctx context.Context, c *client.Client, p client.Page) (*client.LeaseList, error) {
+func (r *reader) leases(ctx context.Context, c *client.Client, p client.Page) (*client.LeaseList, error) {
 	if !r.stale {
 		return c.ListLeases(ctx, p)
 	}
 	list, lag, err := c.ListLeasesStale(ctx, p)
-	r.noteLag(lag, err)
+	r.recordLag(lag, err)
 	return list, err
 }
 
-func (r *reading) noteLag(lag time.Duration, err error) {
+// recordLag keeps the lag of a stale read if it is the greatest so far. A failed read has no lag, but "not found" is
+// an answer, and has one.
+func (r *reader) recordLag(lag time.Duration, err error) {
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return
 	}
@@ -76,8 +85,8 @@ func (r *reading) noteLag(lag time.Duration, err error) {
 	*r.LagMS = max(*r.LagMS, uint64(lag.Milliseconds()))
 }
 
-// tellLag leaves stdout to the data.
-func (r *reading) tellLag(env *environment) {
+// printLag prints the greatest lag, if there was a stale read. It uses stderr, so that stdout has only the data.
+func (r *reader) printLag(env *environment) {
 	if r.LagMS != nil {
 		fmt.Fprintf(env.stderr, "This is a stale read: it may be %s behind.\n", display.Millis(*r.LagMS))
 	}

@@ -139,7 +139,7 @@ func TestReplacedFilesKeepOwnerGroupModeAndLinks(t *testing.T) {
 	t.Parallel()
 	n, _ := backupNode(t, 0)
 	for _, commands := range [][]string{
-		{"auth add x --auth-file", "auth add y --auth-file", "auth add x --admin --auth-file", "auth remove x --auth-file"},
+		{"auth add x --auth-file", "auth add y --auth-file", "auth add x --admin --replace --auth-file", "auth remove x --auth-file"},
 		{"snapshot save --endpoints " + n.URL, "snapshot save --endpoints " + n.URL},
 	} {
 		dir := t.TempDir()

@@ -89,7 +89,7 @@ func TestANewPermissionsFileIsAnnounced(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	for _, isNew := range []bool{true, false} {
-		code, _, stderr := command(t, "", "auth", "add", "p")
+		code, _, stderr := command(t, "", "auth", "add", "p", "--replace")
 		if code != exitDone || strings.Contains(stderr, filepath.Join(dir, "auth.yaml")+" is a new file") != isNew {
 			t.Errorf("new is %v: exit %d: %s", isNew, code, stderr)
 		}

@@ -94,7 +94,7 @@ func TestLockAndItsCommandFollowTheTokenFile(t *testing.T) {
 	if got := l.Lines(1); got[0] != "none" {
 		t.Errorf("the command has the token %q", got)
 	}
-	next := addPrincipal(t, permissions, "worker", may...)
+	next := addPrincipal(t, permissions, "worker", append(may, "--replace")...)
 	poll.Eventually(t, "the old token is refused", func() bool {
 		_, _, stderr := command(t, "", "leases", "job", "--endpoints", c.Endpoints(), "--auth-token-file", file)
 		return strings.Contains(stderr, "unauthenticated")

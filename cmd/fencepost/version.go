@@ -10,8 +10,8 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
-// version is that of this release. Between releases, it is the next one's, followed by "-dev".
-const version = "0.11.1"
+// version is the number of this release. Between releases, it is the number of the next release, followed by "-dev".
+const version = "0.12.0-dev"
 
 // sourceCommit is the commit that 'make build' passes to the linker. It ends in modifiedSuffix
 // if the working tree had changes.
@@ -74,14 +74,14 @@ func newVersionCommand(env *environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "version", Short: "Print the version of this program", Args: arguments(0),
 		RunE: func(*cobra.Command, []string) error {
-			b, more := describeBuild(), ""
-			if b.Commit != "" {
-				more = ", commit " + b.Commit
+			build, details := describeBuild(), ""
+			if build.Commit != "" {
+				details = ", commit " + build.Commit
 			}
-			if b.Modified {
-				more += ", modified"
+			if build.Modified {
+				details += ", modified"
 			}
-			return env.printf(b, "fencepost %s (%s, %s%s)\n", b.Version, b.Go, b.Platform, more)
+			return env.printf(build, "fencepost %s (%s, %s%s)\n", build.Version, build.Go, build.Platform, details)
 		},
 	}
 	return options.DeclareCommand(c, options.ObviouslyLocal)

@@ -35,10 +35,8 @@ is not far enough. --no-follow stops at the present:
 The first column is when it happened, by the clock of the node that led then.`,
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			for i, kind := range w.Kinds {
-				if w.Kinds[i] = wire.CanonicalWatchKind(kind); w.Kinds[i] != kind {
-					fmt.Fprintf(env.stderr, "--kind %s is deprecated: use --kind %s\n", kind, w.Kinds[i])
-				} else if kind != wire.WatchLease && kind != wire.WatchKV && kind != wire.WatchRefused {
+			for _, kind := range w.Kinds {
+				if kind != wire.WatchLease && kind != wire.WatchKV && kind != wire.WatchRefused {
 					return exit.UsageError(fmt.Errorf("--kind %q is none of lease, kv, refused", kind))
 				}
 			}
@@ -48,7 +46,7 @@ The first column is when it happened, by the clock of the node that led then.`,
 			if w.UntilNow && w.From == 0 && w.Since.IsZero() {
 				w.Since = time.Unix(0, 0)
 			}
-			c, err := env.client(client.WithConnectTimeout(env.patience))
+			c, err := env.client(client.WithConnectTimeout(env.connectTimeout))
 			if err != nil {
 				return err
 			}

@@ -83,6 +83,7 @@ func TestWatchExitCodes(t *testing.T) {
 		code int
 	}{
 		{[]string{"--kind", "leases"}, exitUsage},
+		{[]string{"--kind", "refusal"}, exitUsage},
 		{[]string{"--from", "9007199254740992"}, exitUsage},
 		{[]string{"--from", "-1"}, exitUsage},
 		{[]string{"more"}, exitUsage},

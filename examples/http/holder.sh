@@ -34,6 +34,7 @@ attempt() {
   url=${node%/}$2
   shift 2
   [ -z "${FENCEPOST_TLS_CA:-}" ] || set -- --cacert "$FENCEPOST_TLS_CA" "$@"
+  set -- --proto-default "$scheme" "$@"
   # The pipe keeps the auth token out of the process list.
   if answer=$(authorization | curl -q -sS --path-as-is -H @- --max-time "$seconds" -w '%{http_code}' "$@" "$url" 2>&1); then
     body=${answer%???}
@@ -80,7 +81,6 @@ set_deadline() {
 
 acquire() {
   request=$(jq -n --arg holder "$(uname -n)/$$" --arg ttl "$ttl" '{holder: $holder, ttl_ms: ($ttl | tonumber)}')
-  # A refusal has a token, too, but that is somebody else's. So the status comes first.
   call $(($(now) + 30000)) "/v1/leases/$name/acquire" -H "Idempotency-Key: $id" -d "$request" ||
     fail "did not get the lease: $status: $body"
   set_deadline
@@ -146,6 +146,11 @@ steps=$2
 shift 2
 ttl=${TTL_MS:-15000}
 nodes=${FENCEPOST_ENDPOINTS:-http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003},
+# An endpoint without a scheme means https if there is a CA, or if another endpoint is https.
+scheme=http
+if [ -n "${FENCEPOST_TLS_CA:-}" ] || printf '%s\n' "$nodes" | grep -qi 'https://'; then
+  scheme=https
+fi
 id=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
 token='' worker='' status='' writes=0
 (: 7<&0) 2>/dev/null || exec </dev/null # a closed input can't be copied

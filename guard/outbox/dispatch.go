@@ -21,8 +21,8 @@ const Self = "fencepost_outbox"
 const (
 	firstPause = 100 * time.Millisecond
 	maxPause   = time.Minute
-	// atATime is how many resources are sent for at the same time.
-	atATime = 16
+	// maxConcurrentSends limits how many resources have a command in flight.
+	maxConcurrentSends = 16
 )
 
 // A Dispatcher sends the commands of an outbox.
@@ -111,13 +111,13 @@ func (r *run) loop(ctx context.Context, poll time.Duration) error {
 	t := time.NewTicker(poll)
 	defer t.Stop()
 	for {
-		for ; len(r.queue) > 0 && r.sending < atATime; r.sending++ {
+		for ; len(r.queue) > 0 && r.sending < maxConcurrentSends; r.sending++ {
 			resource := r.queue[0]
 			r.queue = r.queue[1:]
 			delivered := r.retries[resource].delivered
 			go func() { r.ended <- r.turn(ctx, resource, delivered) }()
 		}
-		if r.more && r.sending < atATime { // a backlog is sent at full speed, whatever Poll is
+		if r.more && r.sending < maxConcurrentSends { // a backlog is sent at full speed, whatever Poll is
 			t.Reset(time.Nanosecond)
 			r.more = false
 		}
@@ -263,7 +263,7 @@ func (r *run) send(ctx context.Context, c Command) (err error) {
 // first is the oldest command of a resource, and the token of the last one that was sent.
 func (r *run) first(ctx context.Context, resource string) (c Command, sent guard.Token, err error) {
 	c.Resource = resource
-	err = r.DB.SQL.QueryRowContext(ctx, r.q(`SELECT o.sequence, o.id, o.lease, o.token, o.body, o.attempts, COALESCE(s.lease, ''), COALESCE(s.token, 0)
+	err = r.DB.SQL.QueryRowContext(ctx, r.withPlaceholders(`SELECT o.sequence, o.id, o.lease, o.token, o.body, o.attempts, COALESCE(s.lease, ''), COALESCE(s.token, 0)
 		FROM fencepost_outbox o LEFT JOIN fencepost_outbox_sent s ON s.resource = o.resource
 		WHERE o.resource = ? ORDER BY o.sequence LIMIT 1`), resource).
 		Scan(&c.Sequence, &c.Key, &c.Token.Lease, &c.Token.Number, &c.Body, &c.Attempts, &sent.Lease, &sent.Number)

@@ -71,7 +71,7 @@ func (r *run) nameAhead(ctx context.Context, c Command) (string, error) {
 		WHERE lease = ? AND (token, sequence, resource) < (?, ?, ?) ORDER BY token, sequence, resource LIMIT 1`
 	args = append(args, c.Token.Lease, c.Token.Number, c.Sequence, c.Resource)
 	var ahead string
-	err = r.DB.SQL.QueryRowContext(ctx, r.q(query), args...).Scan(&ahead)
+	err = r.DB.SQL.QueryRowContext(ctx, r.withPlaceholders(query), args...).Scan(&ahead)
 	if errors.Is(err, sql.ErrNoRows) {
 		return "", nil
 	}

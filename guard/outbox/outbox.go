@@ -77,7 +77,8 @@ func (o Outbox) Add(ctx context.Context, tx *sql.Tx, resource string, t guard.To
 	if body == nil {
 		body = []byte{}
 	}
-	_, err = tx.ExecContext(ctx, o.q("INSERT INTO fencepost_outbox (resource, sequence, id, lease, token, body, attempts, problem) VALUES (?, ?, ?, ?, ?, ?, 0, '')"),
+	// The column id holds Command.Key. attempts and problem will count the failed sends, and hold the last error.
+	_, err = tx.ExecContext(ctx, o.withPlaceholders("INSERT INTO fencepost_outbox (resource, sequence, id, lease, token, body, attempts, problem) VALUES (?, ?, ?, ?, ?, ?, 0, '')"),
 		resource, sequence, newKey(t), t.Lease, t.Number, body)
 	if err != nil {
 		return fmt.Errorf("add a command for %s: %w", resource, err)
@@ -88,7 +89,7 @@ func (o Outbox) Add(ctx context.Context, tx *sql.Tx, resource string, t guard.To
 // Skip gives up a command that blocks its resource. The next one is sent then. It can't stop a
 // command that is being sent at that moment.
 func (o Outbox) Skip(ctx context.Context, resource string, sequence uint64) error {
-	r, err := o.DB.SQL.ExecContext(ctx, o.q("DELETE FROM fencepost_outbox WHERE resource = ? AND sequence = ?"), resource, sequence)
+	r, err := o.DB.SQL.ExecContext(ctx, o.withPlaceholders("DELETE FROM fencepost_outbox WHERE resource = ? AND sequence = ?"), resource, sequence)
 	if err != nil {
 		return fmt.Errorf("skip command %d of %s: %w", sequence, resource, err)
 	}
@@ -105,11 +106,11 @@ func (o Outbox) upsert(into, set string) string {
 	if o.DB.Dialect == guard.MariaDB || o.DB.Dialect == guard.MySQL {
 		conflict = " ON DUPLICATE KEY UPDATE "
 	}
-	return o.q("INSERT INTO " + into + conflict + set)
+	return o.withPlaceholders("INSERT INTO " + into + conflict + set)
 }
 
-// q writes the placeholders of a statement as the database has them.
-func (o Outbox) q(statement string) string {
+// withPlaceholders converts a statement's ? placeholders to the dialect's syntax: $1, $2 and so on for PostgreSQL.
+func (o Outbox) withPlaceholders(statement string) string {
 	if o.DB.Dialect != guard.Postgres {
 		return statement
 	}

@@ -44,13 +44,13 @@ func (r *run) record(ctx context.Context, change func(context.Context, *sql.Tx) 
 // remove deletes a command that was sent, and stores its token.
 func (o Outbox) remove(ctx context.Context, tx *sql.Tx, c Command) error {
 	const row = " FROM fencepost_outbox WHERE resource = ? AND sequence = ?"
-	result, err := tx.ExecContext(ctx, o.q("DELETE"+row), c.Resource, c.Sequence)
+	result, err := tx.ExecContext(ctx, o.withPlaceholders("DELETE"+row), c.Resource, c.Sequence)
 	if err != nil {
 		return err
 	}
 	if deleted, err := result.RowsAffected(); err == nil && deleted == 0 { // Skip may have been faster
 		var left int
-		if err := tx.QueryRowContext(ctx, o.q("SELECT count(*)"+row), c.Resource, c.Sequence).Scan(&left); err != nil {
+		if err := tx.QueryRowContext(ctx, o.withPlaceholders("SELECT count(*)"+row), c.Resource, c.Sequence).Scan(&left); err != nil {
 			return err
 		}
 		if left > 0 {
@@ -67,7 +67,7 @@ func (o Outbox) storeProblem(ctx context.Context, tx *sql.Tx, c Command, problem
 	text := fmt.Sprintf("%.1000s", problem)
 	text = strings.ReplaceAll(text, "\x00", "?")
 	text = strings.ToValidUTF8(text, "?")
-	_, err := tx.ExecContext(ctx, o.q("UPDATE fencepost_outbox SET attempts = attempts + 1, problem = ? WHERE resource = ? AND sequence = ?"),
+	_, err := tx.ExecContext(ctx, o.withPlaceholders("UPDATE fencepost_outbox SET attempts = attempts + 1, problem = ? WHERE resource = ? AND sequence = ?"),
 		text, c.Resource, c.Sequence)
 	return err
 }

@@ -50,5 +50,5 @@ func (o Outbox) resourcesAfter(ctx context.Context, after *string) ([]string, er
 		args = append(args, *after)
 	}
 	query += " ORDER BY resource LIMIT " + strconv.Itoa(rowsPerQuery)
-	return queryStrings(ctx, o.DB.SQL, o.q(query), args...)
+	return queryStrings(ctx, o.DB.SQL, o.withPlaceholders(query), args...)
 }

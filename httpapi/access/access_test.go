@@ -79,9 +79,9 @@ func TestNodesSignTheirRequests(t *testing.T) {
 		t.Error("the proof has the secret")
 	}
 	read := func(p *Policy, proof string, r Request, body string) error {
-		b, err := p.Verify(proof, r, io.NopCloser(strings.NewReader(body)))
+		proven, err := p.Check(Proof{Basic: proof}, r, io.NopCloser(strings.NewReader(body)))
 		if err == nil {
-			_, err = io.ReadAll(b)
+			_, err = io.ReadAll(proven.Body)
 		}
 		return err
 	}

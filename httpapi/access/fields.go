@@ -12,10 +12,10 @@ import (
 // A fileText is a policy file as it was typed. It gives errors and warnings their lines.
 // A nil fileText is that of a policy that was not read from a file.
 type fileText struct {
-	text       string
-	top        *yaml.Node
-	principals map[string]*yaml.Node // by name, a mapping with only that entry: there may be thousands
-	more       bool                  // further YAML documents follow, which are ignored
+	text          string
+	top           *yaml.Node
+	principals    map[string]*yaml.Node // by name, a mapping with only that entry: there may be thousands
+	moreDocuments bool                  // whether further YAML documents follow, which are ignored
 }
 
 // parseText returns nil if the text is empty, or no YAML.
@@ -26,18 +26,22 @@ func parseText(text string) *fileText {
 		return nil
 	}
 	err := d.Decode(&second)
-	more := !errors.Is(err, io.EOF) && (err != nil || second.Content[0].Tag != "!!null")
-	f := &fileText{text: text, top: first.Content[0], principals: map[string]*yaml.Node{}, more: more}
-	_, all := lookUp(f.top, "principals")
-	for i := 0; all != nil && all.Kind == yaml.MappingNode && i+1 < len(all.Content); i += 2 {
-		f.principals[all.Content[i].Value] = &yaml.Node{Kind: yaml.MappingNode, Content: all.Content[i : i+2]}
+	// There is a second document if the input has not ended, and what follows is either malformed or not empty. An
+	// empty one, as after a trailing "---", doesn't count.
+	moreDocuments := !errors.Is(err, io.EOF) && (err != nil || second.Content[0].Tag != "!!null")
+	f := &fileText{text: text, top: first.Content[0], principals: map[string]*yaml.Node{}, moreDocuments: moreDocuments}
+	_, principals := lookUp(f.top, "principals")
+	// A mapping's Content alternates between keys and values.
+	for i := 0; principals != nil && principals.Kind == yaml.MappingNode && i+1 < len(principals.Content); i += 2 {
+		f.principals[principals.Content[i].Value] = &yaml.Node{Kind: yaml.MappingNode, Content: principals.Content[i : i+2]}
 	}
 	return f
 }
 
 // isEmpty reports whether a text that is YAML has nothing but comments and document markers.
 func (f *fileText) isEmpty() bool {
-	return f == nil || f.top.Kind == yaml.ScalarNode && f.top.Value == "" && !f.more
+	// Either there is no document at all, or the only document is an empty value.
+	return f == nil || f.top.Kind == yaml.ScalarNode && f.top.Value == "" && !f.moreDocuments
 }
 
 // find follows a path of keys. The line is that of the last key that exists, and the value is nil unless all do.
@@ -75,46 +79,48 @@ func resolved(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// at puts the line of a field in front of an error, if it is known.
-func (f *fileText) at(err error, path ...string) error {
+// withLine prefixes err with the line number of the field at path, if that is known.
+func (f *fileText) withLine(err error, path ...string) error {
 	if line, _ := f.find(path...); line > 0 {
 		return fmt.Errorf("line %d: %w", line, err)
 	}
 	return err
 }
 
-// about is an error or a warning about a field of a principal.
-func (f *fileText) about(principal, field, format string, args ...any) error {
-	return f.at(fmt.Errorf("principal %q: %s", principal, fmt.Sprintf(format, args...)), "principals", principal, field)
+// principalError formats an error or a warning about a field of a principal, with its line number.
+func (f *fileText) principalError(principal, field, format string, args ...any) error {
+	return f.withLine(fmt.Errorf("principal %q: %s", principal, fmt.Sprintf(format, args...)), "principals", principal, field)
 }
 
-// explain replaces an error of the decoder, which names Go's types and not the field. It quotes no
-// value, since that may be a secret.
-func (f *fileText) explain(decoding error) error {
+// explain replaces an error of the YAML decoder, which names Go types instead of the field, with one error for each
+// invalid field. It quotes no value, because that may be a secret.
+func (f *fileText) explain(decodeErr error) error {
 	if f == nil {
-		return withoutValues(decoding)
+		return withoutValues(decodeErr) // the same error, without any text that it quotes from the file
 	}
 	errs := checkFields(f.top, "", checkTopField)
-	_, all := f.find("principals")
-	for i := 0; all != nil && all.Kind == yaml.MappingNode && i+1 < len(all.Content); i += 2 {
-		if name := all.Content[i]; name.Tag != "!!merge" {
-			errs = append(errs, checkFields(resolved(all.Content[i+1]), fmt.Sprintf("principal %q: ", withoutSecret(name.Value)), checkPrincipalField)...)
+	_, principals := f.find("principals")
+	for i := 0; principals != nil && principals.Kind == yaml.MappingNode && i+1 < len(principals.Content); i += 2 {
+		if name := principals.Content[i]; name.Tag != "!!merge" { // YAML's merge key, "<<", is not a principal
+			errs = append(errs, checkFields(resolved(principals.Content[i+1]), fmt.Sprintf("principal %q: ", withoutSecret(name.Value)), checkPrincipalField)...)
 		}
 	}
 	if len(errs) == 0 { // such as a key that stands twice
-		return withoutValues(decoding)
+		return withoutValues(decodeErr)
 	}
 	return errors.Join(errs...)
 }
 
-func checkFields(mapping *yaml.Node, whose string, check func(field string, value *yaml.Node) string) (errs []error) {
+// checkFields returns an error for each field of mapping about which check complains. errPrefix names the principal
+// that the fields belong to, and is empty at the top level.
+func checkFields(mapping *yaml.Node, errPrefix string, check func(field string, value *yaml.Node) string) (errs []error) {
 	if mapping.Kind != yaml.MappingNode && mapping.Tag != "!!null" {
-		return []error{fmt.Errorf("line %d: %sexpected fields, each as 'name: value' on a line of its own", mapping.Line, whose)}
+		return []error{fmt.Errorf("line %d: %sexpected fields, each as 'name: value' on a line of its own", mapping.Line, errPrefix)}
 	}
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key := mapping.Content[i]
-		if wrong := check(key.Value, resolved(mapping.Content[i+1])); wrong != "" && key.Tag != "!!merge" {
-			errs = append(errs, fmt.Errorf("line %d: %s%s %s", key.Line, whose, withoutSecret(key.Value), wrong))
+		if complaint := check(key.Value, resolved(mapping.Content[i+1])); complaint != "" && key.Tag != "!!merge" {
+			errs = append(errs, fmt.Errorf("line %d: %s%s %s", key.Line, errPrefix, withoutSecret(key.Value), complaint))
 		}
 	}
 	return errs
@@ -154,9 +160,10 @@ func checkPrincipalField(field string, value *yaml.Node) string {
 	return "is an unknown field: a principal has token_sha256, token_expires, old_token_sha256, old_token_expires, certificate, read, acquire, write, watch, admin and backup"
 }
 
-func unlessDecodes[T any](value *yaml.Node, wrong string) string {
+// unlessDecodes returns "" if value can be decoded as a T, and otherwise complaint.
+func unlessDecodes[T any](value *yaml.Node, complaint string) string {
 	if value.Decode(new(T)) == nil {
 		return ""
 	}
-	return wrong
+	return complaint
 }

@@ -47,18 +47,18 @@ func Load(path string) (*Policy, error) {
 		return nil, fmt.Errorf("read the permissions: %w", err)
 	}
 	p := &Policy{file: parseText(string(text))}
-	parsed := []byte(yamlindent.AsYAML11(string(text)))
+	yamlText := []byte(yamlindent.AsYAML11(string(text))) // what the decoder reads: "%YAML 1.2" becomes 1.1
 	d := newDecoder(string(text))
 	d.KnownFields(true)
 	if err := d.Decode(p); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(parsed, p.file.explain(err)))
+		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(yamlText, p.file.explain(err)))
 	}
 	if p.file.isEmpty() {
 		return nil, fmt.Errorf("%s is empty, or has only comments: put back your cluster's file, with its node_secret. "+
 			"For a new cluster, delete the file, and run 'fencepost auth add'", path)
 	}
 	if err := p.validate(); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(parsed, err))
+		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(yamlText, err))
 	}
 	return p, nil
 }
@@ -77,16 +77,16 @@ func New() *Policy {
 
 // A Source is the policy of a file, as it is now. A nil Source is a cluster that is open to all.
 type Source struct {
-	path     string
-	log      hclog.Logger
-	now      atomic.Pointer[Policy]
-	rejected atomic.Pointer[error]         // the result of the last reload; nil: there was none
-	reading  atomic.Pointer[time.Time]     // when the running reload began; nil: none runs
-	replaced atomic.Pointer[chan struct{}] // closed when the policy is
+	path        string
+	log         hclog.Logger
+	current     atomic.Pointer[Policy]        // the policy in use
+	rejected    atomic.Pointer[error]         // the result of the last reload; nil: there was none
+	reloadBegan atomic.Pointer[time.Time]     // when the running reload began; nil if none is running
+	replaced    atomic.Pointer[chan struct{}] // closed when the policy is
 
 	reloading sync.Mutex    // held during a reload; guards what follows
 	version   string        // of the file that is in use
-	told      string        // the last error
+	lastError string        // the last reload's error, so that it is logged only once; empty after a success
 	settle    time.Duration // settleTime, once Run or Reload reloads
 }
 
@@ -104,7 +104,7 @@ func Open(path string, log hclog.Logger) (*Source, error) {
 
 func (s *Source) use(p *Policy) {
 	p.secrets = p.secretsAfter(s.Policy())
-	s.now.Store(p)
+	s.current.Store(p)
 	if replaced := s.replaced.Swap(new(make(chan struct{}))); replaced != nil {
 		close(*replaced)
 	}
@@ -113,8 +113,8 @@ func (s *Source) use(p *Policy) {
 	}
 }
 
-// Policy is what the file said when it was last valid.
-func (s *Source) Policy() *Policy { return s.now.Load() }
+// Policy returns the current policy: the content of the file when it was last valid.
+func (s *Source) Policy() *Policy { return s.current.Load() }
 
 // Changed is closed when the file has been reloaded. Call it before Policy, so as to miss no change.
 func (s *Source) Changed() <-chan struct{} { return *s.replaced.Load() }
@@ -145,7 +145,7 @@ func (s *Source) Reload() error {
 
 // Rejected says why the file on disk is not in use, or not all of it; nil: it is.
 func (s *Source) Rejected() error {
-	if began := s.reading.Load(); began != nil && time.Since(*began) > hungAfter {
+	if began := s.reloadBegan.Load(); began != nil && time.Since(*began) > hungAfter {
 		return fmt.Errorf("reading %s has taken more than %s", s.path, hungAfter)
 	}
 	if err := s.rejected.Load(); err != nil && *err != nil {
@@ -158,10 +158,10 @@ func (s *Source) Rejected() error {
 }
 
 func (s *Source) reload() (settled bool) {
-	s.reading.Store(new(time.Now()))
-	defer s.reading.Store(nil)
+	s.reloadBegan.Store(new(time.Now()))
+	defer s.reloadBegan.Store(nil)
 	version := versionOf(s.path)
-	if version != "" && version == s.version && s.told == "" {
+	if version != "" && version == s.version && s.lastError == "" {
 		return true
 	}
 	p, err := Load(s.path)
@@ -173,13 +173,13 @@ func (s *Source) reload() (settled bool) {
 	}
 	defer s.rejected.Store(&err) // last: the warning must not clear while the old policy is in use
 	if err != nil {
-		if s.told != err.Error() {
+		if s.lastError != err.Error() {
 			s.log.Error("the changed permissions are not valid, so the old ones stay", "error", err)
 		}
-		s.told = err.Error()
+		s.lastError = err.Error()
 		return true
 	}
-	s.version, s.told = version, ""
+	s.version, s.lastError = version, ""
 	s.use(p)
 	s.log.Info("the permissions were read anew", "principals", len(p.Principals), "digest", p.Digest())
 	if p.keepsReplacedSecret() {
@@ -192,8 +192,8 @@ func (s *Source) reload() (settled bool) {
 // would miss chmod, chown and 'cp -p'.
 func versionOf(path string) string {
 	info, err := os.Stat(path)
-	text, unread := os.ReadFile(path)
-	if err != nil || unread != nil {
+	text, readErr := os.ReadFile(path)
+	if err != nil || readErr != nil {
 		return ""
 	}
 	return info.Mode().String() + Hash(string(text))

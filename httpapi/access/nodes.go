@@ -14,9 +14,13 @@ import (
 	"time"
 )
 
-// clocksDiffer is by how much the clocks of two nodes may differ. What was overheard can be sent
-// again for as long.
-const clocksDiffer = time.Hour
+// This file lets a node prove to another that a request comes from a node of their cluster. The sender signs the
+// request with an HMAC, keyed by the node secret that they share. During a rotation, a node has several secrets, which
+// Policy.NodeSecrets lists oldest first. The sender signs with each, and one secret in common is enough.
+
+// maxClockSkew is how far a signature's time may be from the receiver's wall clock. So it is also how long an
+// eavesdropper can replay a signed request.
+const maxClockSkew = time.Hour
 
 // A Request is what a node signs of a request to another node. Whoever overhears it can't send
 // another one, nor this one to another node.
@@ -40,15 +44,16 @@ func (p *Policy) Sign(r Request, body []byte) string { return p.Prove(r, "", bod
 
 // Prove signs a request with this body, which came from the address client.
 func (p *Policy) Prove(r Request, client string, body []byte) Proof {
-	at := strconv.FormatInt(time.Now().UnixMilli(), 10)
+	signedAt := strconv.FormatInt(time.Now().UnixMilli(), 10)
 	sum := sha256.Sum256(body)
-	digest := hex.EncodeToString(sum[:])
+	bodyHash := hex.EncodeToString(sum[:])
 	secrets := p.NodeSecrets()
 	signatures := make([]string, len(secrets))
 	for i, secret := range secrets {
-		signatures[i] = r.mac(secret, at, digest, client)
+		signatures[i] = r.mac(secret, signedAt, bodyHash, client)
 	}
-	return Proof{at + "." + digest + "." + r.mac(secrets[0], at, digest), strings.Join(signatures, "."), client}
+	// The fields are Basic, whose signature doesn't cover client, then Extended and Client.
+	return Proof{signedAt + "." + bodyHash + "." + r.mac(secrets[0], signedAt, bodyHash), strings.Join(signatures, "."), client}
 }
 
 func (r Request) mac(secret string, more ...string) string {
@@ -66,12 +71,6 @@ type Proven struct {
 	Body   io.ReadCloser // fails at its end if it is not the one that was signed
 }
 
-// Verify checks a basic proof. The body has to be read through the reader that it returns.
-func (p *Policy) Verify(proof string, r Request, body io.ReadCloser) (io.ReadCloser, error) {
-	proven, err := p.Check(Proof{Basic: proof}, r, body)
-	return proven.Body, err
-}
-
 var errNoNode = errors.New("the request is not from a node of this cluster")
 
 // Check checks a proof. An extended part that is not valid is ignored: nodes of 0.1.0 pass on
@@ -81,24 +80,27 @@ func (p *Policy) Check(proof Proof, r Request, body io.ReadCloser) (Proven, erro
 	if len(parts) != 3 {
 		return Proven{}, errNoNode
 	}
-	at, digest := parts[0], parts[1]
-	proven := Proven{Secret: p.signer(strings.SplitN(proof.Extended, ".", maxSecrets), r, at, digest, proof.Client), Client: proof.Client}
+	signedAt, bodyHash := parts[0], parts[1]
+	// Try the signatures in Extended first. No node has more than maxSecrets secrets, so no more are split off.
+	proven := Proven{Secret: p.signingSecret(strings.SplitN(proof.Extended, ".", maxSecrets), r, signedAt, bodyHash, proof.Client), Client: proof.Client}
 	if proven.Secret == "" {
-		proven = Proven{Secret: p.signer(parts[2:], r, at, digest)}
+		// Fall back to the signature in Basic. It doesn't cover Client, which therefore stays empty.
+		proven = Proven{Secret: p.signingSecret(parts[2:], r, signedAt, bodyHash)}
 	}
 	if proven.Secret == "" {
 		return Proven{}, errNoNode
 	}
-	ms, err := strconv.ParseInt(at, 10, 64)
-	if off := time.Since(time.UnixMilli(ms)).Abs(); err != nil || off > clocksDiffer {
-		return Proven{}, fmt.Errorf("the clocks of the nodes differ by %s", off.Round(time.Minute))
+	ms, err := strconv.ParseInt(signedAt, 10, 64)
+	if skew := time.Since(time.UnixMilli(ms)).Abs(); err != nil || skew > maxClockSkew {
+		return Proven{}, fmt.Errorf("the clocks of the nodes differ by %s", skew.Round(time.Minute))
 	}
-	proven.Body = &signedBody{ReadCloser: body, want: digest, sum: sha256.New()}
+	proven.Body = &signedBody{ReadCloser: body, want: bodyHash, sum: sha256.New()}
 	return proven, nil
 }
 
-// signer is the newest secret that has made one of the signatures; "": none has.
-func (p *Policy) signer(signatures []string, r Request, more ...string) string {
+// signingSecret returns the newest of p's secrets with which one of the signatures was made, or "" if there is none.
+// The signed data are r's fields, followed by the strings in more.
+func (p *Policy) signingSecret(signatures []string, r Request, more ...string) string {
 	for _, secret := range slices.Backward(p.NodeSecrets()) {
 		want := []byte(r.mac(secret, more...))
 		if slices.ContainsFunc(signatures, func(s string) bool { return hmac.Equal([]byte(s), want) }) {

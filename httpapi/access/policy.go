@@ -97,50 +97,51 @@ const (
 func (p *Policy) validate() error {
 	var errs []error
 	if len(p.NodeSecret) < minSecret {
-		errs = append(errs, p.file.at(fmt.Errorf("node_secret must have at least %d characters", minSecret), "node_secret"))
+		errs = append(errs, p.file.withLine(fmt.Errorf("node_secret must have at least %d characters", minSecret), "node_secret"))
 	}
 	if p.OldNodeSecret != "" && (len(p.OldNodeSecret) < minSecret || p.OldNodeSecret == p.NodeSecret) {
-		errs = append(errs, p.file.at(fmt.Errorf("old_node_secret must have at least %d characters, and differ from node_secret", minSecret), "old_node_secret"))
+		errs = append(errs, p.file.withLine(fmt.Errorf("old_node_secret must have at least %d characters, and differ from node_secret", minSecret), "old_node_secret"))
 	}
 	p.tokens, p.certificates = map[string]string{}, map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
-		one := p.Principals[name]
-		bad := func(field, format string, args ...any) {
-			errs = append(errs, p.file.about(name, field, format, args...))
+		principal := p.Principals[name]
+		report := func(field, format string, args ...any) {
+			errs = append(errs, p.file.principalError(name, field, format, args...))
 		}
 		if err := checkName(name); err != nil {
-			bad("", "%v", err)
+			report("", "%v", err) // "": the error is about the principal itself, and not one of its fields
 		}
-		if one == nil || one.TokenHash == "" && one.Certificate == "" {
-			bad("token_sha256", "token_sha256 or certificate is missing")
+		if principal == nil || principal.TokenHash == "" && principal.Certificate == "" {
+			report("token_sha256", "token_sha256 or certificate is missing")
 			continue
 		}
-		for _, t := range one.tokenFields() {
-			hash, expires := t.name+"_sha256", t.name+"_expires"
+		for _, t := range principal.tokenFields() {
+			hashField, expiresField := t.name+"_sha256", t.name+"_expires"
 			if b, err := hex.DecodeString(t.hash); t.hash != "" && (err != nil || len(b) != sha256.Size) {
-				bad(hash, "%s must be 64 hexadecimal digits", hash)
+				report(hashField, "%s must be 64 hexadecimal digits", hashField)
 			}
 			if t.hash == "" && !t.expires.IsZero() {
-				bad(expires, "%s needs %s", expires, hash)
+				report(expiresField, "%s needs %s", expiresField, hashField)
 			}
-			if other := own(p.tokens, strings.ToLower(t.hash), name); other != "" {
-				bad(hash, "has the same token as %q", other)
+			if other := register(p.tokens, strings.ToLower(t.hash), name); other != "" {
+				report(hashField, "has the same token as %q", other)
 			}
 		}
-		if other := own(p.certificates, one.Certificate, name); other != "" {
-			bad("certificate", "has the same certificate as %q", other)
+		if other := register(p.certificates, principal.Certificate, name); other != "" {
+			report("certificate", "has the same certificate as %q", other)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// own notes whose something is, or says who else has it.
-func own(all map[string]string, it, name string) (other string) {
-	if it == "" {
+// register records in owners that credential belongs to the principal called name. If it already belongs to a
+// principal, register returns that principal's name instead. It ignores an empty credential.
+func register(owners map[string]string, credential, name string) (other string) {
+	if credential == "" {
 		return ""
 	}
-	if other = all[it]; other == "" {
-		all[it] = name
+	if other = owners[credential]; other == "" {
+		owners[credential] = name
 	}
 	return other
 }
@@ -156,14 +157,14 @@ func checkName(name string) error {
 // Allows says whether a principal may do something with a name, or with all names that begin
 // with it.
 func (p *Policy) Allows(principal string, a Action, name string) bool {
-	one := p.Principals[principal]
-	if one == nil {
+	entry := p.Principals[principal]
+	if entry == nil {
 		return false
 	}
 	if a == Admin || a == Backup {
-		return one.Admin || a == Backup && one.Backup
+		return entry.Admin || a == Backup && entry.Backup // an admin may take backups, too
 	}
-	return slices.ContainsFunc(one.prefixes(a), func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	return slices.ContainsFunc(entry.prefixes(a), func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
 // Digest is short, and differs between files that say different things. It gives nothing away: the

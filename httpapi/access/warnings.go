@@ -12,60 +12,68 @@ import (
 	"fencepost/internal/yamlindent"
 )
 
-// What an earlier release has loaded keeps its meaning, so likely mistakes get a warning, not an error.
+// This file finds likely mistakes in a valid permissions file. They are warnings and not errors, because a file that
+// an earlier release has accepted must still load, with the same meaning.
+//
+// p.file is the file's text and YAML syntax tree, or nil if the policy was not read from a file. Its method find
+// returns a field as it was written. withLine and principalError add a field's line number to a warning.
 
-// Warnings lists what is valid in the policy, but probably a mistake.
-func (p *Policy) Warnings() (all []error) {
+// Warnings returns one warning for each thing in the policy that is valid, but probably a mistake.
+func (p *Policy) Warnings() (warnings []error) {
 	if p.file != nil {
-		all = yamlindent.Warnings([]byte(p.file.text))
+		warnings = yamlindent.Warnings([]byte(p.file.text)) // about invisible characters
 	}
 	if strings.TrimSpace(p.NodeSecret) != p.NodeSecret { // trimming it would lock out nodes of older releases
-		all = append(all, p.file.at(errors.New("node_secret begins or ends with white space, which is part of the secret: all nodes need the same"), "node_secret"))
+		warnings = append(warnings, p.file.withLine(errors.New("node_secret begins or ends with white space, which is part of the secret: all nodes need the same"), "node_secret"))
 	}
-	if p.file != nil && p.file.more {
-		all = append(all, errors.New("the file has several YAML documents: all that follows the separator --- is ignored"))
+	if p.file != nil && p.file.moreDocuments {
+		warnings = append(warnings, errors.New("the file has several YAML documents: all that follows the separator --- is ignored"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
-		all = append(all, p.tokenWarnings(name)...)
+		warnings = append(warnings, p.tokenWarnings(name)...)
 		for _, a := range []Action{Read, Acquire, Write, Watch} {
-			all = append(all, p.prefixWarnings(name, a)...)
+			warnings = append(warnings, p.prefixWarnings(name, a)...)
 		}
 	}
-	return all
+	return warnings
 }
 
-func (p *Policy) tokenWarnings(name string) (all []error) {
-	one := p.Principals[name]
-	if Expired(one.TokenExpires) {
-		all = append(all, p.file.about(name, "token_expires", "its token expired at %s", one.TokenExpires.Format(time.RFC3339)))
+// tokenWarnings returns the warnings about the auth tokens of the principal called name.
+func (p *Policy) tokenWarnings(name string) (warnings []error) {
+	principal := p.Principals[name]
+	if Expired(principal.TokenExpires) {
+		warnings = append(warnings, p.file.principalError(name, "token_expires", "its token expired at %s", principal.TokenExpires.Format(time.RFC3339)))
 	}
-	for _, t := range one.tokenFields() {
-		expires, hash := t.name+"_expires", t.name+"_sha256"
-		if _, typed := p.file.find("principals", name, expires); typed != nil && t.expires.IsZero() && t.hash != "" {
-			all = append(all, p.file.about(name, expires, "%s is empty, so the token never expires: give a time, or remove the line", expires))
+	for _, t := range principal.tokenFields() { // the current and the old auth token; t.name is "token" or "old_token"
+		expiresField, hashField := t.name+"_expires", t.name+"_sha256"
+		// Warn if the file has the field for the expiry, but without a value, and the auth token exists.
+		if _, yamlValue := p.file.find("principals", name, expiresField); yamlValue != nil && t.expires.IsZero() && t.hash != "" {
+			warnings = append(warnings, p.file.principalError(name, expiresField, "%s is empty, so the token never expires: give a time, or remove the line", expiresField))
 		}
 		if strings.EqualFold(t.hash, Hash("")) {
-			all = append(all, p.file.about(name, hash, "%s is the hash of an empty token: was a shell variable not set?", hash))
+			warnings = append(warnings, p.file.principalError(name, hashField, "%s is the hash of an empty token: was a shell variable not set?", hashField))
 		}
 	}
-	return all
+	return warnings
 }
 
-func (p *Policy) prefixWarnings(name string, a Action) (all []error) {
+// prefixWarnings returns the warnings about the prefixes that the principal called name has for action a.
+func (p *Policy) prefixWarnings(name string, a Action) (warnings []error) {
 	field := string(a)
-	_, typed := p.file.find("principals", name, field)
+	_, yamlValue := p.file.find("principals", name, field) // the field as written; nil if the file doesn't have it
 	isNull := func(n *yaml.Node) bool { return n.Tag == "!!null" }
-	if typed != nil && (isNull(typed) || slices.ContainsFunc(setAsList(typed).Content, isNull)) {
-		all = append(all, p.file.about(name, field, `%s has an empty value, which allows nothing: write [""] for all names, or [] for none`, a))
+	// Warn if the field has no value, or one of its items has none. setAsList gives a YAML set the form of a list.
+	if yamlValue != nil && (isNull(yamlValue) || slices.ContainsFunc(setAsList(yamlValue).Content, isNull)) {
+		warnings = append(warnings, p.file.principalError(name, field, `%s has an empty value, which allows nothing: write [""] for all names, or [] for none`, a))
 	}
 	for _, prefix := range p.Principals[name].prefixes(a) {
-		if typed != nil && p.file.spansLines(typed, prefix) {
-			all = append(all, p.file.about(name, field, `%s %q is one prefix, though it is written on several lines: begin each line with "- ", or write [a/, b/]`, a, prefix))
+		if yamlValue != nil && p.file.spansLines(yamlValue, prefix) {
+			warnings = append(warnings, p.file.principalError(name, field, `%s %q is one prefix, though it is written on several lines: begin each line with "- ", or write [a/, b/]`, a, prefix))
 		} else if err := ReviewPrefix(prefix); err != nil {
-			all = append(all, p.file.about(name, field, "%s %v", a, err))
+			warnings = append(warnings, p.file.principalError(name, field, "%s %v", a, err))
 		}
 	}
-	return all
+	return warnings
 }
 
 // spansLines says whether a prefix in a list was typed on several lines. YAML joins those with spaces.

@@ -24,8 +24,10 @@ type Problem struct {
 
 	// Who has the lease.
 	Holder *string `json:"holder,omitzero" codes:"lease_held? stale_token?"`
-	// With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
-	Token uint64 `json:"token,omitzero" codes:"lease_held? lease_lost? stale_token wrong_lease token_not_issued"`
+	// The token of the holder that prevents the grant. Never write with it.
+	HolderToken uint64 `json:"holder_token,omitzero" codes:"lease_held?"`
+	// The caller's own token, which was refused.
+	Token uint64 `json:"token,omitzero" codes:"lease_lost? stale_token wrong_lease token_not_issued"`
 	// Newest token of the lease; 0: none on record.
 	LastToken *uint64 `json:"last_token,omitzero" codes:"lease_lost stale_token?"`
 	// When the lease ends, unless it is renewed.

@@ -212,9 +212,9 @@ func postgresToken(text string) int {
 	case text[0] == '\'' || text[0] == '"':
 		return quoted(text, false)
 	case strings.HasPrefix(text, "E'") || strings.HasPrefix(text, "e'"):
-		return 1 + quoted(text[1:], true)
+		return escapeString(text)
 	case strings.HasPrefix(text, "--"):
-		return span(text, func(c byte) bool { return c != '\n' && c != '\r' })
+		return lineComment(text)
 	case strings.HasPrefix(text, "/*"):
 		return nestedComment(text)
 	case text[0] == '$':
@@ -253,6 +253,37 @@ func quoted(text string, backslashEscapes bool) int {
 		}
 	}
 	return len(text)
+}
+
+// escapeString returns the length of E'...' with the parts that continue it. PostgreSQL joins two strings
+// if only white space and -- comments are between them, with at least one line break (quotecontinue in
+// its scan.l). A backslash then escapes a quote in the later part too, although that part has no E.
+func escapeString(text string) int {
+	end := 1 + quoted(text[1:], true)
+	for {
+		next := end + spaceAndLineComments(text[end:])
+		if !strings.HasPrefix(text[next:], "'") || !strings.ContainsAny(text[end:next], "\n\r") {
+			return end
+		}
+		end = next + quoted(text[next:], true)
+	}
+}
+
+// spaceAndLineComments returns the length of the white space and -- comments with which text starts.
+func spaceAndLineComments(text string) int {
+	rest := text
+	for {
+		rest = strings.TrimLeft(rest, " \t\n\r\f\v")
+		if !strings.HasPrefix(rest, "--") {
+			return len(text) - len(rest)
+		}
+		rest = rest[lineComment(rest):]
+	}
+}
+
+// lineComment returns the length of PostgreSQL's -- comment, without the line break.
+func lineComment(text string) int {
+	return span(text, func(c byte) bool { return c != '\n' && c != '\r' })
 }
 
 func nestedComment(text string) int {

@@ -169,7 +169,7 @@ func (s *Scope) waitsFor(ctx context.Context, backend int64, open *stream) bool 
 	ctx, cancel := context.WithTimeout(ctx, guessTime)
 	defer cancel()
 	if backend != 0 && open.backend != 0 {
-		if count, err := s.ask(ctx, fmt.Sprintf(blockedBy, backend, open.backend)); err == nil {
+		if count, err := s.queryNumber(ctx, fmt.Sprintf(blockedBy, backend, open.backend)); err == nil {
 			return count > 0
 		}
 	}
@@ -177,7 +177,8 @@ func (s *Scope) waitsFor(ctx context.Context, backend int64, open *stream) bool 
 	return open.locking
 }
 
-func (s *Scope) ask(ctx context.Context, query string) (int64, error) {
+// queryNumber runs a query in a separate transaction, and returns the number that it yields.
+func (s *Scope) queryNumber(ctx context.Context, query string) (int64, error) {
 	tx, err := s.config.Begin(ctx)
 	if err != nil {
 		return 0, err

@@ -33,7 +33,7 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 // So a node that hangs or is slow gets few, and a dead dial delays no other. But if many requests do need
 // a connection, as to a distant leader, the number grows.
 type dialPacer struct {
-	most int // in one round
+	maxPerRound int // the upper limit on the dials of one round
 
 	mu       sync.Mutex // guards what follows
 	roundEnd time.Time
@@ -41,12 +41,12 @@ type dialPacer struct {
 	ended    int // in this round
 }
 
-// pace lets at most so many dials start in a round. It returns nil for nil.
-func pace(dial dialFunc, most int) dialFunc {
+// pace wraps dial with a dialPacer that starts at most maxPerRound dials in a round. It returns nil if dial is nil.
+func pace(dial dialFunc, maxPerRound int) dialFunc {
 	if dial == nil {
 		return nil
 	}
-	p := &dialPacer{most: most}
+	p := &dialPacer{maxPerRound: maxPerRound}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		waiting, known := ctx.Value(waitingKey{}).(*atomic.Bool)
 		for !known || waiting.Load() {
@@ -73,7 +73,7 @@ func (p *dialPacer) start() time.Duration {
 	if !now.Before(p.roundEnd) {
 		p.allowed = firstDials
 		if now.Sub(p.roundEnd) < quietAfter {
-			p.allowed = min(firstDials+2*p.ended, p.most)
+			p.allowed = min(firstDials+2*p.ended, p.maxPerRound)
 		}
 		p.ended = 0
 		p.roundEnd = now.Add(dialRound)

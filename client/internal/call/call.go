@@ -83,7 +83,9 @@ type call struct {
 	lane   wire.Lane // of key, unless that is the application's
 	hedge  hedge
 	queued bool // it has waited for so long that it surely has a place in the queue
-	trying bool // it asks without waiting, for the request's OnQueue
+	// tryWithoutWait is set while an acquire first asks without waiting, to learn whether it must queue. It does so
+	// only if the application has set Request.OnQueue, a callback that runs before the acquire joins the queue.
+	tryWithoutWait bool
 
 	sendOnce bool // it is a clean-up whose context has ended
 }
@@ -98,8 +100,9 @@ func (c *Caller) Do(ctx context.Context, req *Request, document any) (Answer, er
 	if err == nil {
 		answer.copyTo(document)
 	}
-	// A Failure shows its key, for a retry or a cancel. The lane's next key would void that one.
-	if _, keyShown := err.(*Failure); !keyShown {
+	// Reuse the lane, unless the call ended in a Failure. A Failure gives its idempotency key to the application, for a
+	// retry or a cancel, and the lane's next idempotency key would invalidate it.
+	if _, keyExposed := err.(*Failure); !keyExposed {
 		c.Keys.ReturnLane(call.lane)
 	}
 	return answer, err
@@ -108,7 +111,7 @@ func (c *Caller) Do(ctx context.Context, req *Request, document any) (Answer, er
 func (c *call) run(ctx context.Context) (Answer, error) {
 	c.loop.ReadOnly = c.req.ReadOnly
 	c.loop.Check = c.req.Check
-	c.trying = c.req.OnQueue != nil
+	c.tryWithoutWait = c.req.OnQueue != nil
 	switch {
 	case c.req.ReadOnly:
 	case c.req.Key != "":
@@ -123,7 +126,7 @@ func (c *call) run(ctx context.Context) (Answer, error) {
 	err := c.Retry(ctx, &c.loop, func(node *endpoints.Endpoint) retry.Result {
 		last = c.attempt(ctx, node)
 		reviewed := c.review(ctx, last.Result)
-		if c.wasLast(reviewed) {
+		if c.isLastAttempt(reviewed) { // only ever true with sendOnce
 			reviewed.Next = retry.Never
 		}
 		return reviewed
@@ -141,8 +144,8 @@ func (c *call) run(ctx context.Context) (Answer, error) {
 func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
 	// A retry does not use the stream, which may be what has failed.
 	if c.loop.Attempts == 1 && !c.Config.CustomTransport && !node.HTTP.Wrapped() && c.req.fitsStream() {
-		r, taken := c.sendOnStream(ctx, node)
-		if taken {
+		r, usedStream := c.sendOnStream(ctx, node)
+		if usedStream {
 			return r
 		}
 	}
@@ -163,15 +166,16 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 	if r.Verdict == retry.Unknown && r.Next != retry.AtOnce && c.req.isAcquire() {
 		c.req.Stretch.After(r.Err)
 	}
-	refusal, ok := r.Err.(*Refusal)
-	if ok && c.trying && refusal.wouldQueue() && c.loop.Elapsed() < c.req.Wait {
-		c.trying = false
+	refusal, isRefusal := r.Err.(*Refusal)
+	// The try without waiting found the lease taken. Notify the application, and ask again, now with the wait.
+	if isRefusal && c.tryWithoutWait && refusal.wouldQueue() && c.loop.Elapsed() < c.req.Wait {
+		c.tryWithoutWait = false
 		c.req.OnQueue()
 		c.useLane(ctx, c.lane) // the last key would get the same refusal again
 		r.Next = retry.AtOnce
 		return r
 	}
-	if !ok || r.Verdict != retry.Rejected {
+	if !isRefusal || r.Verdict != retry.Rejected {
 		return r
 	}
 	if c.req.Wait > Forever/2 {
@@ -181,8 +185,9 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 	case c.queued && refusal.busy(): // the waiter's previous request may still count against a limit
 		r.Verdict = retry.Unavailable
 	case refusal.Code == wire.CodeKeyExpired && c.loop.Outcome == retry.NotApplied:
-		replace := c.Keys.Expired(c.lane, c.key)
-		if replace {
+		// A new lane helps unless the refused idempotency key had no expiry, and was the first of its lane.
+		newLaneHelps := c.Keys.Expired(c.lane, c.key)
+		if newLaneHelps {
 			c.useLane(ctx, wire.Lane{})
 			r.Next = retry.AtOnce
 		}

@@ -15,10 +15,15 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// decode reads a body into a new document of the type that like points to, since attempts may overlap.
-// An error says that the body is not a node's. Headers can't tell that, because a proxy may strip them.
-func decode(body []byte, like any) (any, error) {
-	document := reflect.New(reflect.TypeOf(like).Elem()).Interface()
+// This file decodes the JSON body (the "document") of a 200, and checks that it comes from a fencepost node. A proxy or
+// another server may also answer 200, with a web page or unrelated JSON, which must not count as a success. The check
+// looks at the body's fields and not at headers, because a proxy may strip our headers.
+
+// decode decodes body into a new value of the type that prototype points to, and returns a pointer to that value. It
+// does not write to prototype, because several attempts of a call may run concurrently. An error means that the body is
+// not from a node.
+func decode(body []byte, prototype any) (any, error) {
+	document := reflect.New(reflect.TypeOf(prototype).Elem()).Interface()
 	if err := flatjson.Unmarshal(body, document); err != nil {
 		return nil, err
 	}
@@ -95,23 +100,25 @@ func isAbridged(document any, body []byte) bool {
 	if grant, ok := document.(*wire.Acquired); ok && grant.Token == 0 {
 		return false
 	}
-	kind := reflect.TypeOf(document).Elem()
+	docType := reflect.TypeOf(document).Elem()
 	if put, ok := document.(*wire.Put); ok && put.Version > 0 {
-		kind = reflect.TypeFor[wire.Key]() // a fake may answer a put as it answers a get
+		docType = reflect.TypeFor[wire.Key]() // a fake may answer a put as it answers a get
 	}
-	own := 0
-	for field := range kind.Fields() {
+	knownFields := 0 // how many of the body's fields the document's type has
+	for field := range docType.Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		if fields[name] != nil {
-			own++
+			knownFields++
 		}
 	}
-	if own == len(fields) {
-		return own > 1 || own == 1 && fields["name"] == nil
+	// The first form: all fields are known. There must be at least one, and "name" alone is not enough.
+	if knownFields == len(fields) {
+		return knownFields > 1 || knownFields == 1 && fields["name"] == nil
 	}
-	uncommon := []string{"cancelled", "expires_in_ms", "leases", "released", "restored", "ttl_ms", "watermark"}
+	// The second form: the body also has unknown fields.
+	typicalNames := []string{"cancelled", "expires_in_ms", "leases", "released", "restored", "ttl_ms", "watermark"}
 	isPresent := func(name string) bool { return fields[name] != nil && fields[name][0] != '"' } // none of them is a text
-	return own > 0 && slices.ContainsFunc(uncommon, isPresent)
+	return knownFields > 0 && slices.ContainsFunc(typicalNames, isPresent)
 }
 
 // hasFields reports whether a JSON object has all the fields. It parses the body again, so frequent answers avoid it.
@@ -128,9 +135,10 @@ func hasFields(body []byte, names ...string) bool {
 	return true
 }
 
-// foreign judges a 200 that is not a node's, and moves on from its endpoint. A proxy may have passed
-// the request on, so the outcome of a change is unknown. The error does not quote the body, which may show our credentials.
-func (c *Caller) foreign(node *endpoints.Endpoint, resp *http.Response, why error) result {
+// foreignAnswer handles a 200 that is not from a node: it marks the endpoint as failed, and returns the verdict
+// Unknown, because a proxy may have forwarded the request. The error does not quote the body, which may echo our
+// credentials. In its text, "not the API's" means "not from a fencepost node".
+func (c *Caller) foreignAnswer(node *endpoints.Endpoint, resp *http.Response, why error) result {
 	c.Nodes.MarkFailed(node, "")
 	return failed(retry.Unknown, true, fmt.Errorf("answer is not the API's (%v): status 200 from %s", why, otherSender(node, resp)))
 }

@@ -22,7 +22,7 @@ type hedge struct {
 }
 
 type hedgedResult struct {
-	of *attempt
+	from *attempt
 	result
 }
 
@@ -70,11 +70,12 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 	for {
 		select {
 		case r := <-c.hedge.results:
-			if r.of == a && overdue != nil && errors.Is(r.Err, context.Canceled) {
+			// If a was cancelled below for being overdue, report the timeout, not the cancellation.
+			if r.from == a && overdue != nil && errors.Is(r.Err, context.Canceled) {
 				r.Err = overdue
 			}
 			inconclusive := r.Verdict == retry.Unavailable || r.Verdict == retry.Unknown
-			if r.of == a || !inconclusive {
+			if r.from == a || !inconclusive {
 				return r.result
 			}
 		case <-timer.C:

@@ -23,27 +23,29 @@ func Abandoned() context.Context {
 
 // runOrCleanUp is run, except that a clean-up whose context has ended is still sent once.
 func (c *call) runOrCleanUp(ctx context.Context) (Answer, error) {
-	if !c.req.Cleanup || !hasEnded(ctx) || errors.Is(context.Cause(ctx), errAbandoned) {
+	if !c.req.Cleanup || !isDone(ctx) || errors.Is(context.Cause(ctx), errAbandoned) {
 		return c.run(ctx)
 	}
-	short, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastAttemptTimeout)
+	shortCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastAttemptTimeout)
 	defer cancel()
 	c.sendOnce = true
 	c.req.NoLateAnswer = true
-	answer, err := c.run(short)
+	answer, err := c.run(shortCtx)
 	if failure, ok := err.(*Failure); ok {
 		failure.Reason.Cause = ctx.Err()
 	}
 	return answer, err
 }
 
-// hasEnded also sees a deadline whose timer has not fired yet.
-func hasEnded(ctx context.Context) bool {
+// isDone reports whether ctx is done, or its deadline has passed although its timer has not fired yet.
+func isDone(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() != nil || ok && time.Until(deadline) <= 0
 }
 
-// wasLast reports whether an attempt ends a call that is sent once. A node that takes no connection does not count.
-func (c *call) wasLast(r retry.Result) bool {
+// isLastAttempt reports whether a call with sendOnce must stop after the attempt with result r. It must stop if the
+// retry loop would otherwise pause and retry (AfterBackoff), and either the request was sent, or no node is left to
+// try. Spare is the number of configured endpoints minus one.
+func (c *call) isLastAttempt(r retry.Result) bool {
 	return c.sendOnce && r.Next == retry.AfterBackoff && (r.Sent || c.loop.Attempts > c.Nodes.Spare())
 }

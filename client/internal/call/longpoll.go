@@ -26,7 +26,7 @@ const (
 // newWaitAttempt returns an attempt that asks for what is left of the wait.
 func (c *call) newWaitAttempt(node *endpoints.Endpoint) (*attempt, error) {
 	left := max(0, c.req.Wait-c.loop.Elapsed())
-	if c.trying {
+	if c.tryWithoutWait { // the call first asks without waiting, to learn whether it must queue
 		left = 0
 	}
 	a := c.newAttempt(node)
@@ -52,8 +52,8 @@ func (c *call) longPoll(ctx context.Context, node *endpoints.Endpoint) result {
 	if err != nil {
 		return failed(retry.Rejected, false, err)
 	}
-	followsToken := c.Credentials.HasTokenFile() && !c.Config.NoRetry
-	if !a.partOfWait && !followsToken {
+	tokenMayChange := c.Credentials.HasTokenFile() && !c.Config.NoRetry
+	if !a.partOfWait && !tokenMayChange { // one request is enough
 		return c.sendPlain(ctx, a)
 	}
 
@@ -61,7 +61,7 @@ func (c *call) longPoll(ctx context.Context, node *endpoints.Endpoint) result {
 	defer polls.close()
 	polls.start(ctx, a)
 	var checkToken <-chan time.Time
-	if followsToken {
+	if tokenMayChange {
 		checkToken = time.Tick(credentials.RereadEvery)
 	}
 	for {

@@ -43,9 +43,9 @@ type prober struct {
 	running  sync.WaitGroup
 }
 
-// probe checks that a node is alive while a request is open that is silent by design. It calls giveUp when
-// two probes in a row get no response at all. The caller must call stop when the request has ended.
-func (c *Caller) probe(a *attempt, giveUp context.CancelCauseFunc) (stop func()) {
+// probe makes sure that the attempt's node is probed while the request is open. If maxMissedProbes probes in a row get
+// no response at all, the prober calls cancelRequest. The caller must call stop when the request has ended.
+func (c *Caller) probe(a *attempt, cancelRequest context.CancelCauseFunc) (stop func()) {
 	target := probeTarget{a.node, a.probeTimeout}
 	c.probers.mu.Lock()
 	defer c.probers.mu.Unlock()
@@ -53,7 +53,7 @@ func (c *Caller) probe(a *attempt, giveUp context.CancelCauseFunc) (stop func())
 	if p == nil {
 		p = c.startProber(target)
 	}
-	p.requests[a] = giveUp
+	p.requests[a] = cancelRequest
 	return func() {
 		last := c.probers.leave(target, p, a)
 		if last {
@@ -82,7 +82,8 @@ func (c *Caller) startProber(target probeTarget) *prober {
 	p.start = time.AfterFunc(probeEvery, func() {
 		defer p.running.Done()
 		c.probeUntilSilent(ctx, target)
-		c.probers.giveUp(target, p)
+		// Either the node hangs, or the prober was stopped. In the second case, no requests are left to cancel.
+		c.probers.cancelRequests(target, p)
 	})
 	return p
 }
@@ -128,8 +129,9 @@ func (ps *probers) leave(target probeTarget, p *prober, a *attempt) (last bool) 
 	return true
 }
 
-// giveUp ends the requests of a prober that has stopped. Cancelling calls nobody, it only wakes.
-func (ps *probers) giveUp(target probeTarget, p *prober) {
+// cancelRequests unregisters a prober that has stopped, and cancels its remaining requests. That is safe under the
+// mutex, because cancelling a context only wakes other goroutines.
+func (ps *probers) cancelRequests(target probeTarget, p *prober) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	ps.forget(target, p)

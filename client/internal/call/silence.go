@@ -17,7 +17,7 @@ func (a *attempt) answerTime() time.Duration {
 // markSilent knows which connections to keep. The caller stops the timer when the attempt has ended.
 func (c *Caller) checkNetworkIfSilent(a *attempt) *time.Timer {
 	return time.AfterFunc(a.answerTime()/2, func() {
-		if a.suspect.Load() {
+		if a.connSuspect.Load() {
 			c.Nodes.CheckNetwork(a.node, a.answerTime())
 		}
 	})
@@ -27,7 +27,8 @@ func (c *Caller) checkNetworkIfSilent(a *attempt) *time.Timer {
 // silent, say nothing about other connections. So only silence on an older connection closes any, and only once.
 func (c *Caller) markSilent(a *attempt) {
 	c.Nodes.MarkSilent(a.node)
-	if a.suspect.Swap(false) || c.Config.CustomTransport {
+	// Clearing the flag keeps a second markSilent for the same attempt from closing connections again.
+	if a.connSuspect.Swap(false) || c.Config.CustomTransport {
 		c.Nodes.CloseSuspects(a.node, a.answerTime())
 	}
 }

@@ -51,11 +51,11 @@ func (f Format) matches(resp *http.Response) (bool, error) {
 // Open makes one attempt at a GET whose response has no limit in size or time. Only its start must arrive
 // within timeout. The response is nil unless the verdict is Answered; then the caller must close its body.
 func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string, header http.Header, format Format, timeout time.Duration) (*http.Response, retry.Result) {
-	open, cancel := context.WithCancel(ctx)
+	reqCtx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(timeout, cancel)
 	defer timer.Stop()
 	a := &attempt{node: node, timeout: timeout, waits: true}
-	req, err := node.HTTP.NewRequest(a.trace(open), http.MethodGet, node.URL+path, nil)
+	req, err := node.HTTP.NewRequest(a.trace(reqCtx), http.MethodGet, node.URL+path, nil)
 	if err != nil {
 		cancel()
 		return nil, retry.Result{Verdict: retry.Rejected, Err: err}
@@ -64,20 +64,20 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 
 	resp, err := a.pool().Send(req)
 	var refusal *Refusal
-	var ours bool
+	var fromNode bool
 	switch {
 	case err != nil:
 	case resp.StatusCode != http.StatusOK:
 		refusal, err = readTransferRefusal(node, resp)
 	default:
-		ours, err = format.matches(resp)
+		fromNode, err = format.matches(resp)
 		if err != nil {
 			resp.Body.Close()
 			err = fmt.Errorf("read answer of %s: %w", node.URL, err)
 		}
 	}
 	inTime := timer.Stop()
-	if err == nil && ours && inTime {
+	if err == nil && fromNode && inTime {
 		c.Nodes.MarkAnswered(node, "")
 		resp.Body = &cancelOnClose{resp.Body, cancel}
 		return resp, retry.Result{Verdict: retry.Answered}
@@ -94,8 +94,8 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	}
 	if err == nil {
 		resp.Body.Close()
-		if !ours {
-			return nil, c.foreign(node, resp, errors.New("it is not "+format.name)).Result
+		if !fromNode {
+			return nil, c.foreignAnswer(node, resp, errors.New("it is not "+format.name)).Result
 		}
 	}
 	if !inTime {
@@ -104,7 +104,7 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 			err = fmt.Errorf("through %s: %w", proxy, err)
 		}
 	}
-	return nil, c.noResponse(ctx, a, open.Err(), err).Result
+	return nil, c.noResponse(ctx, a, reqCtx.Err(), err).Result
 }
 
 // cancelOnClose is a body whose request ends with it.
@@ -177,11 +177,11 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 		return nil, retry.Result{Verdict: retry.Rejected, Err: err}
 	}
 	defer file.Close()
-	open, cancel := context.WithCancelCause(ctx)
+	reqCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	a := &attempt{node: node}
 	body := &countingReader{r: file}
-	req, err := node.HTTP.NewRequest(a.trace(open), http.MethodPost, node.URL+upload.Path, io.NopCloser(body))
+	req, err := node.HTTP.NewRequest(a.trace(reqCtx), http.MethodPost, node.URL+upload.Path, io.NopCloser(body))
 	if err != nil {
 		return nil, retry.Result{Verdict: retry.Rejected, Err: err}
 	}
@@ -189,7 +189,7 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 	req.Header.Set("Content-Type", wire.ContentTypeBackup)
 	req.Header.Set(wire.HeaderIdempotencyKey, upload.Key)
 
-	stop := c.watchUpload(open, node, body, func() { cancel(errors.New("the node no longer answers")) })
+	stop := c.watchUpload(reqCtx, node, body, func() { cancel(errors.New("the node no longer answers")) })
 	defer stop()
 	resp, err := node.HTTP.Send(req)
 	if err == nil && resp.StatusCode == http.StatusOK {
@@ -206,17 +206,20 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 			return nil, r
 		}
 	}
-	r := c.noResponse(ctx, a, open.Err(), err).Result
+	r := c.noResponse(ctx, a, reqCtx.Err(), err).Result
 	cancel(nil)
-	if body.count.Load() < upload.Size && !a.doubt.Load() { // nobody restores half a backup
+	// A node never restores an incomplete backup. So if only a part was sent, nothing was applied. That is not certain
+	// if the application's middleware has interfered with the request, as by resending it.
+	if body.count.Load() < upload.Size && !a.wrapperInterfered.Load() {
 		r.Verdict = retry.Unavailable
 	}
 	return nil, r
 }
 
-// watchUpload calls giveUp once the node has neither taken bytes nor answered a probe for as long as
-// the patience. A proxy that is draining refuses probes, and still serves the upload.
-func (c *Caller) watchUpload(ctx context.Context, node *endpoints.Endpoint, body *countingReader, giveUp func()) (stop func()) {
+// watchUpload starts a goroutine that calls cancelUpload once the node has neither read bytes of the body nor answered
+// a probe for as long as the patience. Probes alone are not enough: a proxy that is draining refuses them, but still
+// serves the upload. The caller must call stop when the upload has ended.
+func (c *Caller) watchUpload(ctx context.Context, node *endpoints.Endpoint, body *countingReader, cancelUpload func()) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	limit := max(c.Config.Patience, maxMissedProbes*minProbeTimeout)
 	var watching sync.WaitGroup
@@ -224,7 +227,7 @@ func (c *Caller) watchUpload(ctx context.Context, node *endpoints.Endpoint, body
 		ticker := time.NewTicker(probeEvery)
 		defer ticker.Stop()
 		var sent int64
-		for alive := time.Now(); time.Since(alive) < limit; {
+		for lastAlive := time.Now(); time.Since(lastAlive) < limit; {
 			select {
 			case <-ctx.Done():
 				return
@@ -233,11 +236,11 @@ func (c *Caller) watchUpload(ctx context.Context, node *endpoints.Endpoint, body
 			_, err := node.Ping(ctx, "/livez", limit/maxMissedProbes)
 			sentNow := body.count.Load()
 			if err == nil || sentNow > sent {
-				alive = time.Now()
+				lastAlive = time.Now()
 			}
 			sent = sentNow
 		}
-		giveUp()
+		cancelUpload()
 	})
 	return func() {
 		cancel()
@@ -254,7 +257,7 @@ func (c *Caller) readRestored(node *endpoints.Endpoint, resp *http.Response) (*w
 	}
 	restored, err := decode(body, new(wire.Restored))
 	if err != nil {
-		return nil, c.foreign(node, resp, err).Result
+		return nil, c.foreignAnswer(node, resp, err).Result
 	}
 	c.Nodes.MarkAnswered(node, resp.Header.Get(wire.HeaderLeader))
 	return restored.(*wire.Restored), retry.Result{Verdict: retry.Answered}

@@ -17,9 +17,9 @@ const maxFileBytes = 4 << 20
 
 // file is a file that is read again and again, by one goroutine at a time.
 type file struct {
-	path    string // absolute; "": none
-	content []byte // of the last read
-	once    bool   // it is a pipe or a device, which has nothing more to give
+	path     string // absolute; "": none
+	content  []byte // of the last read
+	readOnce bool   // the file is a pipe or a device, so it is read once, and content is reused
 
 	err      error // why its content is not in use
 	failedAt time.Time
@@ -29,9 +29,11 @@ type file struct {
 // newFile makes a path independent of the working directory. It neither follows links nor
 // resolves "..": the links may be what changes.
 func newFile(path string) (f file, err error) {
-	_, missing := os.Lstat(path)
+	_, statErr := os.Lstat(path)
 	switch {
-	case missing != nil && (strings.HasPrefix(path, "fp_") || strings.Contains(path, "-----BEGIN")):
+	// A secret that was passed as a path by mistake must not appear in an error. The auth tokens that fencepost
+	// generates begin with "fp_".
+	case statErr != nil && (strings.HasPrefix(path, "fp_") || strings.Contains(path, "-----BEGIN")):
 		return f, errors.New("a token or PEM text was given in place of the path of a file")
 	case path == "" || filepath.IsAbs(path):
 	case runtime.GOOS == "windows":
@@ -46,7 +48,7 @@ func newFile(path string) (f file, err error) {
 
 // read returns the content, without a byte order mark.
 func (f *file) read() ([]byte, error) {
-	if f.once {
+	if f.readOnce {
 		return f.content, nil
 	}
 	r, err := os.Open(f.path)
@@ -66,13 +68,14 @@ func (f *file) read() ([]byte, error) {
 		return nil, fmt.Errorf("%s is too large: it has %s bytes, and the limit is %d", f.path, size, maxFileBytes)
 	}
 	info, err := r.Stat()
-	f.once = f.content == nil && err == nil && !info.Mode().IsRegular()
+	// If this is the first read, and the file is a pipe or a device, never read it again.
+	f.readOnce = f.content == nil && err == nil && !info.Mode().IsRegular()
 	f.content = bytes.TrimPrefix(content, []byte("\ufeff"))
 	return f.content, nil
 }
 
-// note keeps the result of an attempt to use the file.
-func (f *file) note(err error) {
+// recordResult stores the result of an attempt to load the file. err is nil after a success.
+func (f *file) recordResult(err error) {
 	if f.err == nil {
 		f.failedAt = time.Now()
 		f.logged = false

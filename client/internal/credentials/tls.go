@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"fencepost/internal/keyfile"
 )
 
 // tlsFiles makes a tls.Config of the last good CA file, and the last good pair of certificate and key.
@@ -41,11 +43,11 @@ func openTLSFiles(config Config) (*tlsFiles, error) {
 }
 
 func (t *tlsFiles) reload() error {
-	roots, pair := t.roots, t.pair
-	t.ca.note(t.reloadRoots())
-	t.cert.note(t.reloadPair())
+	oldRoots, oldPair := t.roots, t.pair
+	t.ca.recordResult(t.reloadRoots()) // stores the error, or nil, in t.ca.err
+	t.cert.recordResult(t.reloadPair())
 	err := cmp.Or(t.ca.err, t.cert.err)
-	if roots == t.roots && pair == t.pair {
+	if oldRoots == t.roots && oldPair == t.pair {
 		return err
 	}
 	conf := cmp.Or(t.base, new(tls.Config)).Clone()
@@ -69,7 +71,8 @@ func (t *tlsFiles) reloadRoots() error {
 		return fmt.Errorf("CA file: %w", err)
 	case t.roots != nil && bytes.Equal(text, t.caPEM):
 		return nil
-	case t.roots != nil && cutOff(text):
+	// On a reread, the file may be half written. Keep the previous CAs then.
+	case t.roots != nil && isTruncated(text):
 		return fmt.Errorf("CA file %s ends in the middle of a certificate", t.ca.path)
 	}
 	roots := x509.NewCertPool()
@@ -94,12 +97,13 @@ func (t *tlsFiles) reloadPair() error {
 		return fmt.Errorf("key file: %w", err)
 	case t.pair != nil && bytes.Equal(cert, t.certPEM) && bytes.Equal(key, t.keyPEM):
 		return nil
-	case t.pair != nil && cutOff(cert):
+	case t.pair != nil && isTruncated(cert):
 		return fmt.Errorf("certificate file %s ends in the middle of a certificate", t.cert.path)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return fmt.Errorf("certificate %s with key %s: %w", t.cert.path, t.key.path, err)
+		// CheckUnencrypted returns a clearer error if the private key is protected by a passphrase, and otherwise nil.
+		return fmt.Errorf("certificate %s with key %s: %w", t.cert.path, t.key.path, cmp.Or(keyfile.CheckUnencrypted(key), err))
 	}
 	if t.pair != nil && validNow(t.pair.Leaf) && !validNow(pair.Leaf) {
 		return fmt.Errorf("certificate %s has expired, or is not valid yet", t.cert.path)
@@ -108,8 +112,9 @@ func (t *tlsFiles) reloadPair() error {
 	return nil
 }
 
-// cutOff says that the last PEM block has no end. The blocks before it would pass for the whole file.
-func cutOff(text []byte) bool {
+// isTruncated reports whether the last PEM block in text is incomplete, as in a file that is still being written. The
+// parsers would ignore that block, and accept the blocks before it as the whole file.
+func isTruncated(text []byte) bool {
 	for {
 		block, rest := pem.Decode(text)
 		if block == nil {

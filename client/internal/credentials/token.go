@@ -45,7 +45,7 @@ func openTokenFile(path string) (*tokenFile, error) {
 
 func (t *tokenFile) reload() error {
 	token, err := t.read()
-	t.file.note(err)
+	t.file.recordResult(err)
 	if err != nil {
 		return err
 	}

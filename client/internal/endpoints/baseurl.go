@@ -6,18 +6,19 @@ import (
 	"net/url"
 	"path"
 	"strings"
+
+	"fencepost/internal/endpointlist"
 )
 
-// Parse turns endpoints, as people type them, into base URLs. Its errors repeat neither a password nor a query.
-func Parse(endpoints []string) (bases []string, err error) {
-	all := strings.Join(endpoints, ",")
-	if strings.Contains(all, "@") {
+// Parse turns endpoints as users type them, perhaps without a scheme, into base URLs, to which the API's paths are
+// appended. Its errors never quote a password or a query, which may be secret.
+func Parse(endpoints []string, hasTLSSettings bool) (bases []string, err error) {
+	// An "@" marks a user or password. Check for it first, because later errors quote the endpoint.
+	if strings.Contains(strings.Join(endpoints, ","), "@") {
 		return nil, errors.New("an endpoint must not have a user or password; use a bearer token")
 	}
-	for e := range strings.SplitSeq(all, ",") {
-		if e = strings.TrimSpace(e); e == "" {
-			continue
-		}
+	// WithSchemes adds a missing scheme: https if there are TLS settings or another endpoint has https, otherwise http.
+	for _, e := range endpointlist.WithSchemes(endpoints, hasTLSSettings) {
 		base, err := baseURL(e)
 		if err != nil {
 			return nil, err
@@ -34,11 +35,7 @@ func baseURL(endpoint string) (string, error) {
 	if i := strings.IndexAny(endpoint, "?#"); i >= 0 {
 		return "", fmt.Errorf("endpoint %q must not have a query or fragment", endpoint[:i])
 	}
-	withScheme := endpoint
-	if !strings.Contains(endpoint, "://") {
-		withScheme = "http://" + endpoint
-	}
-	u, err := url.Parse(withScheme)
+	u, err := url.Parse(endpoint)
 	if err != nil {
 		return "", fmt.Errorf("endpoint %q: %w", endpoint, err)
 	}

@@ -28,8 +28,8 @@ const (
 
 // resolver looks names up in the background, and keeps the last good addresses of each.
 type resolver struct {
-	tasks *background.Group
-	found func(name string, addrs []string) // called after each successful lookup
+	tasks      *background.Group
+	onResolved func(name string, addrs []string) // called after each successful lookup
 
 	mu      sync.Mutex // guards records, and each of them
 	records map[string]*record
@@ -56,11 +56,12 @@ func (r *resolver) state(name string) record {
 func (r *resolver) addresses(ctx context.Context, name string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupWait)
 	defer cancel()
-	open := r.refresh(name)
+	clientOpen := r.refresh(name) // false if the client is closed
 	rec := r.state(name)
 	switch {
 	case rec.addrs != nil:
-	case !open: // a closed client runs nothing in the background, but still makes calls
+	// A closed client can still make calls, but runs nothing in the background. So do the lookup in this goroutine.
+	case !clientOpen:
 		return lookUp(ctx, name)
 	case rec.running != nil:
 		select {
@@ -106,7 +107,7 @@ func (r *resolver) refresh(name string) bool {
 func (r *resolver) update(name string, rec *record) {
 	addrs, err := lookUp(r.tasks.Context(), name)
 	if err == nil {
-		r.found(name, addrs)
+		r.onResolved(name, addrs)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -126,7 +127,8 @@ func lookUp(ctx context.Context, name string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	results := make(chan record, maxNameServers)
-	ask := func(r *net.Resolver, final bool) {
+	// query asks one resolver. It sends a success to results, and a failure only if reportFailure is true.
+	query := func(r *net.Resolver, reportFailure bool) {
 		ips, err := r.LookupIPAddr(ctx, name)
 		found := record{err: err}
 		for _, ip := range ips[:min(len(ips), maxAddresses)] {
@@ -135,11 +137,11 @@ func lookUp(ctx context.Context, name string) ([]string, error) {
 		if err == nil && len(ips) == 0 {
 			found.err = &net.DNSError{Name: name, Err: "no address", IsNotFound: true}
 		}
-		if found.err == nil || final {
+		if found.err == nil || reportFailure {
 			results <- found
 		}
 	}
-	asking.Go(func() { ask(net.DefaultResolver, true) })
+	asking.Go(func() { query(net.DefaultResolver, true) })
 	tick := time.NewTicker(nextServerAfter)
 	defer tick.Stop()
 	for skip := 1; ; skip++ {
@@ -148,7 +150,7 @@ func lookUp(ctx context.Context, name string) ([]string, error) {
 			return found.addrs, found.err
 		case <-tick.C:
 			if skip < maxNameServers {
-				asking.Go(func() { ask(skippingServers(skip), false) })
+				asking.Go(func() { query(skippingServers(skip), false) })
 			}
 		}
 	}

@@ -80,7 +80,7 @@ func TestEachAddressIsAnEndpoint(t *testing.T) {
 // newTestSet returns a set whose requests go to the transport, unless that is nil.
 func newTestSet(t *testing.T, custom http.RoundTripper, urls ...string) *Set {
 	t.Helper()
-	bases, err := Parse(urls)
+	bases, err := Parse(urls, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,25 +7,30 @@ import (
 	"fencepost/client/internal/transport"
 )
 
-// Silence on a connection that has worked before has two causes. If the node is slow or hangs, the
-// connections to the other nodes are worth keeping. If a NAT or a firewall has forgotten the connection, it
-// has probably forgotten them all, and the next attempt needs a new one. A ping tells the two apart.
+// This file decides which idle connections to close when a request gets no answer on a connection that worked before.
+// There are two possible causes. If the node is slow or hangs, the connections to the other nodes are worth keeping. If
+// a NAT or a firewall has dropped the connection, it has probably dropped them all, and the next attempt needs a new
+// one. A network check tells the two apart: it pings another node on an existing connection.
+//
+// s.all lists the endpoints, and s.networkOKUntil is the time until which the last successful network check is valid.
 
-// checkLasts is for how many timeouts an answered ping counts, unless a call is answered first.
-// So the retries of one renewal need only one ping.
-const checkLasts = 4
+// checkValidTimeouts is how long a successful network check stays valid, as a multiple of the unanswered request's
+// timeout. So all retries of one renewal need only one ping. The check also stops being valid when a call is answered.
+const checkValidTimeouts = 4
 
 // CheckNetwork is for a request that has had no answer from e for half its timeout. It pings the next node
 // to which there is an idle connection, unless a recent check still counts.
 func (s *Set) CheckNetwork(e *Endpoint, timeout time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Now().Before(s.checkedUntil) || s.isPinging() {
+	if time.Now().Before(s.networkOKUntil) || s.isPinging() {
 		return
 	}
-	for _, other := range after(e, s.all) {
+	for _, other := range othersAfter(e, s.all) {
 		if other.HTTP.HasIdle() {
-			s.ping(transport.WithoutDial(s.tasks.Context()), other, checkLasts*timeout)
+			// WithoutDial forbids a new connection, which would say nothing about the old ones. If the ping is
+			// answered, it sets networkOKUntil to last for the given time.
+			s.ping(transport.WithoutDial(s.tasks.Context()), other, checkValidTimeouts*timeout)
 			return
 		}
 	}
@@ -37,7 +42,7 @@ func (s *Set) CloseSuspects(e *Endpoint, timeout time.Duration) {
 	suspects := []*Endpoint{e}
 	s.mu.Lock()
 	if !s.networkWorks(e, timeout) {
-		suspects = append(suspects, after(e, s.all)...)
+		suspects = append(suspects, othersAfter(e, s.all)...)
 	}
 	s.mu.Unlock()
 	for _, suspect := range suspects {
@@ -50,8 +55,9 @@ func (s *Set) CloseSuspects(e *Endpoint, timeout time.Duration) {
 // the timeout. An earlier answer may have passed the NAT just before it forgot. The caller holds the mutex.
 func (s *Set) networkWorks(e *Endpoint, timeout time.Duration) bool {
 	now := time.Now()
-	heard := func(other *Endpoint) bool { return other != e && now.Sub(other.heardAt) < timeout/2 }
-	return now.Before(s.checkedUntil) || slices.ContainsFunc(s.all, heard)
+	// heardAt is when the endpoint last answered a call or a ping.
+	answeredRecently := func(other *Endpoint) bool { return other != e && now.Sub(other.heardAt) < timeout/2 }
+	return now.Before(s.networkOKUntil) || slices.ContainsFunc(s.all, answeredRecently)
 }
 
 // isPinging needs the mutex.
@@ -59,8 +65,8 @@ func (s *Set) isPinging() bool {
 	return slices.ContainsFunc(s.all, func(e *Endpoint) bool { return e.pinging })
 }
 
-// after returns the endpoints of a list other than e, beginning with the one that follows it.
-func after(e *Endpoint, list []*Endpoint) []*Endpoint {
+// othersAfter returns the endpoints of list other than e. It begins with the one that follows e, and wraps around.
+func othersAfter(e *Endpoint, list []*Endpoint) []*Endpoint {
 	i := slices.Index(list, e)
 	if i < 0 {
 		return list

@@ -105,7 +105,7 @@ func (s *Set) spares() (list []*Endpoint) {
 	if len(candidates) == 1 || !s.isConfigured(s.current) {
 		candidates = s.all
 	}
-	for _, e := range after(s.current, candidates) {
+	for _, e := range othersAfter(s.current, candidates) {
 		if strings.HasPrefix(e.URL, "https:") && !e.gone && !e.unresolved() && e.HTTP.OwnsConnections() {
 			list = append(list, e)
 		}
@@ -113,9 +113,11 @@ func (s *Set) spares() (list []*Endpoint) {
 	return list[:min(len(list), maxWarm)]
 }
 
-// ping asks a node for /livez in the background. Any response shows for so long that the network works.
-// The caller holds the mutex.
-func (s *Set) ping(ctx context.Context, e *Endpoint, countsFor time.Duration) {
+// ping asks e for /livez in the background. The caller holds the mutex.
+//
+// If validFor is positive, the ping is a network check: a request to another node is getting no answer, and the client
+// wants to know whether the network works. After any response, the network counts as working for that duration.
+func (s *Set) ping(ctx context.Context, e *Endpoint, validFor time.Duration) {
 	e.postponePing()
 	answersBefore := s.answers
 	e.pinging = s.tasks.Start(func() {
@@ -129,9 +131,11 @@ func (s *Set) ping(ctx context.Context, e *Endpoint, countsFor time.Duration) {
 		if err == nil {
 			e.failedPings = 0
 			e.heardAt = time.Now()
-			if countsFor > 0 && s.answers == answersBefore { // a late answer must not count for the next call
-				s.checkedUntil = e.heardAt.Add(countsFor)
-				s.checkedLeader = resp.Header.Get(wire.HeaderLeader)
+			// If a call was answered meanwhile, the stall that caused this check is over. The late response must not
+			// count for a later stall.
+			if validFor > 0 && s.answers == answersBefore {
+				s.networkOKUntil = e.heardAt.Add(validFor)
+				s.pingedLeader = resp.Header.Get(wire.HeaderLeader) // a hint at where to go if the other node stays silent
 			}
 		}
 	})

@@ -62,11 +62,12 @@ func (c *Cursor) Read(r io.Reader, h Handler) error {
 	}
 	return readMessages(r, h.Line, func(m message) error {
 		h.Message()
-		return c.take(m, h.Event)
+		return c.handleMessage(m, h.Event)
 	})
 }
 
-func (c *Cursor) take(m message, deliver func(Event) bool) error {
+// handleMessage delivers the event in m, if it has one that is new, and advances the position.
+func (c *Cursor) handleMessage(m message, deliver func(Event) bool) error {
 	if m.event == wire.EventCompacted {
 		compacted := new(CompactedError)
 		if err := json.Unmarshal(m.data, &compacted.Compacted); err != nil {

@@ -21,9 +21,9 @@ const (
 // A member is a field of a struct, and the value that was read for it.
 type member struct {
 	field
-	text   []byte
-	number uint64
-	truth  bool
+	text    []byte
+	number  uint64
+	boolean bool
 }
 
 // Unmarshal has the effect of json.Unmarshal. document must point to a struct that has no UnmarshalJSON method.
@@ -74,7 +74,7 @@ func cutMember(data []byte, fields map[string]field) (m member, rest []byte, ok 
 	case reflect.Uint64:
 		m.number, rest, ok = cutNumber(rest)
 	case reflect.Bool:
-		m.truth, rest, ok = cutBool(rest)
+		m.boolean, rest, ok = cutBool(rest)
 	case reflect.Map:
 		rest, ok = bytes.CutPrefix(rest, []byte("{}"))
 	default:
@@ -109,7 +109,7 @@ func cutNumber(data []byte) (number uint64, rest []byte, ok bool) {
 	return number, data[digits:], digits > 0 && digits <= maxDigits && !leadingZero
 }
 
-func cutBool(data []byte) (truth bool, rest []byte, ok bool) {
+func cutBool(data []byte) (boolean bool, rest []byte, ok bool) {
 	rest, ok = bytes.CutPrefix(data, []byte("true"))
 	if ok {
 		return true, rest, true
@@ -130,7 +130,7 @@ func (m *member) store(target reflect.Value) {
 	case reflect.Uint64:
 		target.SetUint(m.number)
 	case reflect.Bool:
-		target.SetBool(m.truth)
+		target.SetBool(m.boolean)
 	case reflect.Map:
 		if target.IsNil() {
 			target.Set(reflect.MakeMap(target.Type()))

@@ -118,6 +118,10 @@ func (l *Loop) record(result Result) {
 	switch {
 	case result.Next == AtOnce: // its error is not worth reporting
 		l.last.Sent = l.last.Sent || result.Sent
+	// An earlier attempt found a node that doesn't speak TLS (NoTLS), and this one could not connect. Keep the earlier
+	// error, which tells the user what to fix. A node that is merely down must not hide it, although a lack of
+	// resources in this process (Local) may.
+	case l.last.NoTLS && !result.Sent && !result.Local:
 	case result.Sent || !l.last.Sent: // what a node said tells more than that another one is down
 		l.last = result
 	}
@@ -173,8 +177,9 @@ func (l *Loop) unreachable() bool {
 	return l.Elapsed() >= l.Limits.ConnectTimeout
 }
 
-func (l *Loop) pause(ctx context.Context, after Result) {
-	if (l.Urgent || !after.Sent) && l.skipped < l.Spare {
+// pause sleeps for the backoff after a failed attempt, unless Spare and Urgent allow an immediate retry.
+func (l *Loop) pause(ctx context.Context, failure Result) {
+	if (l.Urgent || !failure.Sent) && l.skipped < l.Spare {
 		l.skipped++
 		return
 	}

@@ -64,4 +64,6 @@ type Result struct {
 	Temporary bool
 	// Local says that this process lacked the means to send the attempt. A call that waits anyway waits for them, too.
 	Local bool
+	// NoTLS is true if the node answered a TLS handshake with unencrypted HTTP.
+	NoTLS bool
 }

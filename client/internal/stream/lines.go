@@ -10,44 +10,48 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// appendRequest writes a line of a stream. Its texts must be UTF-8. encoding/json takes several
-// times as long, and might change the bytes of the body.
-func appendRequest(b []byte, q *wire.StreamRequest) []byte {
-	b = strconv.AppendUint(append(b, `{"id":`...), q.ID, 10)
-	b = appendText(b, `,"op":`, q.Op)
-	b = appendText(b, `,"name":`, q.Name)
-	b = appendText(b, `,"idempotency_key":`, q.IdempotencyKey)
-	if q.Body != nil {
-		b = append(append(b, `,"body":`...), q.Body...)
+// This file encodes the requests of a stream and decodes its answers, each of which is one line of JSON. For speed, it
+// handles the common cases by hand.
+
+// appendRequest appends req to b as one line of JSON. The strings in req must be valid UTF-8. It does not use
+// encoding/json, which takes several times as long, and might change the bytes of req.Body.
+func appendRequest(b []byte, req *wire.StreamRequest) []byte {
+	b = strconv.AppendUint(append(b, `{"id":`...), req.ID, 10)
+	b = appendStringField(b, `,"op":`, req.Op)
+	b = appendStringField(b, `,"name":`, req.Name)
+	b = appendStringField(b, `,"idempotency_key":`, req.IdempotencyKey)
+	if req.Body != nil {
+		b = append(append(b, `,"body":`...), req.Body...)
 	}
-	if q.Token != 0 {
-		b = strconv.AppendUint(append(b, `,"token":`...), q.Token, 10)
+	if req.Token != 0 {
+		b = strconv.AppendUint(append(b, `,"token":`...), req.Token, 10)
 	}
-	if q.Guard != nil {
-		b = appendQuoted(append(b, `,"guard":`...), *q.Guard)
+	if req.Guard != nil {
+		b = appendQuoted(append(b, `,"guard":`...), *req.Guard)
 	}
-	if q.Lease != nil {
-		b = appendQuoted(append(b, `,"lease":`...), *q.Lease)
+	if req.Lease != nil {
+		b = appendQuoted(append(b, `,"lease":`...), *req.Lease)
 	}
-	if q.Open {
+	if req.Open {
 		b = append(b, `,"open":true`...)
 	}
-	if q.IfVersion != nil {
-		b = strconv.AppendUint(append(b, `,"if_version":`...), *q.IfVersion, 10)
+	if req.IfVersion != nil {
+		b = strconv.AppendUint(append(b, `,"if_version":`...), *req.IfVersion, 10)
 	}
-	b = appendText(b, `,"content_type":`, q.ContentType)
-	if len(q.Value) > 0 {
-		b = append(base64.StdEncoding.AppendEncode(append(b, `,"value_base64":"`...), q.Value), '"')
+	b = appendStringField(b, `,"content_type":`, req.ContentType)
+	if len(req.Value) > 0 {
+		b = append(base64.StdEncoding.AppendEncode(append(b, `,"value_base64":"`...), req.Value), '"')
 	}
 	return append(b, "}\n"...)
 }
 
-// appendText writes a field, unless it is empty.
-func appendText(b []byte, field, text string) []byte {
+// appendStringField appends prefix, such as `,"op":`, and then text as a JSON string. It appends nothing if text is
+// empty.
+func appendStringField(b []byte, prefix, text string) []byte {
 	if text == "" {
 		return b
 	}
-	return appendQuoted(append(b, field...), text)
+	return appendQuoted(append(b, prefix...), text)
 }
 
 func appendQuoted(b []byte, text string) []byte {
@@ -63,10 +67,11 @@ func appendQuoted(b []byte, text string) []byte {
 // parseAnswer reads a line of a stream. The result of a success is left for its caller to decode,
 // so that one goroutine doesn't do that for all.
 func parseAnswer(line []byte) (wire.StreamAnswer, error) {
-	id, rest, ok := cutNumber(line, `{"id":`)
-	index, rest, ok2 := cutNumber(rest, `,"index":`)
-	result, ok3 := bytes.CutPrefix(rest, []byte(`,"result":`))
-	if ok && ok2 && ok3 && id != 0 && bytes.HasSuffix(result, []byte("}}")) {
+	// The fast path is for a success in the exact form {"id":N,"index":N,"result":{...}}.
+	id, rest, hasID := cutNumber(line, `{"id":`)
+	index, rest, hasIndex := cutNumber(rest, `,"index":`)
+	result, hasResult := bytes.CutPrefix(rest, []byte(`,"result":`))
+	if hasID && hasIndex && hasResult && id != 0 && bytes.HasSuffix(result, []byte("}}")) {
 		return wire.StreamAnswer{ID: id, Index: index, Result: bytes.Clone(result[:len(result)-1])}, nil
 	}
 	var a wire.StreamAnswer

@@ -25,11 +25,11 @@ type Slot struct {
 	open        atomic.Pointer[opened] // nil: none
 	readsToSkip atomic.Int64
 
-	mu       sync.Mutex // guards what follows
-	since    time.Time
-	calls    int // without a stream, since then
-	opening  bool
-	upgrades retry.Schedule
+	mu          sync.Mutex // guards what follows
+	windowStart time.Time  // the start of the one-second window in which calls are counted
+	calls       int        // without a stream, since then
+	opening     bool
+	upgrades    retry.Schedule
 }
 
 type opened struct {
@@ -61,8 +61,8 @@ func (s *Slot) ClaimUpgrade() bool {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.Sub(s.since) > time.Second {
-		s.since = now
+	if now.Sub(s.windowStart) > time.Second {
+		s.windowStart = now
 		s.calls = 0
 	}
 	s.calls++
@@ -74,13 +74,13 @@ func (s *Slot) ClaimUpgrade() bool {
 }
 
 // Opened stores a stream, and the credentials that it was opened with. conn is nil if the upgrade has failed.
-func (s *Slot) Opened(conn *Conn, with credentials.Credentials) {
+func (s *Slot) Opened(conn *Conn, openedWith credentials.Credentials) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.opening = false
 	if conn != nil {
 		s.upgrades.Backoff.Reset()
-		s.open.Store(&opened{conn, with})
+		s.open.Store(&opened{conn, openedWith})
 	}
 }
 

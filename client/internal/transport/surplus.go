@@ -21,7 +21,7 @@ func CloseSurplus(pools []*Pool) {
 		open += p.usage.open.Load()
 	}
 	for _, p := range pools {
-		if !p.usage.takeTurn() {
+		if !p.usage.claimClose() {
 			continue
 		}
 		p.Waiting.CloseIdle()
@@ -36,17 +36,18 @@ type usage struct {
 	open     atomic.Int64 // connections, idle or not
 	requests atomic.Int64 // in Exchange
 
-	mu       sync.Mutex // guards lastTurn
-	lastTurn time.Time
+	mu        sync.Mutex // guards lastTurn
+	lastClose time.Time  // when CloseSurplus last acted on the pool
 }
 
-func (u *usage) takeTurn() bool {
+// claimClose reports whether CloseSurplus may act on the pool now, and if so records the time.
+func (u *usage) claimClose() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if time.Since(u.lastTurn) < closeSurplusEvery {
+	if time.Since(u.lastClose) < closeSurplusEvery {
 		return false
 	}
-	u.lastTurn = time.Now()
+	u.lastClose = time.Now()
 	return true
 }
 

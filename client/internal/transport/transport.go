@@ -85,7 +85,8 @@ func newSinglePool(config Config, dialer dialer, idle time.Duration, proxy func(
 		return p
 	}
 	p.proxy = proxy
-	own := config.Credentials.Transport(&http.Transport{
+	// Credentials.Transport makes the transport follow changes of the TLS files.
+	base := config.Credentials.Transport(&http.Transport{
 		Proxy:               proxy,
 		DialContext:         dialer.dial,
 		TLSClientConfig:     config.TLS,
@@ -94,7 +95,7 @@ func newSinglePool(config Config, dialer dialer, idle time.Duration, proxy func(
 		IdleConnTimeout:     idle,
 		DisableCompression:  true,
 	})
-	p.client.Transport = config.Wrapper.around(own)
+	p.client.Transport = config.Wrapper.around(base)
 	return p
 }
 
@@ -129,11 +130,13 @@ func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, er
 }
 
 func (d dialer) connect(ctx context.Context, network, address string) (net.Conn, error) {
-	bounded, timeout := clock.WithTimeout(ctx, dialTimeout)
+	// clock.WithTimeout is like context.WithTimeout, but allows extra time if this process was stalled.
+	dialCtx, timeout := clock.WithTimeout(ctx, dialTimeout)
 	defer timeout.Cancel(nil)
 	dialer := net.Dialer{KeepAlive: 15 * time.Second, Control: d.control}
-	conn, err := dialer.DialContext(bounded, network, address)
-	if failure, ok := err.(*net.OpError); ok && context.Cause(bounded) == context.DeadlineExceeded {
+	conn, err := dialer.DialContext(dialCtx, network, address)
+	// The dialer reports the timeout of clock.WithTimeout as a cancellation, so replace that error.
+	if failure, ok := err.(*net.OpError); ok && context.Cause(dialCtx) == context.DeadlineExceeded {
 		failure.Err = errDialTimeout
 	}
 	return conn, err
@@ -187,6 +190,9 @@ func (p *Pool) Send(req *http.Request) (*http.Response, error) {
 	p.config.Credentials.Observe(req, resp)
 	if failure, ok := errors.AsType[*url.Error](err); ok {
 		failure.URL = Abbreviate(failure.URL)
+		if errors.Is(err, http.ErrSchemeMismatch) {
+			err = fmt.Errorf("the server at %s does not speak TLS: to use it unencrypted, write its endpoint with http:// (%w)", req.URL.Host, failure.Err)
+		}
 		if proxy := p.Proxy(req); proxy != "" {
 			err = fmt.Errorf("through %s: %w", proxy, err)
 		}

@@ -17,9 +17,9 @@ var errNotOurRequest = errors.New("a transport wrapper can only pass on a reques
 
 // A Wrapper is the application's layer around the transports of all pools. It is safe for concurrent use.
 type Wrapper struct {
-	outer  http.RoundTripper
-	lastID atomic.Uint64
-	open   sync.Map // the *wrappedRequest for each headerRequest that is inside outer
+	outer    http.RoundTripper
+	lastID   atomic.Uint64
+	inFlight sync.Map // maps the id of each request that is inside the middleware to its *wrappedRequest
 }
 
 // NewWrapper calls each function once. The first one is the innermost. Without any, it returns nil.
@@ -67,8 +67,8 @@ func (t outerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	r := &wrappedRequest{base: t.base}
 	r.ctx = context.WithValue(req.Context(), r, true)
 	id := strconv.FormatUint(t.wrapper.lastID.Add(1), 10)
-	t.wrapper.open.Store(id, r)
-	defer t.wrapper.open.Delete(id)
+	t.wrapper.inFlight.Store(id, r)
+	defer t.wrapper.inFlight.Delete(id)
 	req = req.Clone(r.ctx)
 	req.Header.Set(headerRequest, id)
 
@@ -89,7 +89,7 @@ func (t outerTransport) CloseIdleConnections() {
 type innerTransport struct{ wrapper *Wrapper }
 
 func (t innerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	r, ok := t.wrapper.open.Load(req.Header.Get(headerRequest))
+	r, ok := t.wrapper.inFlight.Load(req.Header.Get(headerRequest))
 	if !ok {
 		return refuseToSend(req)
 	}
@@ -134,11 +134,13 @@ func (r *wrappedRequest) send(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// join returns a context that has the client's values, and ends with the client's context or the wrapper's.
-// So timeouts and the count of connections work even if the wrapper has replaced the context.
-func (r *wrappedRequest) join(wrappers context.Context) context.Context {
-	parent, other := wrappers, r.ctx
-	if wrappers.Value(r) == nil {
+// join returns a context that has the values of the client's context, and is done when either the client's context or
+// wrapperCtx is. So the client's timeouts and its httptrace hooks work even if the wrapper has replaced the context.
+func (r *wrappedRequest) join(wrapperCtx context.Context) context.Context {
+	// The result inherits its values from parent, which must be a context that has the client's values. other only
+	// contributes its cancellation.
+	parent, other := wrapperCtx, r.ctx
+	if wrapperCtx.Value(r) == nil { // wrapperCtx is not derived from the client's context, so it lacks the client's values
 		parent, other = other, parent
 	}
 	ctx, cancel := context.WithCancelCause(parent)

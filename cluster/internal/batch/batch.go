@@ -15,9 +15,9 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// renewalPatience is how long renewals wait for the entry before them. The cluster clock goes on
-// meanwhile, and a lease is renewed only if it has time left when its entry is stamped (P7).
-const renewalPatience = 100 * time.Millisecond
+// maxRenewalDelay is the longest that renewals wait for the previous entry. The cluster clock runs meanwhile, and a
+// lease is renewed only if it has time left when the leader stamps the renewal's entry with that clock (P7).
+const maxRenewalDelay = 100 * time.Millisecond
 
 // lingerTime is how long after the start of an entry the commands that can wait start no other. An entry costs
 // the nodes as much as nine renewals in it. It is less than renewalPatience, so the longest wait stays the same.
@@ -43,8 +43,8 @@ type Batcher struct {
 	inFlight int         // entries
 	more     bool        // the last entry had no room for all that waited, so the next one may begin at once
 
-	patience *time.Timer // runs from the beginning of the last entry; nil until one needs it
-	overdue  bool        // it has run out, so the next entry may begin at once
+	overdueTimer *time.Timer // sets overdue; started when an entry begins, and nil until first needed
+	overdue      bool        // it has run out, so the next entry may begin at once
 
 	lingerUntil time.Time   // lingerTime after the beginning of the last entry
 	linger      *time.Timer // wakes Run then; nil until a proposal needs it
@@ -77,9 +77,10 @@ type Verdict struct {
 // HandOver gives Raft a command that has a slot of the gate. It gives the slot back, and then calls ended.
 type HandOver func(c *fsmpb.Command, ended func(Verdict))
 
-// New makes a Batcher, which does its work while Run runs. join is JoinWrites or JoinRenewals.
-func New(of gate.Class, join func([]*Proposal) (*fsmpb.Command, int), g *gate.Gate, handOver HandOver, bytes *atomic.Int64, gap func() time.Duration) *Batcher {
-	return &Batcher{class: of, join: join, gate: g, handOver: handOver, bytes: bytes, gap: gap, wake: make(chan struct{}, 1)}
+// New returns a Batcher, whose Run method the caller must run. join is JoinWrites, JoinRenewals or JoinReleases.
+// The fields of Batcher explain the other parameters.
+func New(class gate.Class, join func([]*Proposal) (*fsmpb.Command, int), g *gate.Gate, handOver HandOver, bytes *atomic.Int64, gap func() time.Duration) *Batcher {
+	return &Batcher{class: class, join: join, gate: g, handOver: handOver, bytes: bytes, gap: gap, wake: make(chan struct{}, 1)}
 }
 
 // Propose has a command wait for its entry. Its verdict comes through Done, unless it is withdrawn.
@@ -91,8 +92,8 @@ func (s *Batcher) Propose(c *fsmpb.Command, u Urgency, size int64) *Proposal {
 	return p
 }
 
-// add lets a proposal wait. now: it is time for the next entry.
-func (s *Batcher) add(p *Proposal) (now bool) {
+// add queues a proposal behind all others of the same or a lower rank, and reports whether the next entry is due.
+func (s *Batcher) add(p *Proposal) (due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at, _ := slices.BinarySearchFunc(s.waiting, p.urgency.Rank, func(w *Proposal, rank uint64) int {
@@ -136,31 +137,32 @@ func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 	}
 	s.waiting = slices.Clone(s.waiting[n:])
 	s.more = len(s.waiting) > 0
-	s.restartPatience(s.patienceAfter(c, gap))
+	s.restartOverdueTimer(s.delayAfter(c, gap))
 	return taken, c, s.more
 }
 
-// patienceAfter is how long the next entry waits for this one; zero: until it has ended. The caller has the lock.
-func (s *Batcher) patienceAfter(c *fsmpb.Command, gap time.Duration) time.Duration {
+// delayAfter returns how long the next entry waits for the entry c before it becomes overdue. Zero means that it waits
+// until no entry is in flight. The caller holds mu.
+func (s *Batcher) delayAfter(c *fsmpb.Command, gap time.Duration) time.Duration {
 	switch {
 	case gap > 0 && s.inFlight < maxOverlapping:
-		return min(gap, renewalPatience)
+		return min(gap, maxRenewalDelay)
 	case c.GetRenew() != nil:
-		return renewalPatience
+		return maxRenewalDelay
 	}
 	return 0
 }
 
-// restartPatience is called with the lock held.
-func (s *Batcher) restartPatience(patience time.Duration) {
+// restartOverdueTimer makes the next entry overdue after delay, or never if delay is zero. The caller holds mu.
+func (s *Batcher) restartOverdueTimer(delay time.Duration) {
 	s.overdue = false
-	if s.patience != nil {
-		s.patience.Stop()
+	if s.overdueTimer != nil {
+		s.overdueTimer.Stop()
 	}
-	if patience == 0 {
+	if delay == 0 {
 		return
 	}
-	s.patience = time.AfterFunc(patience, func() {
+	s.overdueTimer = time.AfterFunc(delay, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.overdue = true
@@ -231,31 +233,32 @@ func (s *Batcher) proposeNow() (done bool) {
 	return s.gate.EnterNow() && !s.proposeNext(nil)
 }
 
-// proposeNext hands the next entry over, if one may begin. The caller has a slot of the gate. If not, err says why.
-// A request that was withdrawn before is not in the entry. more: the entry had no room for all that waited.
-func (s *Batcher) proposeNext(err error) (more bool) {
+// proposeNext passes the next entry to Raft, if one may begin. gateErr is the result of entering the gate: if it is nil,
+// the caller holds a gate slot, and otherwise the entry's proposals fail with that error. The proposals are chosen only
+// now, so those withdrawn during the wait at the gate are left out. more reports whether proposals are left.
+func (s *Batcher) proposeNext(gateErr error) (more bool) {
 	taken, c, more := s.take()
 	switch {
 	case len(taken) == 0:
-		if err == nil {
+		if gateErr == nil {
 			s.gate.Leave()
 		}
 		return false
-	case err != nil:
+	case gateErr != nil:
 		s.ended()
-		s.answer(taken, Verdict{Err: err})
+		s.answer(taken, Verdict{Err: gateErr})
 		return more
 	}
-	hand := func() {
+	propose := func() {
 		s.handOver(c, func(v Verdict) {
 			s.ended()
 			s.answer(taken, v)
 		})
 	}
 	if more {
-		go hand() // Raft writes those entries together that stand ready at the same time
+		go propose() // Raft writes entries together if they are ready at the same time
 	} else {
-		hand()
+		propose()
 	}
 	return more
 }

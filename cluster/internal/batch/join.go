@@ -15,11 +15,16 @@ const (
 	maxSharedBytes = 512 << 10
 )
 
-func wantsKey(w *fsmpb.Write) bool { return w.Request.GetKey() == "" && w.Request.GetUntilMs() != 0 }
+// needsIdempotencyKey reports whether a write asks the leader for an idempotency key. Such a write has no idempotency
+// key, but has UntilMs, the cluster time at which the one that it gets is to expire. It gets one that is derived from
+// the entry's idempotency key and the write's position in the entry.
+func needsIdempotencyKey(w *fsmpb.Write) bool {
+	return w.Request.GetKey() == "" && w.Request.GetUntilMs() != 0
+}
 
 // KeyOf is the key of a write, its own or the one that it has got from its entry; "": it needs none.
 func KeyOf(c *fsmpb.Writes, place int) string {
-	if w := c.Writes[place]; !wantsKey(w) {
+	if w := c.Writes[place]; !needsIdempotencyKey(w) {
 		return w.Request.GetKey()
 	}
 	return fsm.KeyInEntry(c.Key, place, c.UntilMs)
@@ -32,15 +37,17 @@ func JoinWrites(waiting []*Proposal) (*fsmpb.Command, int) {
 	keys, size := make(map[string]bool, min(len(waiting), maxSharedOps)), int64(0)
 	for i, p := range waiting {
 		w := p.command.GetWrite()
-		taken := func(op *fsmpb.WriteOp) bool { return keys[op.Key] }
-		if i > 0 && (len(keys)+len(w.Ops) > maxSharedOps || size+p.size > maxSharedBytes || slices.ContainsFunc(w.Ops, taken)) {
+		alreadyWritten := func(op *fsmpb.WriteOp) bool { return keys[op.Key] }
+		// The first write is always taken. A later one ends the entry if it brings too many operations or too many
+		// bytes, or writes a stored key again.
+		if i > 0 && (len(keys)+len(w.Ops) > maxSharedOps || size+p.size > maxSharedBytes || slices.ContainsFunc(w.Ops, alreadyWritten)) {
 			break
 		}
 		for _, op := range w.Ops {
 			keys[op.Key] = true
 		}
 		all.Writes, size = append(all.Writes, w), size+p.size
-		if wantsKey(w) {
+		if needsIdempotencyKey(w) {
 			all.UntilMs = max(all.UntilMs, w.Request.UntilMs)
 		}
 	}

@@ -18,8 +18,8 @@ import (
 
 const (
 	flushEvery = time.Second
-	// syncBound is how long a snapshot, or a node that stops, waits for the history.
-	syncBound      = 3 * time.Second
+	// syncTimeout is how long a Raft snapshot, or a node that stops, waits for the history to become durable.
+	syncTimeout    = 3 * time.Second
 	checkpointFile = "checkpoint.v1"
 )
 
@@ -92,7 +92,7 @@ func (s *Store) run(ctx context.Context) {
 	<-ctx.Done()
 	select {
 	case <-done:
-	case <-time.After(syncBound):
+	case <-time.After(syncTimeout):
 	}
 }
 
@@ -130,15 +130,15 @@ func (s *Store) Sync() {
 	if !open {
 		return
 	}
-	synced, late := make(chan struct{}), time.After(syncBound)
+	synced, timeout := make(chan struct{}), time.After(syncTimeout)
 	select {
 	case s.syncs <- synced:
-	case <-late:
+	case <-timeout:
 		return
 	}
 	select {
 	case <-synced:
-	case <-late:
+	case <-timeout:
 	}
 }
 
@@ -150,16 +150,16 @@ func (s *Store) flush(ctx context.Context, durably bool) (err error) {
 	var bytes int64
 	for i := range s.files {
 		began := time.Now()
-		s.turn <- struct{}{}
+		s.filesLock <- struct{}{} // a semaphore that guards the files against queries
 		f := &s.files[i]
-		rewritten, failed := s.flushFile(i)
-		if failed == nil && durably {
-			failed = f.sync()
+		rewritten, fileErr := s.flushFile(i)
+		if fileErr == nil && durably {
+			fileErr = f.sync()
 		}
 		c.Through[i], bytes = f.through, bytes+f.size
-		<-s.turn
+		<-s.filesLock
 		if err == nil {
-			err = failed
+			err = fileErr
 		}
 		if rewritten && !durably { // files fill up at about the same time, and commits need the processor too
 			await.Sleep(ctx, min(time.Since(began), flushEvery/10))

@@ -240,12 +240,12 @@ func TestASnapshotFromTheLeaderLeavesALastingGap(t *testing.T) {
 	if a := n.read(Query{Name: "db", SinceMS: ms + 1}); len(a.Tenures.Gaps)+len(a.Tenures.Records) != 0 {
 		t.Errorf("since then: %+v", a)
 	}
-	for range 3 * mostMissed {
+	for range 3 * maxGaps {
 		n.index += 10
 		n.Skip(n.index)
 		n.hold("other", "C")
 	}
-	if gaps := n.read(Query{Name: "db"}).Tenures.Gaps; len(gaps) != mostMissed || gaps[0].After != 2 {
+	if gaps := n.read(Query{Name: "db"}).Tenures.Gaps; len(gaps) != maxGaps || gaps[0].After != 2 {
 		t.Errorf("many gaps became %v", gaps)
 	}
 }
@@ -329,13 +329,13 @@ func TestAFullOrHungDiskDelaysNoEntry(t *testing.T) {
 	if err := n.flush(t.Context(), true); err != errNoRoom {
 		t.Fatalf("flush: %v", err)
 	}
-	n.turn <- struct{}{} // a write that hangs
+	n.filesLock <- struct{}{} // a write that hangs
 	long := strings.Repeat("x", 512)
-	for range mostBuffered / 1024 {
+	for range maxBuffered / 1024 {
 		n.hold(long, long)
 	}
 	n.hold("db", "missed")
-	if n.Dropped.Load() == 0 || n.buffered > mostBuffered+2048 {
+	if n.Dropped.Load() == 0 || n.buffered > maxBuffered+2048 {
 		t.Fatalf("%d bytes are buffered, and %d records dropped", n.buffered, n.Dropped.Load())
 	}
 	ended, end := context.WithCancel(t.Context())
@@ -343,7 +343,7 @@ func TestAFullOrHungDiskDelaysNoEntry(t *testing.T) {
 	if _, err := n.Read(ended, Query{Name: "db", Limit: 1}); err == nil {
 		t.Error("a query got past the hung write")
 	}
-	<-n.turn
+	<-n.filesLock
 	n.noRoom.Store(false)
 	n.write(false)
 	n.hold("db", "B")

@@ -69,7 +69,9 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 	unknown := unknownWriters{holderGaps: slices.Concat(a.Tenures.Gaps, missed)}
 	concerns := func(r *Record) bool {
 		if q.Name == "" {
-			return r.marker() && strings.HasPrefix(q.Prefix, r.Key) ||
+			// A marker matches if its dropped keys may begin with Prefix. Any record matches if its key or one of its
+			// two leases does.
+			return r.isMarker() && strings.HasPrefix(q.Prefix, r.Key) ||
 				strings.HasPrefix(r.Key, q.Prefix) || strings.HasPrefix(r.Lease, q.Prefix) || strings.HasPrefix(r.KeyLease, q.Prefix)
 		}
 		if holder, ok := holders[r.Token]; ok && r.Token < r.Index { // else it had not been issued yet
@@ -78,13 +80,16 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 			}
 			r.Lease, r.Holder = q.Name, holder
 		}
-		if r.marker() && len(holders) == 0 && strings.HasPrefix(q.Name, r.Key) { // the name may be one of its keys
+		// A name without tenures may be a key, and may then be one of the dropped keys that the marker stands for.
+		if r.isMarker() && len(holders) == 0 && strings.HasPrefix(q.Name, r.Key) {
 			return true
 		}
 		if r.Lease == q.Name || r.KeyLease == q.Name || r.Key == q.Name {
 			return true
 		}
-		if !r.marker() && r.Lease == "" && r.Reason != fsmpb.Reason_REASON_NONE && !r.before(q.SinceMS) {
+		// A refusal may still belong to this lease if its writer is unknown, its token was really issued (REASON_NONE
+		// means that it was not), and it is recent enough for the query.
+		if !r.isMarker() && r.Lease == "" && r.Reason != fsmpb.Reason_REASON_NONE && !r.endedBefore(q.SinceMS) {
 			unknown.note(r)
 		}
 		return false
@@ -97,7 +102,7 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 	for i := range a.Tenures.Records {
 		a.Tenures.Records[i].endAtRestore(restores, missed)
 	}
-	a.Tenures.Records = slices.DeleteFunc(a.Tenures.Records, func(r Record) bool { return r.before(q.SinceMS) })
+	a.Tenures.Records = slices.DeleteFunc(a.Tenures.Records, func(r Record) bool { return r.endedBefore(q.SinceMS) })
 	a.Refusals.Gaps = append(a.Refusals.Gaps, unknown.gaps...)
 	a.Refusals.finish(q, missed)
 	if q.Name != "" {
@@ -106,8 +111,8 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 	return a, nil
 }
 
-// before says whether a record is known to have ended before a time.
-func (r *Record) before(ms int64) bool { return r.AtMS != 0 && r.AtMS < ms }
+// endedBefore reports whether the record is known to have ended before the time ms.
+func (r *Record) endedBefore(ms int64) bool { return r.AtMS != 0 && r.AtMS < ms }
 
 // unknownWriters turns refusals whose writer is not known into gaps. If such a token falls into a gap
 // among a lease's holders, the refusal may be that lease's, and the answer has to say so.
@@ -134,7 +139,7 @@ func (u *unknownWriters) note(r *Record) {
 
 // endAtRestore gives a tenure that a restore has ended the time of that, or none if it is not known.
 func (r *Record) endAtRestore(restores []restore, missed []Gap) {
-	if !r.open() && r.Reason != fsmpb.Reason_REASON_RESTORED {
+	if !r.isOpen() && r.Reason != fsmpb.Reason_REASON_RESTORED {
 		return
 	}
 	r.AtMS = 0
@@ -147,8 +152,8 @@ func (r *Record) endAtRestore(restores []restore, missed []Gap) {
 // scan adds the wanted records of a file to a list.
 func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted func(*Record) bool) error {
 	select {
-	case s.turn <- struct{}{}: // also while decoding, so that queries take the memory of one
-		defer func() { <-s.turn }()
+	case s.filesLock <- struct{}{}: // held during decoding too, so that only one query at a time has a file in memory
+		defer func() { <-s.filesLock }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -178,12 +183,13 @@ func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted fun
 			found = append(found, *r)
 		}
 	})
-	found = slices.DeleteFunc(merge(found), func(r Record) bool { return r.before(q.SinceMS) })
+	// merge combines each grant with the end of its tenure, drops duplicates, and sorts the records, oldest first.
+	found = slices.DeleteFunc(merge(found), func(r Record) bool { return r.endedBefore(q.SinceMS) })
 	if extra := len(found) - q.Limit; extra > 0 {
 		cut := Gap{Why: Limited}
 		found = slices.DeleteFunc(found, func(r Record) bool {
 			extra--
-			if extra < 0 || r.open() {
+			if extra < 0 || r.isOpen() {
 				return false
 			}
 			cut.Through, cut.UntilMS = r.Index, r.AtMS

@@ -48,14 +48,14 @@ type Record struct {
 
 // position is the last entry that the record tells of.
 func (r *Record) position() uint64 {
-	if r.open() {
+	if r.isOpen() {
 		return r.Token
 	}
 	return r.Index
 }
 
-func (r *Record) open() bool   { return r.kind == kindTenure && r.Index == 0 }
-func (r *Record) marker() bool { return r.kind >= kindTrimmed }
+func (r *Record) isOpen() bool   { return r.kind == kindTenure && r.Index == 0 }
+func (r *Record) isMarker() bool { return r.kind >= kindTrimmed }
 
 // A group is the records that may displace each other. Refusals are grouped by both of their leases, so that
 // neither can displace what others wrote to its keys, or its writes to other keys.
@@ -108,8 +108,9 @@ func encode(records []Record) (b []byte) {
 	return b
 }
 
-// decode calls see with each record, which is valid during the call. Its texts share one copy of data.
-func decode(data []byte, see func(*Record)) {
+// decode calls visit with each record in data, and stops at an invalid one. The pointer is valid only during the call.
+// The strings of all records share one copy of data.
+func decode(data []byte, visit func(*Record)) {
 	d := decoder{data: data, text: string(data)}
 	var r Record
 	for d.at+2 <= len(data) {
@@ -125,7 +126,7 @@ func decode(data []byte, see func(*Record)) {
 		if d.bad {
 			return
 		}
-		see(&r)
+		visit(&r)
 	}
 }
 

@@ -25,9 +25,9 @@ const (
 	MaxBytes = 2 << 30
 
 	// At flushBytes the buffer is written early. At mostBuffered, new records are dropped.
-	flushBytes   = 512 << 10
-	mostBuffered = 8 << 20
-	mostMissed   = 32 // gaps that are told apart, and as many restores
+	flushBytes  = 512 << 10
+	maxBuffered = 8 << 20
+	maxGaps     = 32 // limits Store.missed, and also Store.restores
 )
 
 // A Store is the history of one node. It records nothing before Open. All methods may be called from any goroutine,
@@ -49,10 +49,10 @@ type Store struct {
 	dropping bool  // the last of them goes on
 	restores []restore
 
-	turn  chan struct{} // holds one while the files are used
-	files [allFiles]file
-	full  chan struct{}      // buffer of one: flush early
-	syncs chan chan struct{} // each is closed after a checkpoint
+	filesLock chan struct{} // a semaphore that guards files
+	files     [allFiles]file
+	full      chan struct{}      // buffer of one: flush early
+	syncs     chan chan struct{} // each is closed after a checkpoint
 
 	Bytes   atomic.Int64  // on disk
 	Dropped atomic.Uint64 // records that found no room in the buffer
@@ -68,7 +68,7 @@ type restore struct {
 func New(dir string, bytes uint64, hasRoom func() bool, log hclog.Logger) *Store {
 	return &Store{
 		dir: dir, share: int64(bytes / (allFiles + 1)), hasRoom: hasRoom, log: log, // one more for the file being rewritten
-		turn: make(chan struct{}, 1), full: make(chan struct{}, 1), syncs: make(chan chan struct{}, 1),
+		filesLock: make(chan struct{}, 1), full: make(chan struct{}, 1), syncs: make(chan chan struct{}, 1),
 	}
 }
 
@@ -99,7 +99,7 @@ func (s *Store) Record(index uint64, at time.Time, events []fsm.Event) {
 	if n := len(s.missed); n > 0 && s.missed[n-1].UntilMS == 0 {
 		s.missed[n-1].UntilMS = ms
 	}
-	room := s.buffered < mostBuffered
+	room := s.buffered < maxBuffered
 	s.dropping = s.dropping && !room
 	for i := range events {
 		if events[i].Kind == fsm.EventRestored {
@@ -111,7 +111,7 @@ func (s *Store) Record(index uint64, at time.Time, events []fsm.Event) {
 		}
 		if !room {
 			s.Dropped.Add(1)
-			s.miss(index, ms)
+			s.addGap(index, ms)
 			s.dropping = true
 			continue
 		}
@@ -143,7 +143,7 @@ func recordOf(e *fsm.Event, ms int64) (Record, bool) {
 }
 
 func (s *Store) noteRestore(index uint64, ms int64) {
-	s.restores = append(s.restores[max(0, len(s.restores)+1-mostMissed):], restore{index, ms})
+	s.restores = append(s.restores[max(0, len(s.restores)+1-maxGaps):], restore{index, ms})
 }
 
 // Skip says that the state is now that of a snapshot at this index. Entries up to it that were not recorded are a gap.
@@ -151,19 +151,20 @@ func (s *Store) Skip(index uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open && index > s.seen {
-		s.miss(index, 0) // the next entry tells the time
+		s.addGap(index, 0) // Record fills in the time from the next entry
 		s.seen, s.seenMS = index, 0
 	}
 }
 
-// miss makes a gap of the entries after the last one seen.
-func (s *Store) miss(through uint64, ms int64) {
+// addGap records that the entries after s.seen, up to the index through, are missing. It extends the last gap if the
+// new one continues it. The caller holds mu.
+func (s *Store) addGap(through uint64, ms int64) {
 	n := len(s.missed)
 	if n > 0 && (s.dropping || s.missed[n-1].Through >= s.seen) {
 		s.missed[n-1].Through, s.missed[n-1].UntilMS = through, ms
 		return
 	}
-	if n >= mostMissed {
+	if n >= maxGaps { // merge the two oldest gaps
 		s.missed[1].After, s.missed[1].FromMS = s.missed[0].After, s.missed[0].FromMS
 		s.missed = s.missed[1:]
 	}

@@ -30,12 +30,12 @@ func merge(records []Record) []Record {
 		}
 		at, ok := seen[id]
 		switch {
-		case r.marker():
+		case r.isMarker():
 			merged = append(merged, r)
 		case !ok:
 			seen[id] = len(merged)
 			merged = append(merged, r)
-		case r.open():
+		case r.isOpen(): // a grant whose tenure is already in merged
 			merged[at].GrantedMS = r.GrantedMS
 		case r.kind == kindTenure:
 			r.GrantedMS = cmp.Or(r.GrantedMS, merged[at].GrantedMS)
@@ -55,7 +55,8 @@ func merge(records []Record) []Record {
 func trim(records []Record, bytes int, now time.Time) []Record {
 	weekAgo := now.Add(-Week).UnixMilli()
 	records = keepLast(merge(records), MostKept)
-	records = evict(records, bytes, func(r *Record) (drop, stop bool) { return !r.open(), r.AtMS >= weekAgo })
+	// Step 1: drop all but open tenures, and stop at the first record of the last week.
+	records = evict(records, bytes, func(r *Record) (drop, stop bool) { return !r.isOpen(), r.AtMS >= weekAgo })
 	for _, n := range []int{MostKept / 10, LeastKept} {
 		if sizeOf(records) > bytes {
 			records = keepLast(records, n)
@@ -102,7 +103,8 @@ func keepLast(records []Record, n int) []Record {
 	counts := map[group]count{}
 	first := len(records)
 	for _, r := range slices.Backward(records) {
-		if !r.open() && r.kind <= kindTrimmed {
+		// Only ended tenures, refusals and kindTrimmed markers belong to a group. All other records are kept.
+		if !r.isOpen() && r.kind <= kindTrimmed {
 			c := counts[r.group()]
 			switch {
 			case r.kind != kindTrimmed && c.kept < n:

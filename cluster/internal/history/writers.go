@@ -67,8 +67,10 @@ func (s *Store) Explain(state *fsm.State, c *fsmpb.Command, events []fsm.Event) 
 				e.Writer.Lease = namedLease(c, e.Token)
 			}
 			e.Writer.Lease = strings.Clone(e.Writer.Lease) // or the event would keep the record that it is a part of
-			if l, ok := state.Lease(cmp.Or(e.Writer.Lease, e.Lease)); ok && l.Live() {
-				e.Writer.CurrentHolder, e.Writer.CurrentToken = strings.Clone(l.First().Holder), l.First().Token
+			// Add who holds the writer's lease now or, if that lease is unknown, the lease that owns the key (e.Lease).
+			// Of several holders of a shared lease, the one that expires first is named.
+			if l, ok := state.Lease(cmp.Or(e.Writer.Lease, e.Lease)); ok && l.HasHolders() {
+				e.Writer.CurrentHolder, e.Writer.CurrentToken = strings.Clone(l.FirstToExpire().Holder), l.FirstToExpire().Token
 			}
 		}
 	}

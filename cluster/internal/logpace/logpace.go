@@ -27,9 +27,10 @@ const (
 	maxLines = 1000
 )
 
-// ofOneConnection matches what an error says of its connection: the ports in "10.0.0.1:53124->10.0.0.2:7101",
-// either of which may be the ephemeral one, and the decoder's position.
-var ofOneConnection = regexp.MustCompile(`:\d+->(\S+):\d+|\[pos \d+\]`)
+// connectionDetails matches the parts of an error that differ from one connection to the next. Those are the ports in
+// "10.0.0.1:53124->10.0.0.2:7101", either of which may be the ephemeral one, and the "[pos 123]" by which Raft's
+// message decoder says how far it has read. Its one group captures the second host, which identity keeps.
+var connectionDetails = regexp.MustCompile(`:\d+->(\S+):\d+|\[pos \d+\]`)
 
 // New paces the warnings and errors of a logger, and all but the debug lines of its sub-logger "raft".
 // Any other line at level info reports a change, such as the end of a fault. So it is always logged,
@@ -83,7 +84,7 @@ func (l *logger) identity(message string, args []any) string {
 		if remote, isAddress := arg.(*net.TCPAddr); isAddress { // of an accepted connection
 			arg = remote.IP
 		}
-		fmt.Fprint(&text, "\x00", ofOneConnection.ReplaceAllString(fmt.Sprint(arg), "->$1"))
+		fmt.Fprint(&text, "\x00", connectionDetails.ReplaceAllString(fmt.Sprint(arg), "->$1"))
 	}
 	return text.String()
 }

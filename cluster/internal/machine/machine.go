@@ -181,18 +181,18 @@ func (m *Machine) noteDeadlines() {
 	m.nextExpiry, m.hasDeadline = next, has
 }
 
-// View runs see on the state. see must not block, nor keep the state.
-func (m *Machine) View(see func(*fsm.State)) {
+// View calls visit with the state, under the read lock. visit must not block, or keep the state after it returns.
+func (m *Machine) View(visit func(*fsm.State)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	see(m.replica.State)
+	visit(m.replica.State)
 }
 
-// Lock is View for a caller that must be alone with the state, such as one that takes a snapshot.
-func (m *Machine) Lock(see func(*fsm.State)) {
+// ViewExclusive is like View, but holds the write lock, as a caller needs to take a snapshot of the state.
+func (m *Machine) ViewExclusive(visit func(*fsm.State)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	see(m.replica.State)
+	visit(m.replica.State)
 }
 
 // Tick is an entry that only moves the clock.
@@ -212,14 +212,16 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return persisted{m.replica.Snapshot(), &m.LastSnapshot, m.History}, nil
+	return pendingSnapshot{m.replica.Snapshot(), &m.LastSnapshot, m.History}, nil
 }
 
 func (m *Machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	in := &countingReader{Reader: r}
 	s, err := fsm.ReadSnapshot(in)
-	if errors.Is(err, fsm.ErrUnknown) { // Raft would try again for ever, or an older one
+	// The snapshot has something that this version doesn't know. The node must exit: after a mere error, Raft would
+	// retry for ever, or load an older snapshot.
+	if errors.Is(err, fsm.ErrUnsupported) {
 		m.Failed.Store(true)
 		m.broken(fmt.Errorf("a snapshot cannot be used: %w", err))
 	}
@@ -253,14 +255,14 @@ func (r *countingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// persisted writes a snapshot into Raft's sink, while entries go on applying.
-type persisted struct {
+// pendingSnapshot implements raft.FSMSnapshot. It writes a view of the state while further entries are applied.
+type pendingSnapshot struct {
 	snapshot *fsm.Snapshot
 	size     *atomic.Uint64
 	history  *history.Store
 }
 
-func (p persisted) Persist(sink raft.SnapshotSink) error {
+func (p pendingSnapshot) Persist(sink raft.SnapshotSink) error {
 	size, err := p.snapshot.WriteTo(sink)
 	if err != nil {
 		sink.Cancel()
@@ -271,4 +273,4 @@ func (p persisted) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-func (p persisted) Release() {}
+func (p pendingSnapshot) Release() {}

@@ -43,7 +43,7 @@ func TestP14_NoSnapshotHidesAnUnknownEntry(t *testing.T) {
 	}
 	before := m.replica.Digest()
 	m.Apply(&raft.Log{Index: 2, Term: 1, Type: raft.LogCommand, Data: []byte{0xc2, 0x3e, 0x01, 'x'}})
-	if len(*broken) != 1 || !strings.Contains((*broken)[0], "entry 2") || !strings.Contains((*broken)[0], fsm.ErrUnknown.Error()) {
+	if len(*broken) != 1 || !strings.Contains((*broken)[0], "entry 2") || !strings.Contains((*broken)[0], fsm.ErrUnsupported.Error()) {
 		t.Fatalf("it ended with %q", *broken)
 	}
 	if a := m.Apply(entry(t, 3, 1, cancelOf("db"))); a != nil || m.replica.Digest() != before {
@@ -62,10 +62,10 @@ func TestP14_ASnapshotOfALaterVersionStopsTheNode(t *testing.T) {
 	before := m.replica.Digest()
 	// A frame with field 1000 of a record.
 	later := append([]byte("FENCEPOST\n"), 4, 0xc2, 0x3e, 0x01, 'x')
-	if err := m.Restore(readCloser{bytes.NewReader(later)}); !errors.Is(err, fsm.ErrUnknown) {
+	if err := m.Restore(readCloser{bytes.NewReader(later)}); !errors.Is(err, fsm.ErrUnsupported) {
 		t.Errorf("restored: %v", err)
 	}
-	if len(*broken) != 1 || !strings.Contains((*broken)[0], fsm.ErrUnknown.Error()) || m.replica.Digest() != before {
+	if len(*broken) != 1 || !strings.Contains((*broken)[0], fsm.ErrUnsupported.Error()) || m.replica.Digest() != before {
 		t.Errorf("it ended with %q, digest %x, before %x", *broken, m.replica.Digest(), before)
 	}
 	if a := m.Apply(entry(t, 2, 1, cancelOf("db"))); a != nil {

@@ -85,7 +85,7 @@ func TestP12_ACancelThatALateRepeatHasOvertakenIsRepeated(t *testing.T) {
 		defer cancel()
 		q.Tend(ctx)
 
-		if l, _ := state.Lease("db"); l.Live() || len(q.byKey) != 0 {
+		if l, _ := state.Lease("db"); l.HasHolders() || len(q.byKey) != 0 {
 			t.Errorf("%d hold the lease and %d requests are remembered, want none", len(l.Holders), len(q.byKey))
 		}
 	})

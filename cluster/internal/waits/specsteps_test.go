@@ -157,7 +157,7 @@ func stageOf(o *fsmpb.Outcome) string {
 // holder is nil if the lease is free.
 func (d *delivery) holder() *fsm.Holder {
 	l, _ := d.state.Lease(specLease)
-	return l.First()
+	return l.FirstToExpire()
 }
 
 // apply commits an entry, and tells the leader's Waits of it.

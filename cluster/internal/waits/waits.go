@@ -19,11 +19,11 @@ const NewLeaderGrace = 5 * time.Second
 // cancelRetry spaces attempts at a Cancel that failed.
 const cancelRetry = 50 * time.Millisecond
 
-// detachLook is how often Withdraw looks whether the attempts have ended.
-const detachLook = 10 * time.Millisecond
+// detachPollEvery is how often Withdraw checks whether all attempts have detached.
+const detachPollEvery = 10 * time.Millisecond
 
-// cancelsAtOnce bounds how many Cancels are under way.
-const cancelsAtOnce = 64
+// maxConcurrentCancels limits how many Cancels cancelAll has in flight.
+const maxConcurrentCancels = 64
 
 // Waits are the acquisitions that this leader answers. A client is attached while it waits for its
 // answer. If no client has been attached to an acquisition for the waiter grace, it is cancelled.
@@ -280,22 +280,23 @@ func (q *Waits) DecisionAfter(w *Wait, index uint64) (*Decision, <-chan struct{}
 	return nil, w.changed
 }
 
-// expired removes the departures whose time is over, and says when to look again.
-func (q *Waits) expired() (up []*Wait, next time.Duration) {
+// expired removes the departures whose grace has ended. It returns the Waits that are now due to be cancelled, and how
+// long to wait before the next call.
+func (q *Waits) expired() (due []*Wait, next time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.departures) > 0 {
 		d := q.departures[0]
 		if left := time.Until(d.until); left > 0 {
-			return up, left
+			return due, left
 		}
 		q.departures = q.departures[1:]
 		if d.w.expiring && d.w.until.Equal(d.until) {
 			d.w.expiring = false
-			up = append(up, d.w)
+			due = append(due, d.w)
 		}
 	}
-	return up, NewLeaderGrace
+	return due, NewLeaderGrace // no departure is left, so any delay will do: a new one wakes Tend
 }
 
 // adopt returns a waiter of an earlier leader for cancelling, unless its client has come back. If
@@ -350,8 +351,8 @@ func (q *Waits) Tend(ctx context.Context) {
 		case <-inherited.C:
 			q.cancelAll(ctx, q.orphans())
 		}
-		up, next := q.expired()
-		q.cancelAll(ctx, up)
+		due, next := q.expired()
+		q.cancelAll(ctx, due)
 		timer.Reset(max(next, time.Millisecond))
 	}
 }
@@ -380,21 +381,21 @@ func (q *Waits) Withdraw(ctx context.Context, c *fsmpb.Cancel) {
 		if w != nil && !attached {
 			q.cancelWaiter(ctx, w)
 		}
-		if !attached || !await.Sleep(ctx, detachLook) {
+		if !attached || !await.Sleep(ctx, detachPollEvery) {
 			return
 		}
 	}
 }
 
-// cancelAll cancels requests, and returns when that is committed or the term is over.
-func (q *Waits) cancelAll(ctx context.Context, up []*Wait) {
-	room := make(chan struct{}, cancelsAtOnce)
+// cancelAll cancels acquires concurrently, and returns when the Cancels are committed or the term is over.
+func (q *Waits) cancelAll(ctx context.Context, due []*Wait) {
+	semaphore := make(chan struct{}, maxConcurrentCancels)
 	var wg sync.WaitGroup
-	for _, w := range up {
-		room <- struct{}{}
+	for _, w := range due {
+		semaphore <- struct{}{}
 		wg.Go(func() {
 			q.cancelWaiter(ctx, w)
-			<-room
+			<-semaphore
 		})
 	}
 	wg.Wait()

@@ -16,7 +16,7 @@ const blockBytes = 512
 type Rows struct {
 	blocks *btree.Map[string, string] // by the name of their first row
 	count  int
-	next   Packed // a buffer: the next block is made in it
+	buf    Packed // a reused buffer for building a block
 }
 
 func NewRows() Rows { return Rows{blocks: btree.NewMap[string, string](0)} }
@@ -57,26 +57,28 @@ func (t *Rows) Get(name string) (string, bool) {
 func (t *Rows) Set(name, row string) (old string, existed bool) {
 	first, block := t.block(name)
 	begin, end, old, existed := seek(block, name)
-	t.next = append(t.next[:0], block[:begin]...)
-	t.next.Texts(name, row)
-	t.next = append(t.next, block[end:]...)
+	// Build the new block in t.buf: the rows before this one, this row, and the rows after it.
+	t.buf = append(t.buf[:0], block[:begin]...)
+	t.buf.Texts(name, row)
+	t.buf = append(t.buf, block[end:]...)
 	if !existed {
 		t.count++
 	} else if len(old) > 2*len(row)+32 { // a value was deleted
 		t.blocks.Delete(first) // the tree would keep its key, which is part of an old block
 	}
 	cut := 0
-	if len(t.next) > blockBytes && begin == len(block) {
+	if len(t.buf) > blockBytes && begin == len(block) {
 		cut = begin // names that come in their order fill the blocks
-	} else if len(t.next) > blockBytes {
-		cut = half(string(t.next))
+	} else if len(t.buf) > blockBytes {
+		cut = splitOffset(string(t.buf))
 	}
-	t.replace(first, t.next[:cut], t.next[cut:])
+	t.replace(first, t.buf[:cut], t.buf[cut:])
 	return old, existed
 }
 
-// half is where a block is cut: before the row in its middle, or else before the last one; 0: it has only one.
-func half(block string) (cut int) {
+// splitOffset returns the offset at which to split a block between two rows: near its middle, or else before its last
+// row. It returns 0 if the block has only one row.
+func splitOffset(block string) (cut int) {
 	for f := Fields(block); cut == 0 || len(f) > len(block)/2; {
 		f.Text()
 		f.Text()
@@ -94,36 +96,36 @@ func (t *Rows) Delete(name string) (old string, existed bool) {
 	begin, end, old, existed := seek(block, name)
 	if existed {
 		t.count--
-		t.next = append(append(t.next[:0], block[:begin]...), block[end:]...)
-		t.replace(first, t.next)
+		t.buf = append(append(t.buf[:0], block[:begin]...), block[end:]...)
+		t.replace(first, t.buf)
 	}
 	return old, existed
 }
 
 // replace puts blocks in the place of the one that begins with that name.
 func (t *Rows) replace(first string, blocks ...Packed) {
-	kept := false
+	overwritten := false // whether a new block is filed under first, and so has replaced the old block
 	for _, b := range blocks {
 		if len(b) > 0 {
 			block := string(b)
 			f := Fields(block)
 			name := f.Text()
 			t.blocks.Set(name, block)
-			kept = kept || name == first
+			overwritten = overwritten || name == first
 		}
 	}
-	if !kept {
+	if !overwritten {
 		t.blocks.Delete(first)
 	}
 }
 
-// Ascend walks the rows from a name on until see returns false. Whoever keeps a part of a row
-// keeps the whole block.
-func (t *Rows) Ascend(from string, see func(name, row string) bool) {
+// Ascend calls visit for each row whose name is at least from, in name order, until visit returns false. The name and
+// the row are substrings of their block, so a caller that keeps either keeps the whole block in memory.
+func (t *Rows) Ascend(from string, visit func(name, row string) bool) {
 	first, _ := t.block(from)
 	t.blocks.Ascend(first, func(_, block string) bool {
 		for f := Fields(block); f != ""; {
-			if name, row := f.Text(), f.Text(); name >= from && !see(name, row) {
+			if name, row := f.Text(), f.Text(); name >= from && !visit(name, row) {
 				return false
 			}
 		}

@@ -10,11 +10,11 @@ import "slices"
 // Every record has a row, but the row of a cached record may be out of date. It is packed again when
 // the record leaves the cache. Reads change nothing, so they can run concurrently.
 type Table[T any] struct {
-	rows  Rows
-	whole Map[string, *T]   // the few that can't be packed, whose rows are empty
-	pack  func(*Packed, *T) // adds nothing if it can't
-	read  func(name, row string) *T
-	next  Packed // a buffer: the next row is made in it
+	rows     Rows
+	unpacked Map[string, *T]   // the few records that can't be packed; their rows are empty
+	pack     func(*Packed, *T) // adds nothing if it can't
+	read     func(name, row string) *T
+	buf      Packed // a reused buffer for packing a row
 
 	cache  []cached[T]    // a ring: a new record replaces the oldest
 	slots  map[string]int // where each name is in the cache
@@ -30,14 +30,14 @@ type cached[T any] struct {
 // New makes a table that caches that many records, at least one.
 func New[T any](cacheSize int, pack func(*Packed, *T), read func(name, row string) *T) *Table[T] {
 	return &Table[T]{
-		rows: NewRows(), whole: NewMap[string, *T](), pack: pack, read: read,
+		rows: NewRows(), unpacked: NewMap[string, *T](), pack: pack, read: read,
 		cache: make([]cached[T], cacheSize), slots: map[string]int{},
 	}
 }
 
 func (t *Table[T]) record(name, row string) *T {
 	if row == "" {
-		v, _ := t.whole.Get(name)
+		v, _ := t.unpacked.Get(name)
 		return v
 	}
 	return t.read(name, row)
@@ -61,7 +61,7 @@ func (t *Table[T]) Set(name string, v *T) {
 	switch {
 	case v == nil:
 		t.rows.Delete(name)
-		t.whole.Delete(name)
+		t.unpacked.Delete(name)
 		if isCached {
 			t.uncache(i)
 		}
@@ -77,15 +77,15 @@ func (t *Table[T]) Set(name string, v *T) {
 // store writes the row of a record. It returns false if the record can't be packed and is kept whole.
 // Set does not add such a record to the cache: after its next change, two large versions would be in memory.
 func (t *Table[T]) store(name string, v *T) (isPacked bool) {
-	t.next = t.next[:0]
-	t.pack(&t.next, v)
-	was, existed := t.rows.Set(name, string(t.next))
-	if len(t.next) == 0 {
-		t.whole.Set(name, v)
-	} else if existed && was == "" {
-		t.whole.Delete(name)
+	t.buf = t.buf[:0]
+	t.pack(&t.buf, v)
+	oldRow, existed := t.rows.Set(name, string(t.buf))
+	if len(t.buf) == 0 {
+		t.unpacked.Set(name, v)
+	} else if existed && oldRow == "" { // the previous version could not be packed, but this one can
+		t.unpacked.Delete(name)
 	}
-	return len(t.next) > 0
+	return len(t.buf) > 0
 }
 
 // evict writes the record in a slot back, and frees the slot.
@@ -104,17 +104,17 @@ func (t *Table[T]) uncache(slot int) {
 	}
 }
 
-// Ascend walks the records from a name on until see returns false.
-func (t *Table[T]) Ascend(from string, see func(string, *T) bool) {
+// Ascend calls visit for each record whose name is at least from, in name order, until visit returns false.
+func (t *Table[T]) Ascend(from string, visit func(string, *T) bool) {
 	t.rows.Ascend(from, func(name, row string) bool {
 		if i, ok := t.slots[name]; ok {
-			return see(name, t.cache[i].record)
+			return visit(name, t.cache[i].record)
 		}
-		return see(name, t.record(name, row))
+		return visit(name, t.record(name, row))
 	})
 }
 
-func (t *Table[T]) Scan(see func(string, *T) bool) { t.Ascend("", see) }
+func (t *Table[T]) Scan(visit func(string, *T) bool) { t.Ascend("", visit) }
 
 func (t *Table[T]) Len() int { return t.rows.Len() }
 
@@ -130,5 +130,5 @@ func (t *Table[T]) Copy(read func(name, row string) *T) *Table[T] {
 			slots[c.name] = i
 		}
 	}
-	return &Table[T]{rows: t.rows.Copy(), whole: t.whole.Copy(), read: read, cache: slices.Clone(t.cache), slots: slots}
+	return &Table[T]{rows: t.rows.Copy(), unpacked: t.unpacked.Copy(), read: read, cache: slices.Clone(t.cache), slots: slots}
 }

@@ -41,13 +41,13 @@ func TestTableOfLargeRecords(t *testing.T) {
 		all.Set("k", want)
 		all.evict(0)
 		got, ok := all.Copy(read).Get("k")
-		if !ok || *got != *want || all.Len() != 1 || (all.whole.Len() == 1) != (size > maxPacked) {
-			t.Errorf("%d bytes: got %v, want them; %d rows, %d whole", size, ok, all.Len(), all.whole.Len())
+		if !ok || *got != *want || all.Len() != 1 || (all.unpacked.Len() == 1) != (size > maxPacked) {
+			t.Errorf("%d bytes: got %v, want them; %d rows, %d whole", size, ok, all.Len(), all.unpacked.Len())
 		}
 	}
 	copied := all.Copy(read)
 	all.Set("k", nil)
-	if _, ok := all.Get("k"); ok || all.Len()+all.whole.Len() != 0 {
+	if _, ok := all.Get("k"); ok || all.Len()+all.unpacked.Len() != 0 {
 		t.Error("a removed record is still there")
 	}
 	if k, ok := copied.Get("k"); !ok || len(k.value) != 1<<20 {
@@ -95,7 +95,7 @@ func checkTable(t *rapid.T, got *Table[record], want map[string]*record) {
 	if all := slices.Sorted(maps.Keys(want)); !slices.Equal(names, all) || got.Len() != len(all) {
 		t.Fatalf("got %d names, %v; want %v", got.Len(), names, all)
 	}
-	got.whole.Scan(func(name string, k *record) bool {
+	got.unpacked.Scan(func(name string, k *record) bool {
 		if k != want[name] {
 			t.Fatalf("an old large value of %s is still in memory", name)
 		}

@@ -59,7 +59,8 @@ const (
 	History
 )
 
-func (c Class) keepsLeases() bool { return c == Renewal || c == Batch || c == Ending }
+// renewsOrEndsLeases reports whether the class is for renewals, releases or cancels, which get priority.
+func (c Class) renewsOrEndsLeases() bool { return c == Renewal || c == Batch || c == Ending }
 
 // Control is the admission control of a node. It is safe for concurrent use.
 type Control struct {
@@ -87,14 +88,14 @@ func concurrencyDivisor() int {
 
 // New makes a Control with all places free.
 func New() *Control {
-	part := concurrencyDivisor()
+	divisor := concurrencyDivisor()
 	return &Control{
 		Low:     make(LowTurn, 1),
 		Refused: make(LowTurn, 1),
 		Watches: NewTurnstile(StepItems),
 		places: map[Class]*places{
-			Common: newPlaces(CommonPlaces / part), Keys: newPlaces(KeyPlaces / part), Heavy: newPlaces(HeavyPlaces),
-			Renewal: newPlaces(RenewPlaces / part), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / part), History: newPlaces(HistoryPlaces),
+			Common: newPlaces(CommonPlaces / divisor), Keys: newPlaces(KeyPlaces / divisor), Heavy: newPlaces(HeavyPlaces),
+			Renewal: newPlaces(RenewPlaces / divisor), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / divisor), History: newPlaces(HistoryPlaces),
 		},
 		clients:        clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
 		refusals:       refusals{next: map[string]time.Time{}},
@@ -114,7 +115,7 @@ func (c *Control) placesFor(class Class, bytes int) *places {
 		}
 	case bytes >= HeavyBytes:
 		class = Heavy
-	case class.keepsLeases() && bytes > SmallBytes:
+	case class.renewsOrEndsLeases() && bytes > SmallBytes: // too large to get priority
 		class = Common
 	}
 	return c.places[class]
@@ -123,7 +124,7 @@ func (c *Control) placesFor(class Class, bytes int) *places {
 // turnstileFor is where a request that got no place waits to be refused. A holder needs
 // that answer to try again, so it doesn't wait behind the refusals of other work.
 func (c *Control) turnstileFor(class Class) Turnstile {
-	if class.keepsLeases() {
+	if class.renewsOrEndsLeases() {
 		return c.delayedHolders
 	}
 	return c.delayed

@@ -28,57 +28,63 @@ type clients struct {
 // idleRates is how many clients are remembered that have not sent anything lately.
 const idleRates = 1000
 
-// WithinRate refuses a client that sends more than most requests a second; 0: any number. What keeps
-// or ends a lease is refused last: half of a client's allowance is for that alone.
-func (t *Ticket) WithinRate(class Class, most int) error {
-	if most == 0 || class == Probe {
+// WithinRate returns an error if the client sends more than perSecond requests a second. Zero means no limit.
+//
+// The client's token bucket holds 2*perSecond tokens. Only renewals, releases and cancels may use the last half of
+// them, so those requests are refused last.
+func (t *Ticket) WithinRate(class Class, perSecond int) error {
+	if perSecond == 0 || class == Probe { // health checks have no rate limit
 		return nil
 	}
 	c := &t.Control.clients
-	l := c.rate(t.Client, most)
-	if (class.keepsLeases() || l.Tokens() > float64(most)) && l.Allow() {
+	limiter := c.rate(t.Client, perSecond)
+	// Renewals, releases and cancels may take any token. Other requests take one only if the bucket is more than half
+	// full.
+	if (class.renewsOrEndsLeases() || limiter.Tokens() > float64(perSecond)) && limiter.Allow() {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.throttled, c.throttledAt = t.Client, time.Now()
-	return problem.New(wire.CodeTooManyRequests, "more than "+strconv.Itoa(most)+" requests a second: send fewer, or raise --max-client-rate")
+	return problem.New(wire.CodeTooManyRequests, "more than "+strconv.Itoa(perSecond)+" requests a second: send fewer, or raise --max-client-rate")
 }
 
 func (c *clients) rate(client string, perSecond int) *rate.Limiter {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.rates[client]
-	if l == nil {
+	limiter := c.rates[client]
+	if limiter == nil {
 		if len(c.rates) >= idleRates {
-			maps.DeleteFunc(c.rates, func(_ string, l *rate.Limiter) bool { return l.Tokens() >= float64(l.Burst()) })
+			// A limiter with a full bucket is the same as a new one, so deleting it loses nothing.
+			maps.DeleteFunc(c.rates, func(_ string, limiter *rate.Limiter) bool { return limiter.Tokens() >= float64(limiter.Burst()) })
 		}
-		l = rate.NewLimiter(rate.Limit(perSecond), 2*perSecond)
-		c.rates[client] = l
+		limiter = rate.NewLimiter(rate.Limit(perSecond), 2*perSecond)
+		c.rates[client] = limiter
 	}
-	return l
+	return limiter
 }
 
-// Stay lets a request stay open for as long as its client likes, a watch or one that waits for a
-// lease, unless the client has most of them already.
-func (t *Ticket) Stay(most int) error { return t.stay(most, "watches and waiting requests") }
+// Stay counts the request as long-lived (a watch, or a wait for a lease) until End. It returns an error if the client
+// already has limit such requests open.
+func (t *Ticket) Stay(limit int) error { return t.stay(limit, "watches and waiting requests") }
 
-// StayAsStream is Stay for a stream. Streams are counted apart, so that they take no room from the
-// client's watches and waits.
-func (t *Ticket) StayAsStream(most int) error {
+// StayAsStream is like Stay, but for a stream. Streams are counted under a separate client name, so that they don't
+// use up the client's limit for watches and waits.
+func (t *Ticket) StayAsStream(limit int) error {
 	t.Client += " (streams)"
-	return t.stay(most, "streams")
+	return t.stay(limit, "streams")
 }
 
-func (t *Ticket) stay(most int, what string) error {
+// stay implements Stay and StayAsStream. what names the counted requests in the refusal.
+func (t *Ticket) stay(limit int, what string) error {
 	c := &t.Control.clients
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.open[t.Client] >= most {
-		return problem.New(wire.CodeTooManyRequests, "this client has "+strconv.Itoa(most)+" "+what+" at this node: close some, use another node, or raise --max-client-open")
+	if c.open[t.Client] >= limit {
+		return problem.New(wire.CodeTooManyRequests, "this client has "+strconv.Itoa(limit)+" "+what+" at this node: close some, use another node, or raise --max-client-open")
 	}
 	c.open[t.Client]++
-	t.stays = true
+	t.isLongLived = true
 	return nil
 }
 
@@ -94,8 +100,9 @@ func (c *clients) remove(client string) {
 // ThrottledFor is how long --max-client-rate shows as full after it has refused a request.
 const ThrottledFor = 10 * time.Second
 
-// Usages are the limits for each client, as the busiest client of this node uses them.
-func (a *Control) Usages(mostOpen, mostRate int) []cluster.Usage {
+// Usages reports how much of --max-client-open (maxOpen) and --max-client-rate (maxRate) is used. For each limit, it
+// reports the client that uses most of it. The rate is left out if it has no limit.
+func (a *Control) Usages(maxOpen, maxRate int) []cluster.Usage {
 	c := &a.clients
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,19 +113,21 @@ func (a *Control) Usages(mostOpen, mostRate int) []cluster.Usage {
 		}
 	}
 	open := cluster.Limit{Name: "max-client-open", Unit: "requests", Remedy: "Close watches, waiting requests or streams of that client, use another node, or raise --max-client-open"}
-	list := []cluster.Usage{open.Usage(uint64(used), uint64(mostOpen), busiest)}
-	if mostRate == 0 {
+	list := []cluster.Usage{open.Usage(uint64(used), uint64(maxOpen), busiest)}
+	if maxRate == 0 {
 		return list
 	}
 	busiest, used = "", 0
-	for client, l := range c.rates {
-		if n := min(mostRate-1, int(float64(l.Burst())-l.Tokens())); n > used { // full only after a refusal
+	for client, limiter := range c.rates {
+		// The tokens missing from the bucket estimate the rate. The estimate is capped below the limit, so that the
+		// limit shows as fully used only after a refusal.
+		if n := min(maxRate-1, int(float64(limiter.Burst())-limiter.Tokens())); n > used {
 			busiest, used = client, n
 		}
 	}
 	if time.Since(c.throttledAt) < ThrottledFor {
-		busiest, used = c.throttled, mostRate
+		busiest, used = c.throttled, maxRate
 	}
 	rate := cluster.Limit{Name: "max-client-rate", Unit: "requests", Remedy: "Make that client send fewer requests a second, or raise --max-client-rate"}
-	return append(list, rate.Usage(uint64(used), uint64(mostRate), busiest))
+	return append(list, rate.Usage(uint64(used), uint64(maxRate), busiest))
 }

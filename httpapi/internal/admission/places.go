@@ -68,12 +68,13 @@ func (p *places) apply(client string, urgency uint64, bytes int) *applicant {
 		return nil
 	}
 	a := &applicant{client, bytes, make(chan bool, 1)}
-	own := position{unique.Make(client), urgency, max(p.turn, p.turns[client]), a}
-	p.turns[client] = own.turn + 1
-	at, _ := slices.BinarySearchFunc(p.waiting, own, func(w, own position) int {
-		return cmp.Or(cmp.Compare(w.urgency, own.urgency), cmp.Compare(w.turn, own.turn), -1)
+	added := position{unique.Make(client), urgency, max(p.turn, p.turns[client]), a}
+	p.turns[client] = added.turn + 1
+	// The final -1 puts the new request behind those with the same urgency and turn.
+	at, _ := slices.BinarySearchFunc(p.waiting, added, func(w, added position) int {
+		return cmp.Or(cmp.Compare(w.urgency, added.urgency), cmp.Compare(w.turn, added.turn), -1)
 	})
-	p.waiting = slices.Insert(p.waiting, at, own)
+	p.waiting = slices.Insert(p.waiting, at, added)
 	for p.room -= bytes; p.room < 0; {
 		p.decide(len(p.waiting)-1, false)
 	}
@@ -88,7 +89,7 @@ func (p *places) withdraw(a *applicant) {
 	if i >= 0 {
 		p.decide(i, false)
 	} else if <-a.decided {
-		p.pass()
+		p.handOn()
 	}
 }
 
@@ -96,7 +97,7 @@ func (p *places) withdraw(a *applicant) {
 func (p *places) leave() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.pass()
+	p.handOn()
 }
 
 // crowded says whether anybody waits.
@@ -106,8 +107,8 @@ func (p *places) crowded() bool {
 	return len(p.waiting) > 0
 }
 
-// pass hands a place to the next. The caller has the lock.
-func (p *places) pass() {
+// handOn gives a freed slot to the first queued request, or counts it as free. The caller holds the lock.
+func (p *places) handOn() {
 	if len(p.waiting) == 0 {
 		p.free++
 		return
@@ -136,32 +137,34 @@ func (p *places) decide(i int, admitted bool) {
 	a.decided <- admitted
 }
 
-// moveUp lets a client's later requests move up by one turn each, because the one at a position has left.
-// It returns the position that is free afterwards. The caller has the lock.
-func (p *places) moveUp(free int) int {
+// moveUp fills the position at index vacant, whose request is leaving the queue: each later request of the same client
+// and urgency moves into the position of the one before it. It returns the index of the position that is vacant
+// afterwards. The caller holds the lock.
+func (p *places) moveUp(vacant int) int {
 	waiting := p.waiting
-	left := waiting[free]
-	for i := free + 1; i < len(waiting) && waiting[i].urgency == left.urgency; i++ {
+	left := waiting[vacant] // the position of the request that is leaving
+	for i := vacant + 1; i < len(waiting) && waiting[i].urgency == left.urgency; i++ {
 		if waiting[i].owner == left.owner {
-			waiting[free].applicant = waiting[i].applicant
-			free = i
+			waiting[vacant].applicant = waiting[i].applicant
+			vacant = i
 		}
 	}
-	return free
+	return vacant
 }
 
 // await waits until the applicant has a place. If it gets none, it passes the turnstile before it is refused.
 func (p *places) await(ctx context.Context, a *applicant, refusals Turnstile, turnedAway func()) error {
 	bound := WaitBound + rand.N(WaitBound)
-	late := time.After(bound)
+	timeout := time.After(bound)
 	select {
 	case admitted := <-a.decided:
 		if admitted {
 			return nil
 		}
 		turnedAway()
-		refusals.passAfter(ctx, late) // who is refused at once is back at once
-	case <-late:
+		// Delay the refusal until the timeout, because the client would retry immediately.
+		refusals.passAfter(ctx, timeout)
+	case <-timeout:
 		turnedAway()
 		p.withdrawInTurn(a, refusals)
 	case <-ctx.Done():

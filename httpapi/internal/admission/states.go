@@ -24,13 +24,13 @@ const (
 
 func newStateTransfers() *transfers {
 	t := newTransfers(StateBytes)
-	t.head, t.patience, t.reserve = StateStall, StateWait, SmallStateBytes
+	t.minAge, t.maxWait, t.reserve = StateStall, StateWait, SmallStateBytes
 	return t
 }
 
 // ReceiveState makes room for all of a state before it is read, and keeps it until End.
 func (t *Ticket) ReceiveState(ctx context.Context, bytes int) error {
-	t.state = &transfer{all: t.Control.states, client: t.Client, conn: t.Conn}
+	t.state = &transfer{budget: t.Control.states, client: t.Client, conn: t.Conn}
 	if t.Control.states.wait(ctx, t.state, bytes) {
 		return nil
 	}
@@ -39,20 +39,21 @@ func (t *Ticket) ReceiveState(ctx context.Context, bytes int) error {
 
 // StateProgressed says that StateProgress more bytes of the state have arrived.
 func (t *Ticket) StateProgressed() {
-	all := t.Control.states
-	all.mu.Lock()
-	defer all.mu.Unlock()
+	budget := t.Control.states
+	budget.mu.Lock()
+	defer budget.mu.Unlock()
 	t.state.began = time.Now()
-	all.under.MoveToBack(t.state.place)
+	budget.active.MoveToBack(t.state.element)
 }
 
 // StateReceived says that the state is here, and takes so many bytes. It is no longer cut off.
 func (t *Ticket) StateReceived(bytes int) {
-	all := t.Control.states
-	all.take(t.state, min(bytes, t.state.bytes))
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	t.state.whole = true
+	budget := t.Control.states
+	// take sets the size of the reservation. That can't fail here, because it does not grow.
+	budget.take(t.state, min(bytes, t.state.bytes))
+	budget.mu.Lock()
+	defer budget.mu.Unlock()
+	t.state.complete = true
 }
 
 // DropState gives the room back before End.

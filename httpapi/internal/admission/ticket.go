@@ -15,12 +15,12 @@ type Ticket struct {
 	Client  string   // a principal or, where nobody has authenticated, an address
 	Conn    net.Conn // closed if a large transfer is cut off; nil in tests that have none
 
-	places  *places     // where it was admitted,
-	place   *time.Timer // and what ends that; nil: it has no place
-	large   *transfer   // of its body or answer; nil: none that is large
-	state   *transfer   // of a Terraform state; nil: none
-	stays   bool
-	uploads bool
+	places      *places     // where it was admitted,
+	slotTimer   *time.Timer // frees the slot when it fires; nil if the request has no slot
+	large       *transfer   // of its body or answer; nil: none that is large
+	state       *transfer   // of a Terraform state; nil: none
+	isLongLived bool        // the request counts towards its client's limit on watches, waits and streams
+	uploads     bool
 }
 
 // Enter waits for a place. It is called when the whole body is here, so that slow senders take
@@ -42,29 +42,32 @@ func (t *Ticket) Enter(ctx context.Context, class Class, bytes int, urgency func
 			}
 		}
 	}
-	t.places, t.place = p, time.AfterFunc(placeBound, p.leave)
+	// The slot is freed after a second (placeBound) at the latest, even if the request is still running. So a hung disk
+	// or leader can't occupy all slots.
+	t.places, t.slotTimer = p, time.AfterFunc(placeBound, p.leave)
 	return nil
 }
 
 // Leave gives the place back, if the request still has one.
 func (t *Ticket) Leave() {
-	if t.place != nil && t.place.Stop() {
+	// If Stop returns false, the timer has fired, and frees the slot itself.
+	if t.slotTimer != nil && t.slotTimer.Stop() {
 		t.places.leave()
 	}
-	t.place = nil
+	t.slotTimer = nil
 }
 
 // LeaveSoon is for a forwarded request that may come to wait for a lease.
 func (t *Ticket) LeaveSoon() {
-	if t.place != nil && t.place.Stop() {
-		t.place.Reset(forwardedWait)
+	if t.slotTimer != nil && t.slotTimer.Stop() {
+		t.slotTimer.Reset(forwardedWait)
 	}
 }
 
 // Pause holds up a refusal while others wait for a place. Thousands of clients that are refused
 // at once, because there is no leader, are back at once, and an election wants the processor.
 func (t *Ticket) Pause(ctx context.Context) {
-	if t.place == nil || !t.places.crowded() {
+	if t.slotTimer == nil || !t.places.crowded() {
 		return
 	}
 	select {
@@ -89,7 +92,7 @@ func (t *Ticket) End() {
 	t.Transferred()
 	t.DropState()
 	t.Leave()
-	if t.stays {
+	if t.isLongLived {
 		t.Control.clients.remove(t.Client)
 	}
 	if t.uploads {

@@ -18,40 +18,39 @@ const (
 	// largeTransfer is from which size on they count. How many small ones there are is bounded
 	// by the connections.
 	largeTransfer = 16 << 10
-	// transferHead is how long a transfer may take before another one can push it out, and
-	// transferWait how long that other one waits for room.
-	transferHead = time.Second
-	transferWait = 2 * time.Second
+	// transferMinAge is how old a transfer must be before it can be aborted to free memory for another.
+	transferMinAge = time.Second
+	transferWait   = 2 * time.Second
 )
 
 // transfers are large bodies or answers on their way. They take as long as the client likes.
 // When there is no room for another one, the oldest is cut off of the client that takes most: so
 // clients that stop in the middle keep out nobody, and slow ones that are honest are served.
 type transfers struct {
-	head, patience time.Duration // see transferHead and transferWait
-	reserve        int           // the room that large transfers leave free
-	woken          Turnstile     // for those that wait: each transfer that ends wakes them all
+	minAge, maxWait time.Duration // see transferMinAge and transferWait
+	reserve         int           // the room that large transfers leave free
+	woken           Turnstile     // for those that wait: each transfer that ends wakes them all
 
-	mu    sync.Mutex // guards all, and every transfer
-	room  int
-	taken map[string]int // by each client
-	under list.List      // of *transfer, the oldest first
-	freed chan struct{}  // closed when there is more room; nil: nobody waits
+	mu     sync.Mutex // guards all, and every transfer
+	room   int
+	taken  map[string]int // by each client
+	active list.List      // the transfers that have memory (*transfer), oldest first
+	freed  chan struct{}  // closed when there is more room; nil: nobody waits
 }
 
 type transfer struct {
-	all    *transfers
-	client string
-	conn   net.Conn // nil in tests that have none
-	began  time.Time
-	bytes  int
-	place  *list.Element // nil: it has no room yet
-	isCut  bool
-	whole  bool // it has arrived, and keeps its room
+	budget   *transfers
+	client   string
+	conn     net.Conn // nil in tests that have none
+	began    time.Time
+	bytes    int
+	element  *list.Element // its element in transfers.active; nil while it has no memory
+	isCut    bool
+	complete bool // it has arrived completely, and can no longer be aborted
 }
 
 func newTransfers(room int) *transfers {
-	return &transfers{head: transferHead, patience: transferWait, woken: NewTurnstile(StepItems), room: room, taken: map[string]int{}}
+	return &transfers{minAge: transferMinAge, maxWait: transferWait, woken: NewTurnstile(StepItems), room: room, taken: map[string]int{}}
 }
 
 func (t *transfers) large(bytes int) bool { return bytes > t.reserve/4 }
@@ -65,35 +64,37 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 	if t.large(bytes) {
 		room = max(0, room-t.reserve)
 	}
-	if by := bytes - f.bytes; by <= room {
-		t.room -= by
-		t.taken[f.client] += by
+	if growth := bytes - f.bytes; growth <= room {
+		t.room -= growth
+		t.taken[f.client] += growth
 		f.bytes = bytes
-		if f.place == nil {
-			f.began, f.place = time.Now(), t.under.PushBack(f)
+		if f.element == nil {
+			f.began, f.element = time.Now(), t.active.PushBack(f)
 		}
 		return true, nil
 	}
-	most := 0
+	// Memory is short. Only the clients that have reserved most can lose a transfer.
+	mostTaken := 0
 	for _, taken := range t.taken {
-		most = max(most, taken)
+		mostTaken = max(mostTaken, taken)
 	}
 	spareSmall := false // a large one waits for other large ones
-	for e := t.under.Front(); e != nil && t.large(bytes) && !spareSmall; e = e.Next() {
+	for e := t.active.Front(); e != nil && t.large(bytes) && !spareSmall; e = e.Next() {
 		spareSmall = t.large(e.Value.(*transfer).bytes)
 	}
 	missing := bytes - f.bytes - room
-	for e := t.under.Front(); e != nil && missing > 0; e = e.Next() {
-		oldest := e.Value.(*transfer)
-		if time.Since(oldest.began) < t.head {
+	for e := t.active.Front(); e != nil && missing > 0; e = e.Next() {
+		candidate := e.Value.(*transfer)
+		if time.Since(candidate.began) < t.minAge {
 			break
 		}
-		if oldest == f || oldest.whole || spareSmall && !t.large(oldest.bytes) || t.taken[oldest.client] < most {
+		// Skip f itself, complete transfers, spared small ones, and those of clients that have not reserved most.
+		if candidate == f || candidate.complete || spareSmall && !t.large(candidate.bytes) || t.taken[candidate.client] < mostTaken {
 			continue
 		}
-		missing -= oldest.bytes
-		if !oldest.isCut {
-			oldest.cut() // its memory is free when its request has ended
+		missing -= candidate.bytes
+		if !candidate.isCut {
+			candidate.cut() // its memory is freed only when its request returns
 		}
 	}
 	if t.freed == nil {
@@ -116,15 +117,15 @@ func (f *transfer) cut() {
 func (t *transfers) end(f *transfer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if f.place == nil {
+	if f.element == nil {
 		return
 	}
-	t.under.Remove(f.place)
+	t.active.Remove(f.element)
 	t.room += f.bytes
 	if t.taken[f.client] -= f.bytes; t.taken[f.client] == 0 {
 		delete(t.taken, f.client)
 	}
-	f.place, f.bytes = nil, 0
+	f.element, f.bytes = nil, 0
 	if t.freed != nil {
 		close(t.freed)
 		t.freed = nil
@@ -137,11 +138,11 @@ func (t *transfers) wait(ctx context.Context, f *transfer, bytes int) bool {
 	if ok {
 		return true
 	}
-	look := time.Tick(transferHead / 4) // others grow old
-	for bound := time.Now().Add(t.patience); !ok && time.Now().Before(bound); ok, freed = t.take(f, bytes) {
+	poll := time.Tick(transferMinAge / 4) // other transfers may become old enough to be aborted
+	for deadline := time.Now().Add(t.maxWait); !ok && time.Now().Before(deadline); ok, freed = t.take(f, bytes) {
 		select {
 		case <-freed:
-		case <-look:
+		case <-poll:
 		case <-ctx.Done():
 		}
 		t.woken.Pass()
@@ -152,10 +153,10 @@ func (t *transfers) wait(ctx context.Context, f *transfer, bytes int) bool {
 	return ok
 }
 
-// transferring is the transfer of the request's body or answer.
-func (t *Ticket) transferring(of *transfers) *transfer {
+// transferring returns the transfer of the request's body or answer. If there is none, it creates one in budget.
+func (t *Ticket) transferring(budget *transfers) *transfer {
 	if t.large == nil {
-		t.large = &transfer{all: of, client: t.Client, conn: t.Conn}
+		t.large = &transfer{budget: budget, client: t.Client, conn: t.Conn}
 	}
 	return t.large
 }
@@ -163,14 +164,15 @@ func (t *Ticket) transferring(of *transfers) *transfer {
 // Transferred ends it.
 func (t *Ticket) Transferred() {
 	if t.large != nil {
-		t.large.all.end(t.large)
+		t.large.budget.end(t.large)
 		t.large = nil
 	}
 }
 
 // Receive makes room for a body that now takes so many bytes.
 func (t *Ticket) Receive(ctx context.Context, bytes int) error {
-	if all := t.Control.bodies; bytes < largeTransfer || all.wait(ctx, t.transferring(all), bytes) {
+	// A small body needs no reservation.
+	if budget := t.Control.bodies; bytes < largeTransfer || budget.wait(ctx, t.transferring(budget), bytes) {
 		return nil
 	}
 	return problem.New(wire.CodeOverloaded, "too many large bodies are on their way")
@@ -187,7 +189,7 @@ func (t *Ticket) TryReserve(bytes int) bool {
 
 // Reserve makes room for an answer before it is put together.
 func (t *Ticket) Reserve(ctx context.Context, bytes int) error {
-	if all := t.Control.answers; bytes < largeTransfer || all.wait(ctx, t.transferring(all), bytes) {
+	if budget := t.Control.answers; bytes < largeTransfer || budget.wait(ctx, t.transferring(budget), bytes) {
 		return nil
 	}
 	return problem.New(wire.CodeOverloaded, "too many large answers are on their way")

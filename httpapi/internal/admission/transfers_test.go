@@ -14,11 +14,11 @@ import (
 // unless it has only just begun; and there is room when that one has ended, not before.
 func TestP15_TransfersAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		all := newTransfers(100)
+		budget := newTransfers(100)
 		begin := func(bytes int) (f *transfer, ok bool, isCut func() bool) {
 			here, there := net.Pipe()
-			f = &transfer{all: all, conn: here}
-			ok, _ = all.take(f, bytes)
+			f = &transfer{budget: budget, conn: here}
+			ok, _ = budget.take(f, bytes)
 			return f, ok, func() bool {
 				_ = there.SetReadDeadline(time.Now())
 				_, err := there.Read(make([]byte, 1))
@@ -27,28 +27,28 @@ func TestP15_TransfersAreBounded(t *testing.T) {
 		}
 		first, ok1, firstCut := begin(30)
 		second, ok2, secondCut := begin(40)
-		if ok, _ := all.take(first, 60); !ok || !ok1 || !ok2 {
+		if ok, _ := budget.take(first, 60); !ok || !ok1 || !ok2 {
 			t.Fatal("no room for what is allowed")
 		}
 		if _, ok, _ := begin(50); ok || firstCut() {
 			t.Error("a transfer that had only just begun was cut off")
 		}
-		time.Sleep(transferHead)
+		time.Sleep(transferMinAge)
 		third, ok3, _ := begin(50)
 		if ok3 || !firstCut() || secondCut() {
 			t.Errorf("room at once: %v; cut off: the first %v, the second %v; want the first alone", ok3, firstCut(), secondCut())
 		}
 		admitted := make(chan bool, 1)
-		go func() { admitted <- all.wait(t.Context(), third, 50) }()
+		go func() { admitted <- budget.wait(t.Context(), third, 50) }()
 		synctest.Wait()
-		all.end(first)
-		if !<-admitted || all.room != 10 {
-			t.Errorf("the next one was not let in, or room for %d is left, want 10", all.room)
+		budget.end(first)
+		if !<-admitted || budget.room != 10 {
+			t.Errorf("the next one was not let in, or room for %d is left, want 10", budget.room)
 		}
-		all.end(second)
-		all.end(third)
-		if all.room != 100 || all.under.Len() != 0 {
-			t.Errorf("room for %d, %d under way", all.room, all.under.Len())
+		budget.end(second)
+		budget.end(third)
+		if budget.room != 100 || budget.active.Len() != 0 {
+			t.Errorf("room for %d, %d under way", budget.room, budget.active.Len())
 		}
 	})
 }
@@ -58,14 +58,14 @@ func TestP15_WhoTransfersMostLosesSome(t *testing.T) {
 		large := newTransfers(100)
 		var cut []*hostConn
 		begin := func(client string, bytes int) *transfer {
-			f := &transfer{all: large, client: client, conn: &hostConn{host: client, all: &cut}}
+			f := &transfer{budget: large, client: client, conn: &hostConn{host: client, all: &cut}}
 			large.take(f, bytes)
 			return f
 		}
 		begin("honest", 10)
 		begin("greedy", 40)
 		begin("greedy", 50)
-		time.Sleep(transferHead)
+		time.Sleep(transferMinAge)
 		begin("other", 10)
 		if len(cut) != 1 || cut[0].host != "greedy" {
 			t.Errorf("cut off: %v", cut)

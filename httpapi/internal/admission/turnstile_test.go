@@ -52,16 +52,16 @@ func TestP15_TransfersThatWaitForMemoryWakeAFewAtATime(t *testing.T) {
 		t.Run(event, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const requests = 2000
-				all := newTransfers(requests)
-				blocker := &transfer{all: all}
-				all.take(blocker, requests)
+				budget := newTransfers(requests)
+				blocker := &transfer{budget: budget}
+				budget.take(blocker, requests)
 				ctx, disconnect := context.WithCancel(t.Context())
 				defer disconnect()
 				woken := herd.New(requests)
 				for range requests {
 					go func() {
 						defer woken.Ran()
-						got := all.wait(ctx, &transfer{all: all}, 1)
+						got := budget.wait(ctx, &transfer{budget: budget}, 1)
 						if want := event == "memory is freed"; got != want {
 							t.Errorf("admitted: got %t, want %t", got, want)
 						}
@@ -71,7 +71,7 @@ func TestP15_TransfersThatWaitForMemoryWakeAFewAtATime(t *testing.T) {
 
 				switch event {
 				case "memory is freed":
-					all.end(blocker)
+					budget.end(blocker)
 				case "the clients disconnect":
 					disconnect()
 				}

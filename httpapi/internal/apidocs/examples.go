@@ -50,7 +50,7 @@ func (c Call) Example() Example {
 		e.Target += "?ID=" + CallByID("lockState").Request.(wire.TerraformLock).ID
 		e.Body = exampleState
 	case "deleteState":
-		e.Target += "?ID=" + CallByID("lockState").Request.(wire.TerraformLock).ID
+		e.Target += "?all=true&ID=" + CallByID("lockState").Request.(wire.TerraformLock).ID
 	case "watch":
 		e.Target += "?prefix=jobs/&from=41&follow=false"
 		e.curlFlags = " -N"

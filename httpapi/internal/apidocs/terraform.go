@@ -36,7 +36,7 @@ func terraformCalls() []Call {
 			ID:          "deleteState",
 			Tag:         "Terraform",
 			Summary:     "Delete a state and its earlier ones",
-			Description: "Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock. 405: the request has a body or Content-MD5, as an unlock by Terraform with unlock_method set to DELETE has.",
+			Description: "It needs either all=true or earlier=true. Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock. 405: the request has neither parameter, or has a body or Content-MD5. It may be an unlock by Terraform with unlock_method set to DELETE.",
 			Answer:      wire.Deleted{Key: "tf/network", Deleted: true, Watermark: 41},
 			Problems:    append([]wire.Code{wire.CodeLeaseHeld, wire.CodeLeaseLost, wire.CodeSlotsDiffer}, writeProblems()...),
 		},

@@ -9,7 +9,8 @@ import (
 	"fencepost/internal/hangup"
 )
 
-type key struct{}
+// contextKey is the context key for a connection's state.
+type contextKey struct{}
 
 // state is what the requests of one connection share.
 type state struct {
@@ -19,11 +20,11 @@ type state struct {
 
 // With is for the ConnContext of an http.Server.
 func With(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, key{}, &state{conn: c, opened: time.Now()})
+	return context.WithValue(ctx, contextKey{}, &state{conn: c, opened: time.Now()})
 }
 
 func stateOf(ctx context.Context) *state {
-	if s, ok := ctx.Value(key{}).(*state); ok {
+	if s, ok := ctx.Value(contextKey{}).(*state); ok {
 		return s
 	}
 	return new(state)

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// filesForOthers are the file descriptors that connections of clients leave for the log,
-	// the other nodes and whatever else a node needs.
-	filesForOthers = 256
-	// mostConnections is the limit where the system has none.
-	mostConnections = 1 << 20
+	// reservedFiles is how many file descriptors clients' connections must leave free for the Raft log, the
+	// connections to other nodes, and whatever else a node opens.
+	reservedFiles = 256
+	// maxConnections caps the limit if the system's limit on open files is unknown or higher.
+	maxConnections = 1 << 20
 )
 
 // Pool keeps a server below the number of files that the process may open. Above that,
@@ -28,24 +28,24 @@ type Pool struct {
 
 	mu       sync.Mutex // guards what follows
 	open     int
-	of       map[string]int             // how many each host has open
-	waiting  *list.List                 // of net.Conn without a request that is being served, oldest first
-	at       map[net.Conn]*list.Element // of all that are open; nil: a request is being served
+	perHost  map[string]int             // the number of open connections of each client host
+	idle     *list.List                 // the idle connections (net.Conn), longest idle first
+	elements map[net.Conn]*list.Element // each open connection's element in idle, or nil while it serves a request
 	hijacked map[net.Conn]bool          // net/http does not tell when these close
 }
 
 // NewPool allows so many connections.
 func NewPool(limit int) *Pool {
-	return &Pool{limit: limit, of: map[string]int{}, hijacked: map[net.Conn]bool{}, waiting: list.New(), at: make(map[net.Conn]*list.Element)}
+	return &Pool{limit: limit, perHost: map[string]int{}, hijacked: map[net.Conn]bool{}, idle: list.New(), elements: make(map[net.Conn]*list.Element)}
 }
 
 // SystemLimit is what the system allows.
 func SystemLimit() int {
 	files, known := datadir.MaxOpenFiles()
-	if !known || files > mostConnections {
-		return mostConnections
+	if !known || files > maxConnections {
+		return maxConnections
 	}
-	return max(int(files)-filesForOthers, int(files)/2)
+	return max(int(files)-reservedFiles, int(files)/2)
 }
 
 // Changed is for the ConnState of an http.Server.
@@ -53,16 +53,16 @@ func (c *Pool) Changed(conn net.Conn, state http.ConnState) {
 	if state == http.StateActive || state == http.StateIdle {
 		return // Serving tells when a request begins and ends
 	}
-	var dispensable net.Conn
+	var victim net.Conn
 	host := certs.HostOf(conn.RemoteAddr().String())
 	c.mu.Lock()
 	switch state {
 	case http.StateNew:
-		c.at[conn] = c.waiting.PushBack(conn)
-		c.of[host]++
+		c.elements[conn] = c.idle.PushBack(conn)
+		c.perHost[host]++
 		c.open++
 		if c.open > c.limit {
-			dispensable = c.dispensable()
+			victim = c.victim()
 		}
 	case http.StateHijacked:
 		c.hijacked[conn] = true // it counts until its request has been served
@@ -70,8 +70,8 @@ func (c *Pool) Changed(conn net.Conn, state http.ConnState) {
 		c.forget(conn)
 	}
 	c.mu.Unlock()
-	if dispensable != nil {
-		dispensable.Close() // its own goroutine tells of that
+	if victim != nil {
+		victim.Close() // the connection's own goroutine then calls Changed with StateClosed
 	}
 }
 
@@ -79,36 +79,37 @@ func (c *Pool) Changed(conn net.Conn, state http.ConnState) {
 func (c *Pool) forget(conn net.Conn) {
 	host := certs.HostOf(conn.RemoteAddr().String())
 	c.open--
-	c.of[host]--
-	if c.of[host] == 0 {
-		delete(c.of, host)
+	c.perHost[host]--
+	if c.perHost[host] == 0 {
+		delete(c.perHost, host)
 	}
-	c.busy(conn)
-	delete(c.at, conn)
+	c.markBusy(conn) // only to take it off the idle list
+	delete(c.elements, conn)
 	delete(c.hijacked, conn)
 }
 
-// dispensable is the oldest connection without a request, of the host that has most of all. The
-// caller has the lock, and there is a connection without a request.
-func (c *Pool) dispensable() net.Conn {
-	most := slices.Max(slices.Collect(maps.Values(c.of)))
-	for e := c.waiting.Front(); e != nil; e = e.Next() {
-		if conn := e.Value.(net.Conn); c.of[certs.HostOf(conn.RemoteAddr().String())] == most {
+// victim chooses the connection to close, from a host with the most connections: the one that has been idle longest,
+// or any one if none is idle. The caller holds the lock, and the Pool is not empty.
+func (c *Pool) victim() net.Conn {
+	most := slices.Max(slices.Collect(maps.Values(c.perHost)))
+	for e := c.idle.Front(); e != nil; e = e.Next() {
+		if conn := e.Value.(net.Conn); c.perHost[certs.HostOf(conn.RemoteAddr().String())] == most {
 			return conn
 		}
 	}
-	for conn := range c.at { // all of that host's are being served
-		if c.of[certs.HostOf(conn.RemoteAddr().String())] == most {
+	for conn := range c.elements { // all connections of those hosts are serving requests
+		if c.perHost[certs.HostOf(conn.RemoteAddr().String())] == most {
 			return conn
 		}
 	}
 	return nil // not reached: of has the hosts of at
 }
 
-func (c *Pool) busy(conn net.Conn) {
-	if e := c.at[conn]; e != nil {
-		c.waiting.Remove(e)
-		c.at[conn] = nil
+// markBusy takes a connection off the idle list, if it is on it. The caller holds the lock.
+func (c *Pool) markBusy(conn net.Conn) {
+	if e := c.elements[conn]; e != nil {
+		c.idle.Remove(e)
+		c.elements[conn] = nil
 	}
 }
 
@@ -116,14 +117,14 @@ func (c *Pool) busy(conn net.Conn) {
 func (c *Pool) Serving(conn net.Conn) (done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.busy(conn)
+	c.markBusy(conn)
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.hijacked[conn] {
 			c.forget(conn)
-		} else if e, open := c.at[conn]; open && e == nil {
-			c.at[conn] = c.waiting.PushBack(conn)
+		} else if e, open := c.elements[conn]; open && e == nil { // still open, and not on the idle list
+			c.elements[conn] = c.idle.PushBack(conn)
 		}
 	}
 }

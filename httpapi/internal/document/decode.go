@@ -31,15 +31,17 @@ func Decode(document []byte, into any, opts ...json.Options) error {
 		if err == nil {
 			return nil
 		}
-		if !mayBeSpelling(err) {
-			return notDecoded(document, into, err)
+		if !mayBeOtherSpelling(err) { // such as bad syntax or an unknown field, which a second pass can't mend
+			return decodeError(document, into, err)
 		}
 	}
-	document, refused := normalize(document, nullable(into))
+	// normalize drops the nulls of nullable fields, and rewrites numbers such as 1e4. nullErr refuses any other null.
+	// withSpellings makes the decoder accept numbers in quotes, and [] for a map.
+	document, nullErr := normalize(document, nullable(into))
 	if err := json.Unmarshal(document, into, withSpellings(opts)); err != nil {
-		return notDecoded(document, into, err)
+		return decodeError(document, into, err)
 	}
-	return refused
+	return nullErr
 }
 
 // DecodeOptional is Decode for a document that may be left out.
@@ -60,6 +62,9 @@ func DecodeTxn(document []byte, into *Txn, bounds json.Options) error {
 }
 
 const byteOrderMark = "\ufeff"
+
+// MaxDepth is how many levels of nested objects and arrays the JSON library accepts. The library does not export it.
+const MaxDepth = 10_000
 
 // BoundArrays limits the arrays of requests while they are decoded, so that a body that is not
 // too large does not take up many times its size.
@@ -92,17 +97,22 @@ func skipElements(d *jsontext.Decoder) (count int) {
 	return count
 }
 
-// notDecoded turns the library's error into one that names the field and says what it must be.
-func notDecoded(document []byte, into any, err error) error {
-	var own *problem.Error
-	var syntax *jsontext.SyntacticError
-	var value *json.SemanticError
+// decodeError turns an error of the JSON library into a refusal that names the field, and says what it must be. into
+// is the struct that was being decoded, or nil.
+func decodeError(document []byte, into any, err error) error {
+	var refusal *problem.Error
+	var syntaxErr *jsontext.SyntacticError
+	var valueErr *json.SemanticError
 	switch {
-	case errors.As(err, &own):
-		return own
-	case errors.As(err, &syntax):
-		field := fieldAt(syntax.JSONPointer)
-		if errors.Is(syntax.Err, jsontext.ErrDuplicateName) {
+	case errors.As(err, &refusal):
+		return refusal
+	case errors.As(err, &syntaxErr):
+		// The JSON pointer is the path to the error, with one slash for each level of nesting.
+		if strings.Count(string(syntaxErr.JSONPointer), "/") >= MaxDepth {
+			return problem.Invalid("body", "is nested too deep: the limit is "+strconv.Itoa(MaxDepth)+" levels")
+		}
+		field := fieldAt(syntaxErr.JSONPointer)
+		if errors.Is(syntaxErr.Err, jsontext.ErrDuplicateName) {
 			return problem.Invalid(field, "is given twice")
 		}
 		if bytes.IndexByte(document[:min(4, len(document))], 0) >= 0 {
@@ -111,26 +121,27 @@ func notDecoded(document []byte, into any, err error) error {
 		if !bytes.HasPrefix(bytes.TrimLeft(document, " \t\r\n"), []byte("{")) {
 			return problem.Invalid(field, "must be a JSON object, "+example(into))
 		}
-		return problem.Invalid(field, "is not JSON: "+syntax.Err.Error())
-	case !errors.As(err, &value):
-		return problem.Invalid("body", err.Error())
+		return problem.Invalid(field, "is not JSON: "+syntaxErr.Err.Error())
+	case !errors.As(err, &valueErr):
+		return problem.Invalid("body", problem.Excerpt(err.Error(), problem.MaxEcho))
 	}
-	// The decoder stops at the first character of a text such as [object Object].
-	if value.JSONPointer == "" && !jsontext.Value(document).IsValid(jsontext.AllowDuplicateNames(true)) {
+	// What remains is an unknown field, or a value of the wrong type. A body such as "[object Object]" also gets here:
+	// the decoder takes it for an array, and stops at its first character. Tell the client that it is no JSON at all.
+	if valueErr.JSONPointer == "" && !jsontext.Value(document).IsValid(jsontext.AllowDuplicateNames(true)) {
 		return problem.Invalid("body", "is not JSON: send a JSON object, "+example(into))
 	}
-	field := fieldAt(value.JSONPointer)
-	if errors.Is(value.Err, json.ErrUnknownName) {
-		return problem.Invalid(field, "is not a field of this request; the fields are: "+strings.Join(fieldNames(value.GoType), ", "))
+	field := fieldAt(valueErr.JSONPointer)
+	if errors.Is(valueErr.Err, json.ErrUnknownName) {
+		return problem.Invalid(field, "is not a field of this request; the fields are: "+strings.Join(fieldNames(valueErr.GoType), ", "))
 	}
 	want := map[reflect.Kind]string{
 		reflect.Uint64: "a whole number", reflect.Uint32: "a whole number", reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "an array",
-	}[value.GoType.Kind()]
-	is := map[jsontext.Kind]string{
-		jsontext.KindNumber: cmp.Or(string(value.JSONValue), "a number"), // such as 0.5
+	}[valueErr.GoType.Kind()]
+	got := map[jsontext.Kind]string{
+		jsontext.KindNumber: cmp.Or(problem.Excerpt(string(valueErr.JSONValue), problem.MaxEcho), "a number"), // such as 0.5
 		jsontext.KindString: "a string", jsontext.KindBeginObject: "an object", jsontext.KindBeginArray: "an array",
-	}[value.JSONKind]
-	return problem.Invalid(field, "must be "+cmp.Or(want, "a JSON object")+", not "+cmp.Or(is, value.JSONKind.String()))
+	}[valueErr.JSONKind]
+	return problem.Invalid(field, "must be "+cmp.Or(want, "a JSON object")+", not "+cmp.Or(got, valueErr.JSONKind.String()))
 }
 
 // example shows a small body for a request, or says where to find one.
@@ -161,18 +172,18 @@ func fieldNames(object reflect.Type) (names []string) {
 
 // fieldAt is a place in a document as people write it: leases[2].token.
 func fieldAt(p jsontext.Pointer) string {
-	field := ""
+	var field strings.Builder
 	for part := range p.Tokens() {
-		if _, err := strconv.Atoi(part); err == nil {
-			field += "[" + part + "]"
+		if _, isIndex := WholeNumber(part); isIndex {
+			field.WriteString("[" + part + "]")
 			continue
 		}
-		if field != "" {
-			field += "."
+		if field.Len() > 0 {
+			field.WriteByte('.')
 		}
-		field += part
+		field.WriteString(part)
 	}
-	return cmp.Or(field, "body")
+	return cmp.Or(field.String(), "body")
 }
 
 // WholeNumber reads digits without a sign or leading zeros, up to wire.MaxNumber.

@@ -27,7 +27,7 @@ type Encoder struct {
 
 // Append appends a struct of package wire, or a pointer to one. It panics on a value that JSON can't hold, such as NaN.
 func (e *Encoder) Append(b []byte, d any) []byte {
-	w := steppedBuffer{bytes: b, rested: len(b), low: e.Low}
+	w := steppedBuffer{bytes: b, yieldedAt: len(b), low: e.Low}
 	if err := json.MarshalWrite(&w, d, encodeOptions); err != nil {
 		panic(fmt.Errorf("encoding %T: %w", d, err))
 	}
@@ -36,15 +36,15 @@ func (e *Encoder) Append(b []byte, d any) []byte {
 
 // A steppedBuffer yields the processor between the parts of a long document.
 type steppedBuffer struct {
-	bytes  []byte
-	rested int // the length at the last step
-	low    admission.LowTurn
+	bytes     []byte
+	yieldedAt int // the length of bytes when other goroutines last got to run
+	low       admission.LowTurn
 }
 
 func (w *steppedBuffer) Write(part []byte) (int, error) {
-	if len(w.bytes)-w.rested >= admission.StepBytes {
+	if len(w.bytes)-w.yieldedAt >= admission.StepBytes {
 		w.low.Step()
-		w.rested = len(w.bytes)
+		w.yieldedAt = len(w.bytes)
 	}
 	w.bytes = append(w.bytes, part...)
 	return len(part), nil

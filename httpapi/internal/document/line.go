@@ -13,7 +13,7 @@ import (
 // DecodeLine reads a line of a stream. Its body stays as it came, for Decode and for the digest.
 func DecodeLine(line []byte, into *wire.StreamRequest) error {
 	if err := json.Unmarshal(line, into, json.RejectUnknownMembers(true)); err != nil {
-		return notDecoded(line, nil, err)
+		return decodeError(line, nil, err) // nil: the refusal shows no example of a valid body
 	}
 	if bytes.Contains(line, []byte("null")) { // it would switch off a check
 		for d := jsontext.NewDecoder(bytes.NewReader(line)); ; {

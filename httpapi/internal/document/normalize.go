@@ -49,10 +49,10 @@ func hasNull(document []byte) bool {
 	}
 }
 
-// normalize rewrites a document for strict decoding: it drops nullable fields that are null, and
-// writes whole numbers in plain digits. refused is about the first other null. A document that is
-// not JSON is returned as it is, for the decoder to say what is wrong.
-func normalize(document []byte, nullable []string) (normal []byte, refused error) {
+// normalize rewrites a document for strict decoding. It drops the nullable fields that are null, and writes whole
+// numbers in plain digits. If any other value is null, nullErr is the refusal for the first such value. A document
+// that is not valid JSON is returned unchanged, so that the decoder can say what is wrong with it.
+func normalize(document []byte, nullable []string) (normal []byte, nullErr error) {
 	var out bytes.Buffer
 	d, e := jsontext.NewDecoder(bytes.NewReader(document)), jsontext.NewEncoder(&out)
 	for {
@@ -60,12 +60,14 @@ func normalize(document []byte, nullable []string) (normal []byte, refused error
 		if err != nil {
 			return document, problem.Invalid("body", "is not JSON")
 		}
-		switch in, n := d.StackIndex(d.StackDepth()); {
-		case refused != nil && t.Kind() != jsontext.KindNumber: // only the first null is reported
+		// container is the kind of the enclosing object or array, and n counts the tokens read in it. In an object,
+		// names and values alternate, so n is odd after a name.
+		switch container, n := d.StackIndex(d.StackDepth()); {
+		case nullErr != nil && t.Kind() != jsontext.KindNumber: // after the first refused null, copy all but numbers unchanged
 			err = e.WriteToken(t)
-		case t.Kind() == jsontext.KindString && in == jsontext.KindBeginObject && n%2 == 1: // a name
+		case t.Kind() == jsontext.KindString && container == jsontext.KindBeginObject && n%2 == 1: // a field's name
 			name := t.Clone()
-			if d.PeekKind() == jsontext.KindNull && isOneOf(d.StackPointer(), nullable) {
+			if d.PeekKind() == jsontext.KindNull && matchesAny(d.StackPointer(), nullable) {
 				err = d.SkipValue()
 			} else {
 				err = e.WriteToken(name)
@@ -73,7 +75,7 @@ func normalize(document []byte, nullable []string) (normal []byte, refused error
 		case t.Kind() == jsontext.KindNumber:
 			err = e.WriteValue(jsontext.Value(plainDigits(t.String())))
 		case t.Kind() == jsontext.KindNull:
-			refused = nullRefused(d.StackPointer())
+			nullErr = nullRefused(d.StackPointer())
 			fallthrough
 		default:
 			err = e.WriteToken(t)
@@ -82,12 +84,13 @@ func normalize(document []byte, nullable []string) (normal []byte, refused error
 			return document, problem.Invalid("body", "is not JSON")
 		}
 		if d.StackDepth() == 0 {
-			return append(out.Bytes(), document[d.InputOffset():]...), refused
+			return append(out.Bytes(), document[d.InputOffset():]...), nullErr
 		}
 	}
 }
 
-func isOneOf(p jsontext.Pointer, patterns []string) bool {
+// matchesAny reports whether a JSON pointer matches one of the patterns, which are paths as in nullable.
+func matchesAny(p jsontext.Pointer, patterns []string) bool {
 	parts := slices.Collect(p.Tokens())
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		return slices.EqualFunc(strings.Split(pattern, "/"), parts, func(want, got string) bool { return want == "*" || want == got })
@@ -95,7 +98,7 @@ func isOneOf(p jsontext.Pointer, patterns []string) bool {
 }
 
 func nullRefused(p jsontext.Pointer) error {
-	if isOneOf(p, []string{"guard", "lease", "ops/*/if_version", "cluster_id", "member"}) {
+	if matchesAny(p, []string{"guard", "lease", "ops/*/if_version", "cluster_id", "member"}) {
 		return problem.Invalid(fieldAt(p), "must not be null, which would switch off a check: give a value, or leave the field out")
 	}
 	return problem.Invalid(fieldAt(p), "must not be null")
@@ -105,8 +108,8 @@ func nullRefused(p jsontext.Pointer) error {
 // text, so nothing is rounded. A number that is negative, not whole or too large stays as it is.
 func plainDigits(number string) string {
 	const maxDigits = 20 // of a uint64
-	mantissa, exponent, scaled := strings.Cut(strings.ToLower(number), "e")
-	if !scaled {
+	mantissa, exponent, hasExponent := strings.Cut(strings.ToLower(number), "e")
+	if !hasExponent {
 		exponent = "0"
 	}
 	shift, err := strconv.ParseInt(exponent, 10, 32)
@@ -114,9 +117,11 @@ func plainDigits(number string) string {
 		return number
 	}
 	whole, fraction, _ := strings.Cut(mantissa, ".")
-	all := strings.TrimLeft(whole+fraction, "0")
-	digits := strings.TrimRight(all, "0")
-	switch zeros := shift + int64(len(all)-len(digits)-len(fraction)); {
+	allDigits := strings.TrimLeft(whole+fraction, "0")
+	digits := strings.TrimRight(allDigits, "0")
+	// zeros is how many zeros must follow digits. For 1.50e3: the exponent 3, plus 1 trimmed zero, minus 2
+	// decimal places, gives "15" and 2 zeros. A negative count means that the number is not whole.
+	switch zeros := shift + int64(len(allDigits)-len(digits)-len(fraction)); {
 	case digits == "":
 		return "0"
 	case zeros >= 0 && int64(len(digits))+zeros <= maxDigits:

@@ -9,10 +9,14 @@ import (
 	"fencepost/httpapi/internal/problem"
 )
 
-// mayBeSpelling reports whether strict decoding has failed at a value that may only be spelt differently.
-func mayBeSpelling(err error) bool {
+// This file has the unmarshalers for Decode's second pass. They accept two alternative spellings, which can only be
+// recognized by the field's type: a number in quotes, and [] for an empty map.
+
+// mayBeOtherSpelling reports whether strict decoding failed at a number, a string or an array. Such a value may be an
+// alternative spelling, so a second pass is worth trying.
+func mayBeOtherSpelling(err error) bool {
 	value, ok := errors.AsType[*json.SemanticError](err)
-	if !ok {
+	if !ok || errors.Is(value.Err, json.ErrUnknownName) {
 		return false
 	}
 	return value.JSONKind == jsontext.KindNumber || value.JSONKind == jsontext.KindString || value.JSONKind == jsontext.KindBeginArray

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/client"
+	"fencepost/internal/peers"
 	"fencepost/scripts/testkit/memcluster"
 )
 
@@ -22,7 +23,12 @@ func (silentNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
 
 type onePeer struct{}
 
-func (onePeer) PeerURLs() []string { return []string{"http://n2"} }
+func (onePeer) PeerMonitor() *peers.Monitor {
+	return peers.NewMonitor(peers.Config{
+		Client: peers.NewClient(silentNetwork{}, nil, nil, defaultTimeout),
+		URLs:   func() []string { return []string{"http://n2"} },
+	})
+}
 
 func TestASilentPeerLeavesTimeToAnswerTheClient(t *testing.T) {
 	node := memcluster.New().Node("n1")

@@ -18,14 +18,14 @@ const catchUpPoll = 2 * time.Millisecond
 // catchUpTimeout is how long a request waits for the leader's index, and for this node to reach it.
 func (f *Forwarder) catchUpTimeout() time.Duration { return f.monitor.Client().Timeout() + time.Second }
 
-// CatchUp waits until this node has applied everything that was acknowledged before the request
-// came in, and renews q.Status.
-func (f *Forwarder) CatchUp(q *Request) error {
-	ctx, cancel := context.WithTimeout(q.Context(), f.catchUpTimeout())
+// CatchUp waits until this node has applied every change that was acknowledged before the request arrived. It refreshes
+// req.Status, the request's copy of this node's status. If this node stays behind, it returns cluster.ErrCatchingUp.
+func (f *Forwarder) CatchUp(req *Request) error {
+	ctx, cancel := context.WithTimeout(req.Context(), f.catchUpTimeout())
 	defer cancel()
-	index, err := f.readIndex(ctx, q)
+	index, err := f.readIndex(ctx, req)
 	for poll := time.Tick(catchUpPoll); err == nil; {
-		if q.Status = f.node.Status(); q.Status.Index >= index {
+		if req.Status = f.node.Status(); req.Status.Index >= index {
 			return nil
 		}
 		select {
@@ -37,47 +37,50 @@ func (f *Forwarder) CatchUp(q *Request) error {
 	return err
 }
 
-// readIndex returns the index of a linearizable read at the leader.
-func (f *Forwarder) readIndex(ctx context.Context, q *Request) (uint64, error) {
+// readIndex returns the log index of a linearizable read at the leader. If the first hop fails, it tries one other.
+func (f *Forwarder) readIndex(ctx context.Context, req *Request) (uint64, error) {
 	switch {
-	case q.Status.IsLeader:
+	case req.Status.IsLeader:
 		info, err := f.node.Read(ctx, false, func(*fsm.State) {})
 		return info.Index, err
-	case q.Status.LeaderURL == "":
+	case req.Status.LeaderURL == "":
 		return 0, cluster.ErrNoLeader
 	}
-	next := f.route(q.Status)
-	index, err := f.askIndex(ctx, q, next)
+	next := f.route(req.Status)
+	index, err := f.askIndex(ctx, req, next)
 	if err != nil && ctx.Err() == nil {
-		if other := f.otherHop(q, next); other.URL != "" {
-			return f.askIndex(ctx, q, other)
+		if other := f.otherHop(req, next); other.URL != "" {
+			return f.askIndex(ctx, req, other)
 		}
 	}
 	return index, err
 }
 
-func (f *Forwarder) askIndex(ctx context.Context, q *Request, to peers.Route) (uint64, error) {
+// askIndex asks the leader for the index of a linearizable read, through the given hop. It sends a HEAD request for a
+// lease that need not exist (ReadIndexPath). So the answer may be 200 or 404, and both have the index in a header.
+func (f *Forwarder) askIndex(ctx context.Context, req *Request, to peers.Route) (uint64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer f.underway.add(to.URL, cancel)()
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimSuffix(to.URL, "/")+peers.ReadIndexPath, nil)
+	defer f.inFlight.add(to.URL, cancel)() // until askIndex returns, a change of leader cancels the request
+	out, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimSuffix(to.URL, "/")+peers.ReadIndexPath, nil)
 	if err != nil {
 		return 0, err
 	}
-	to.Mark(req.Header, q.Status.Name)
-	req.Header.Set(wire.HeaderRequestID, q.ID)
+	to.Mark(out.Header, req.Status.Name) // marks the request as forwarded by this node, or as one to relay
+	out.Header.Set(wire.HeaderRequestID, req.ID)
 	if f.access != nil {
-		SignNode(f.access, req) // as the node: the caller need not be allowed to read
+		SignNode(f.access, out) // sign as this node, because the caller may lack the permission to read
 	}
-	resp, err := f.transport.RoundTrip(req)
+	resp, err := f.transport.RoundTrip(out)
 	if err != nil {
-		f.log.Debug("asking the leader for its index failed", "request_id", q.ID, "error", err)
+		f.log.Debug("asking the leader for its index failed", "request_id", req.ID, "error", err)
 		return 0, cluster.ErrNoLeader
 	}
 	defer resp.Body.Close()
 	index, err := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
-	if err != nil || OfOtherCluster(resp.Header, q.Status.ClusterID) || resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNotFound {
-		f.log.Debug("asking the leader for its index failed", "request_id", q.ID, "status", resp.StatusCode)
+	// The answer must have an index, come from this cluster, and have the status 200 or 404.
+	if err != nil || OfOtherCluster(resp.Header, req.Status.ClusterID) || resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNotFound {
+		f.log.Debug("asking the leader for its index failed", "request_id", req.ID, "status", resp.StatusCode)
 		return 0, cluster.ErrNoLeader
 	}
 	return index, nil

@@ -22,126 +22,140 @@ import (
 // errUnreached says that a hop has not answered, and that the request has changed nothing.
 var errUnreached = errors.New("the leader cannot be reached")
 
-// Forward answers a request that only the leader can, or returns why not.
-func (f *Forwarder) Forward(w http.ResponseWriter, q *Request) error {
-	switch next := f.nextHop(q); {
-	case next.URL == "" && Forwarded(q.Header):
+// Forward sends a request to the leader, and writes the leader's answer to w. If the client has asked for a redirect
+// instead (wire.HeaderRoute), it writes that. If it returns an error, the caller must answer the client.
+func (f *Forwarder) Forward(w http.ResponseWriter, req *Request) error {
+	switch next := f.nextHop(req); {
+	case next.URL == "" && Forwarded(req.Header):
 		return problem.New(wire.CodeNoLeader, "the node that was taken for the leader is none, and may not forward the request again")
 	case next.URL == "":
 		return cluster.ErrNoLeader
-	case q.Streamed && f.access != nil:
+	// With permissions, a node signs the body that it forwards, and it can't do that for a body that it doesn't have
+	// yet.
+	case req.Streamed && f.access != nil:
 		return problem.New(wire.CodeNoLeader, "with permissions, a backup has to be sent to the leader itself: "+next.Leader)
-	case len(q.Header[wire.HeaderRoute]) > 0: // "local": the handler lets nothing else through
-		path, query := RawTarget(q.Request)
+	case len(req.Header[wire.HeaderRoute]) > 0: // the client wants a redirect; the header has no other valid value
+		path, query := RawTarget(req.Request)
 		w.Header()["Location"] = []string{strings.TrimSuffix(next.Leader, "/") + path + query}
 		w.Header()["Content-Length"] = []string{"0"}
 		w.WriteHeader(http.StatusTemporaryRedirect)
 		return nil
 	default:
-		return f.forwardOrDetour(w, q, next)
+		return f.forwardOrDetour(w, req, next)
 	}
 }
 
-// ToSuccessor is Forward for a leader that has just handed over. It also passes on a request that
-// has been forwarded once: there is no other way to answer it.
-func (f *Forwarder) ToSuccessor(w http.ResponseWriter, q *Request) error {
-	if Forwarded(q.Header) && q.Status.LeaderURL != "" {
-		return f.forwardOrDetour(w, q, peers.Direct(q.Status.LeaderURL))
+// ToSuccessor is like Forward, for a leader that has just handed over. Unlike Forward, it also passes on a request
+// that has been forwarded already, because there is no other way to answer it.
+func (f *Forwarder) ToSuccessor(w http.ResponseWriter, req *Request) error {
+	if Forwarded(req.Header) && req.Status.LeaderURL != "" {
+		return f.forwardOrDetour(w, req, peers.Direct(req.Status.LeaderURL))
 	}
-	return f.Forward(w, q)
+	return f.Forward(w, req)
 }
 
-// forwardOrDetour tries one more hop if the request has surely changed nothing on the first.
-func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, q *Request, to peers.Route) error {
-	err := f.forwardTo(w, q, to)
-	if errors.Is(err, errUnreached) && !connection.Gone(q.Context()) {
-		if other := f.otherHop(q, to); other.URL != "" {
-			err = f.forwardTo(w, q, other)
+// forwardOrDetour forwards a request to a hop. If that fails and has definitely changed nothing, it tries one other
+// hop, unless the client has disconnected.
+func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, req *Request, to peers.Route) error {
+	err := f.forwardTo(w, req, to)
+	if errors.Is(err, errUnreached) && !connection.Gone(req.Context()) {
+		if other := f.otherHop(req, to); other.URL != "" {
+			err = f.forwardTo(w, req, other)
 		}
 	}
 	if errors.Is(err, errUnreached) {
-		return notForwarded(false)
+		return forwardingError(false) // 503: the outcome is known, nothing was changed
 	}
 	return err
 }
 
-// forwardTo passes the request on and its answer back. errUnreached: nothing was
-// changed, and the request can be sent again.
+// forwardTo sends the request to one hop, and writes the answer to w. It returns errUnreached if the hop did not serve
+// the request and nothing was changed, so that the request can be sent again.
 //
-// A failure is 503 only if no connection was made: from the moment that the
-// transport has one, bytes may be on their way, and a mutation's outcome is
-// unknown. The transport may by itself repeat a request on a new connection when
-// an idle one turns out to be broken, but it keeps the rules here intact: it
-// repeats what may have been written only if it carries an Idempotency-Key and
-// no body that it cannot rewind, under that same key; and the note that there
-// has been a connection outlives the repetition, so that its refused dial is not
-// taken for the whole story. Likewise an answer that says "not accepted" speaks of
-// the repetition alone.
-func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to peers.Route) error {
-	f.makeKey(q, to)
-	var connections atomic.Int32                    // counted by the transport's goroutine
-	watched, end := context.WithCancel(q.Context()) // ends when the client leaves,
-	defer end()
+// If a mutation fails, forwardTo must decide whether it may have been applied (504) or not (503). To do so, it counts
+// the connections that Go's transport has used for the request:
+//   - With none, nothing was sent.
+//   - With one, bytes may have been sent. Without an answer, the outcome is unknown, unless part of a streamed body is
+//     known to be missing.
+//   - With more, the transport has resent the request by itself, because an idle connection was broken. The answer
+//     describes only the last sending. So even after "not accepted", the outcome is unknown.
+//
+// That resending is safe. The transport resends a request that may have been written only if it has an Idempotency-Key
+// header, which it keeps, and its body is empty or can be rewound.
+func (f *Forwarder) forwardTo(w http.ResponseWriter, req *Request, to peers.Route) error {
+	f.makeIdempotencyKey(req, to) // only if the client sent none and the request needs one (req.KeyLife > 0)
+	var connections atomic.Int32  // counted by the transport's goroutine
+	// The forwarded request is cancelled if the client disconnects, if another node becomes the leader (inFlight), or
+	// if the leader does not answer in time (answerTimer).
+	cancelCtx, cancel := context.WithCancel(req.Context())
+	defer cancel()
 	leader := to.URL
-	if q.Moves {
-		leader = whoeverLeads
+	if req.Moves { // the request itself may change the leader, so that change must not cancel it
+		leader = anyLeader
 	}
-	defer f.underway.add(leader, end)() // when another node leads,
-	ctx := httptrace.WithClientTrace(watched, &httptrace.ClientTrace{
+	defer f.inFlight.add(leader, cancel)()
+	ctx := httptrace.WithClientTrace(cancelCtx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { connections.Add(1) },
 	})
-	upload := &countedUpload{r: q.Body}
-	if q.Streamed {
-		upload.size = q.ContentLength
+	upload := &countedUpload{r: req.Body}
+	if req.Streamed {
+		upload.size = req.ContentLength
 	}
-	out, err := f.outgoing(ctx, q, to, upload)
+	out, err := f.outgoing(ctx, req, to, upload)
 	if err != nil {
 		return err // nothing was sent; the leader's address is no URL
 	}
 	defer f.limitLingering(out.Header)()
 	transport := f.transport
-	if q.staysOpen() {
+	if req.staysOpen() { // a wait, a watch or an upload
 		transport = f.long
 	}
-	late := time.AfterFunc(AnswerBound+q.Patience, end) // and when the leader does not answer
+	// The leader gets the usual time (AnswerBound), plus the time that the request may wait there (Patience).
+	answerTimer := time.AfterFunc(AnswerBound+req.Patience, cancel)
 	resp, err := transport.RoundTrip(out)
-	late.Stop()
+	answerTimer.Stop()
 	if err != nil {
-		f.log.Debug("forward to the leader", "request_id", q.ID, "to", to.URL, "connections", connections.Load(), "error", err)
-		if !q.mutation() || connections.Load() == 0 {
+		f.log.Debug("forward to the leader", "request_id", req.ID, "to", to.URL, "connections", connections.Load(), "error", err)
+		if !req.isMutation() || connections.Load() == 0 {
 			return errUnreached
 		}
-		return notForwarded(!upload.halfSent())
+		return forwardingError(!upload.incomplete()) // the outcome is unknown, unless the leader lacks part of the body
 	}
 	defer resp.Body.Close()
-	expired := resp.StatusCode == http.StatusGone && q.KeyLife > 0
-	notAccepted := resp.StatusCode == http.StatusServiceUnavailable || resp.StatusCode == http.StatusTooManyRequests || expired
+	// 410 means that the idempotency key has expired. If this node made it (KeyLife > 0), the client knows nothing of
+	// it, and gets an error that it can retry instead (TooLateToAsk).
+	keyExpired := resp.StatusCode == http.StatusGone && req.KeyLife > 0
+	notAccepted := resp.StatusCode == http.StatusServiceUnavailable || resp.StatusCode == http.StatusTooManyRequests || keyExpired
 	switch {
 	case resp.Header.Get(wire.HeaderNode) == "": // whoever listens there is no fencepost; its 404 says nothing about leases
-		return notForwarded(q.mutation())
-	case OfOtherCluster(resp.Header, q.Status.ClusterID):
-		if repeated := q.mutation() && connections.Load() > 1; repeated || q.Streamed {
-			return notForwarded(repeated)
+		return forwardingError(req.isMutation())
+	case OfOtherCluster(resp.Header, req.Status.ClusterID): // another cluster's node has applied nothing here
+		// Try another hop (errUnreached), with two exceptions. If a mutation was sent twice, its first sending may have
+		// been applied. And a streamed body can't be sent again.
+		if resent := req.isMutation() && connections.Load() > 1; resent || req.Streamed {
+			return forwardingError(resent)
 		}
 		return errUnreached
-	case resp.StatusCode == http.StatusUnauthorized && q.Principal != "": // the client's credentials were not sent, and are not at fault
-		if q.mutation() && connections.Load() > 1 {
-			return notForwarded(true)
+	case resp.StatusCode == http.StatusUnauthorized && req.Principal != "":
+		// The leader has refused this node's signature. The client's credentials were not sent, and are not at fault.
+		if req.isMutation() && connections.Load() > 1 {
+			return forwardingError(true)
 		}
 		return problem.New(wire.CodeNoLeader, "the leader does not accept this node's signature: their node_secret or their clocks differ")
-	case !q.mutation():
-		return passStream(w, q, resp)
+	case !req.isMutation():
+		return passStream(w, req, resp)
 	case notAccepted && connections.Load() > 1:
-		return notForwarded(true)
-	case expired:
+		return forwardingError(true)
+	case keyExpired:
 		return problem.TooLateToAsk()
 	}
-	return f.passWhole(w, q, to, resp)
+	return f.passWhole(w, req, to, resp)
 }
 
-// passStream passes on the answer to a read as it comes.
-func passStream(w http.ResponseWriter, q *Request, resp *http.Response) error {
-	if index, _ := document.WholeNumber(resp.Header.Get(wire.HeaderIndex)); index < q.leastIndex && resp.StatusCode == http.StatusOK {
+// passStream copies the answer to a read to the client, as it arrives.
+func passStream(w http.ResponseWriter, req *Request, resp *http.Response) error {
+	// Refuse an answer that is older than the request allows. minIndex is 0 if any answer will do.
+	if index, _ := document.WholeNumber(resp.Header.Get(wire.HeaderIndex)); index < req.minIndex && resp.StatusCode == http.StatusOK {
 		return cluster.ErrCatchingUp
 	}
 	passHeader(w.Header(), resp.Header)
@@ -149,8 +163,8 @@ func passStream(w http.ResponseWriter, q *Request, resp *http.Response) error {
 		w.Header()["Content-Length"] = []string{strconv.FormatInt(resp.ContentLength, 10)}
 	}
 	var to io.Writer = w
-	if q.Begin != nil && resp.StatusCode == http.StatusOK {
-		to = q.Begin()
+	if req.Begin != nil && resp.StatusCode == http.StatusOK { // a watch: Begin writes the header, and returns the writer for the body
+		to = req.Begin()
 	} else {
 		w.WriteHeader(resp.StatusCode)
 	}
@@ -160,19 +174,21 @@ func passStream(w http.ResponseWriter, q *Request, resp *http.Response) error {
 	return nil
 }
 
-func notForwarded(unknown bool) error {
-	if unknown {
+// forwardingError returns the error for a request that got no usable answer: 504 if its outcome is unknown, and 503 if
+// it has definitely changed nothing.
+func forwardingError(outcomeUnknown bool) error {
+	if outcomeUnknown {
 		return problem.New(wire.CodeOutcomeUnknown, "the connection to the leader broke, so the change may have been applied")
 	}
 	return problem.New(wire.CodeNoLeader, errUnreached.Error())
 }
 
-// passWhole passes on the answer to a mutation once all of it is here: one that
-// breaks off leaves the outcome unknown.
-func (f *Forwarder) passWhole(w http.ResponseWriter, q *Request, from peers.Route, resp *http.Response) error {
+// passWhole passes the answer to a mutation on to the client, once all of it has arrived. If the answer is incomplete,
+// or its grant can't be claimed, the outcome is reported as unknown.
+func (f *Forwarder) passWhole(w http.ResponseWriter, req *Request, from peers.Route, resp *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
-	if err != nil || len(body) > maxAnswerBytes || !f.claimed(q, from, resp.Header) {
-		return notForwarded(true)
+	if err != nil || len(body) > maxAnswerBytes || !f.claimGrant(req, from, resp.Header) {
+		return forwardingError(true)
 	}
 	passHeader(w.Header(), resp.Header)
 	w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
@@ -181,39 +197,42 @@ func (f *Forwarder) passWhole(w http.ResponseWriter, q *Request, from peers.Rout
 	return nil
 }
 
-// claimed tells the leader, if it wants to know, that the client is there and will be
-// answered with the lease. False: the leader may cancel it. A relay can't see the client, and leaves
-// the claim to the node that can.
-func (f *Forwarder) claimed(q *Request, from peers.Route, grant http.Header) bool {
-	attempt := grant[wire.HeaderClaim]
-	if len(attempt) == 0 || relays(q.Header) {
+// claimGrant claims a grant at the leader, if the header of the leader's answer asks for that. It reports whether the
+// answer may be passed on. If not, the client has disconnected or the claim has failed, and the leader may cancel the
+// grant. A relay can't see the client, so it leaves the claim to the node that can.
+func (f *Forwarder) claimGrant(req *Request, from peers.Route, answerHeader http.Header) bool {
+	attempt := answerHeader[wire.HeaderClaim] // the leader's number for this attempt, which the claim must repeat
+	if len(attempt) == 0 || asksForRelay(req.Header) {
 		return true
 	}
-	delete(grant, wire.HeaderClaim)
-	if connection.Gone(q.Context()) {
+	delete(answerHeader, wire.HeaderClaim)
+	if connection.Gone(req.Context()) {
 		return false
 	}
-	if f.tellLeader(q, from, wire.HeaderClaim, attempt) == grant.Get(wire.HeaderNode) && !connection.Gone(q.Context()) {
+	// Deliver the grant if the node that made it (HeaderNode) accepts the claim, and the client is still connected.
+	if f.tellLeader(req, from, wire.HeaderClaim, attempt) == answerHeader.Get(wire.HeaderNode) && !connection.Gone(req.Context()) {
 		return true
 	}
-	f.tellLeader(q, from, wire.HeaderUnclaim, attempt) // if that fails, the lease lives for its TTL
+	f.tellLeader(req, from, wire.HeaderUnclaim, attempt) // if this fails, the lease stays held until it expires
 	return false
 }
 
-// Withdraw has the leader take a forwarded acquire out of the queue at once, after Forward has
-// returned. False: it may still have its place, or the lease.
-func (f *Forwarder) Withdraw(q *Request) bool {
-	to := f.nextHop(q)
-	return to.URL != "" && f.tellLeader(q, to, wire.HeaderUnclaim, []string{"0"}) != ""
+// Withdraw asks the leader to remove a forwarded acquire from the queue immediately. Call it after Forward has
+// returned. If it returns false, the acquire may still have its place in the queue, or the lease.
+func (f *Forwarder) Withdraw(req *Request) bool {
+	to := f.nextHop(req)
+	// The leader takes an unclaim with the attempt number 0 for a withdrawal.
+	return to.URL != "" && f.tellLeader(req, to, wire.HeaderUnclaim, []string{"0"}) != ""
 }
 
-// tellLeader repeats a request with one more header, whether or not the client is still here.
-// It returns the name of the node that has agreed, if any: a relay may have a new leader by now.
-func (f *Forwarder) tellLeader(q *Request, to peers.Route, header string, value []string) (agreed string) {
-	ctx, end := context.WithTimeout(context.WithoutCancel(q.Context()), f.monitor.Client().Timeout())
-	defer end()
-	defer f.underway.add(to.URL, end)()
-	out, err := f.outgoing(ctx, q, to, nil)
+// tellLeader sends the request again with one more header, even if the client has disconnected. That header is a claim,
+// or an unclaim, which takes a claim back. It returns the name of the node that answered with 200, or "". The name
+// matters because a relay may pass the request to a new leader, which has not made the grant.
+func (f *Forwarder) tellLeader(req *Request, to peers.Route, header string, value []string) (acceptedBy string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(req.Context()), f.monitor.Client().Timeout())
+	defer cancel()
+	defer f.inFlight.add(to.URL, cancel)()
+	out, err := f.outgoing(ctx, req, to, nil)
 	if err != nil {
 		return ""
 	}
@@ -244,7 +263,7 @@ func (u *countedUpload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// halfSent says that the leader surely has no whole body: a backup is verified to its end
-// before it is restored, so nothing happened (P10), and "unknown" would send somebody on a
-// search for nothing.
-func (u *countedUpload) halfSent() bool { return u.n.Load() < u.size }
+// incomplete reports whether the leader definitely lacks part of the body. The body is a backup, which the leader
+// verifies to its end before it restores anything. So an incomplete upload has changed nothing (P10), and the operator
+// need not check whether it was restored.
+func (u *countedUpload) incomplete() bool { return u.n.Load() < u.size }

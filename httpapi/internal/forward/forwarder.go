@@ -6,7 +6,6 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,7 +29,7 @@ const (
 // Node is the node that forwards.
 type Node interface {
 	Status() cluster.Status
-	Read(ctx context.Context, stale bool, see func(*fsm.State)) (cluster.ReadInfo, error)
+	Read(ctx context.Context, stale bool, visit func(*fsm.State)) (cluster.ReadInfo, error)
 }
 
 // A Forwarder is safe for concurrent use; the caller must Close it.
@@ -40,12 +39,16 @@ type Forwarder struct {
 	long      http.RoundTripper // for requests that stay open
 	access    *access.Source    // nil: no permissions
 	log       hclog.Logger
-	underway  *underway
+	inFlight  *inFlight     // cancels forwarded requests when the leader changes
 	lingering atomic.Int32  // see limitLingering
 	closes    *rate.Limiter // see ShouldClose
 	monitor   *peers.Monitor
-	monitored bool   // the monitor runs
-	stop      func() // ends it, if it is the Forwarder's own
+	monitored bool // the monitor runs
+}
+
+// Peers is a node that monitors the other nodes, such as a *cluster.Node.
+type Peers interface {
+	PeerMonitor() *peers.Monitor
 }
 
 // Options are those of httpapi.Options that forwarding needs.
@@ -53,18 +56,18 @@ type Options struct {
 	Nodes  http.RoundTripper
 	TLS    *certs.Source
 	Access *access.Source
-	Peers  interface{ PeerURLs() []string }
+	Peers  Peers // may be nil
 	Log    hclog.Logger
 }
 
 // New makes a Forwarder. If Peers is a cluster.Node, it shares that node's monitor and connections.
 // Without Peers it finds no detours.
 func New(node Node, o Options) *Forwarder {
-	f := &Forwarder{node: node, access: o.Access, log: o.Log, monitored: o.Peers != nil, stop: func() {}}
-	if shared, ok := o.Peers.(interface{ PeerMonitor() *peers.Monitor }); ok {
-		f.monitor = shared.PeerMonitor()
+	f := &Forwarder{node: node, access: o.Access, log: o.Log, monitored: o.Peers != nil}
+	if f.monitored {
+		f.monitor = o.Peers.PeerMonitor()
 	} else {
-		f.monitor, f.stop = startMonitor(node, o)
+		f.monitor = idleMonitor(node, o)
 	}
 	f.transport = o.Nodes
 	f.long = o.Nodes
@@ -73,12 +76,13 @@ func New(node Node, o Options) *Forwarder {
 		f.long = f.monitor.Client().ForLongRequests()
 	}
 	f.closes = rate.NewLimiter(closesPerSecond, closesAtOnce)
-	f.underway = newUnderway(f.hopInUse)
+	// hopInUse returns the URL of the current hop. Requests that were sent to any other are cancelled.
+	f.inFlight = newInFlight(f.hopInUse)
 	return f
 }
 
-// startMonitor is for a node that has none. That monitor knows nothing of Raft, and only finds detours.
-func startMonitor(node Node, o Options) (_ *peers.Monitor, stop func()) {
+// idleMonitor returns the monitor for a Forwarder without Options.Peers. It provides the connections, but never runs.
+func idleMonitor(node Node, o Options) *peers.Monitor {
 	if o.Nodes == nil {
 		o.Nodes = peers.NewTransport(o.TLS, defaultTimeout)
 	}
@@ -91,20 +95,7 @@ func startMonitor(node Node, o Options) (_ *peers.Monitor, stop func()) {
 		s := node.Status()
 		return peers.View{Name: s.Name, ClusterID: s.ClusterID, Leader: peers.Leader{URL: s.LeaderURL, IsSelf: s.IsLeader}}
 	}
-	cfg := peers.Config{Client: peers.NewClient(o.Nodes, o.TLS, sign, defaultTimeout), View: view, Log: o.Log}
-	if o.Peers == nil {
-		return peers.NewMonitor(cfg), func() {}
-	}
-	cfg.URLs = o.Peers.PeerURLs
-	monitor := peers.NewMonitor(cfg)
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { monitor.Run(ctx) })
-	return monitor, func() {
-		cancel()
-		running.Wait()
-		cfg.Client.CloseIdleConnections()
-	}
+	return peers.NewMonitor(peers.Config{Client: peers.NewClient(o.Nodes, o.TLS, sign, defaultTimeout), View: view, Log: o.Log})
 }
 
 // NoteRequest counts a request that has arrived, which tells an overloaded leader from an unreachable one.
@@ -115,8 +106,7 @@ func (f *Forwarder) MembersDigest() string { return f.monitor.MembersDigest() }
 
 // Close ends the requests that are under way, and drops idle connections.
 func (f *Forwarder) Close() {
-	f.underway.close()
-	f.stop()
+	f.inFlight.close()
 	(&http.Client{Transport: f.transport}).CloseIdleConnections()
 }
 
@@ -139,10 +129,12 @@ type Request struct {
 	// Begin, if not nil, writes the header of a successful read, and returns where its body goes.
 	Begin func() io.Writer
 
-	leastIndex uint64 // what another node's answer has to reflect to be passed on
+	minIndex uint64 // a successful answer to a read must reflect at least this log index; 0 accepts any
 }
 
-func (q *Request) mutation() bool { return q.Method != http.MethodGet && q.Method != http.MethodHead }
+func (req *Request) isMutation() bool {
+	return req.Method != http.MethodGet && req.Method != http.MethodHead
+}
 
-// staysOpen reports whether the request is a wait, a watch or a transfer.
-func (q *Request) staysOpen() bool { return q.Patience > 0 || q.Begin != nil || q.Streamed }
+// staysOpen reports whether the request may take long: a wait, a watch or a streamed upload.
+func (req *Request) staysOpen() bool { return req.Patience > 0 || req.Begin != nil || req.Streamed }

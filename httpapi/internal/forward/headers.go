@@ -54,48 +54,50 @@ func RawTarget(r *http.Request) (path, query string) {
 	return target, ""
 }
 
-// outgoing is the request for the leader: the same bytes of path and query, the
-// same headers and body, and who forwards it.
-// upload is its body, if that is streamed.
-func (f *Forwarder) outgoing(ctx context.Context, q *Request, to peers.Route, upload io.Reader) (*http.Request, error) {
+// outgoing builds the request for the next hop. It has the same path, query, headers and body as the client's request,
+// and headers that identify this node. upload is used as the body if req.Streamed is true.
+// Otherwise the body has been read already, and is in req.Content.
+func (f *Forwarder) outgoing(ctx context.Context, req *Request, to peers.Route, upload io.Reader) (*http.Request, error) {
 	leader, err := url.Parse(to.URL)
 	if err != nil {
 		return nil, err
 	}
-	path, query := RawTarget(q.Request)
-	header := q.Header.Clone()
+	path, query := RawTarget(req.Request)
+	header := req.Header.Clone()
 	dropHopByHop(header)
 	header.Del("Expect") // the body is here
-	if !relays(q.Header) {
+	// These headers claim a grant, or take a claim back. Only the node that sees the client may set them, and never the
+	// client itself. So drop them, unless this node is relaying for another node.
+	if !asksForRelay(req.Header) {
 		header.Del(wire.HeaderClaim)
 		header.Del(wire.HeaderUnclaim)
 	}
 	header.Del("Origin") // it was checked here, and would not fit there
 	header.Del("Sec-Fetch-Site")
-	to.Mark(header, q.Status.Name)
-	header[wire.HeaderCluster] = []string{q.Status.ClusterID}
-	header["X-Request-Id"] = []string{q.ID}
-	if q.Key != "" {
-		header[wire.HeaderIdempotencyKey] = []string{q.Key}
+	to.Mark(header, req.Status.Name) // marks the request as forwarded by this node, or as one to relay
+	header[wire.HeaderCluster] = []string{req.Status.ClusterID}
+	header["X-Request-Id"] = []string{req.ID}
+	if req.Key != "" { // this node has made an idempotency key for the request
+		header[wire.HeaderIdempotencyKey] = []string{req.Key}
 	}
 	if _, ok := header["User-Agent"]; !ok {
 		header["User-Agent"] = nil // not Go's either
 	}
 	out := &http.Request{
-		Method: q.Method, Header: header, Host: leader.Host, Body: http.NoBody,
+		Method: req.Method, Header: header, Host: leader.Host, Body: http.NoBody,
 		// An opaque URL is written as it is; any other would be escaped anew.
 		URL: &url.URL{Scheme: leader.Scheme, Host: leader.Host, Opaque: path + query},
 	}
-	if q.Streamed {
-		out.Body, out.ContentLength = io.NopCloser(upload), q.ContentLength
-	} else if len(q.Content) > 0 {
-		out.Body, out.ContentLength = io.NopCloser(bytes.NewReader(q.Content)), int64(len(q.Content))
+	if req.Streamed {
+		out.Body, out.ContentLength = io.NopCloser(upload), req.ContentLength
+	} else if len(req.Content) > 0 {
+		out.Body, out.ContentLength = io.NopCloser(bytes.NewReader(req.Content)), int64(len(req.Content))
 	}
 	if f.access != nil { // tell the other node who asks, and prove that a node says so
-		header[wire.HeaderPrincipal] = []string{q.Principal}
+		header[wire.HeaderPrincipal] = []string{req.Principal}
 		setProof(header, f.access.Policy().Prove(access.Request{
-			Method: out.Method, Host: out.Host, Target: path + query, Principal: q.Principal,
-		}, q.Client, q.Content))
+			Method: out.Method, Host: out.Host, Target: path + query, Principal: req.Principal,
+		}, req.Client, req.Content))
 	}
 	return out.WithContext(ctx), nil
 }
@@ -107,14 +109,14 @@ func passHeader(own, answered http.Header) {
 	maps.Copy(own, answered)
 }
 
-// ofConnection says whether a header speaks of one connection only, and is not passed on.
-func ofConnection(name string) bool {
+// isHopByHop reports whether a header applies to one connection only, and so is not forwarded.
+func isHopByHop(name string) bool {
 	return slices.Contains([]string{"Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Connection", "Te", "Trailer",
 		"Transfer-Encoding", "Upgrade", "Http2-Settings", "Content-Length"}, name)
 }
 
 func dropHopByHop(h http.Header) {
-	maps.DeleteFunc(h, func(name string, _ []string) bool { return ofConnection(name) })
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return isHopByHop(name) })
 }
 
 // CheckConnection refuses a request whose Connection header names any other header. HTTP
@@ -124,8 +126,8 @@ func CheckConnection(h http.Header) error {
 	for _, list := range h["Connection"] {
 		for name := range strings.SplitSeq(list, ",") {
 			name = textproto.CanonicalMIMEHeaderKey(strings.TrimSpace(name))
-			if len(h[name]) > 0 && !ofConnection(name) {
-				return problem.Invalid("Connection", "must not name "+name+": that header would be lost on the way to the leader")
+			if len(h[name]) > 0 && !isHopByHop(name) {
+				return problem.Invalid("Connection", "must not name "+problem.Excerpt(name, problem.MaxEcho)+": that header would be lost on the way to the leader")
 			}
 		}
 	}

@@ -11,8 +11,14 @@ import (
 	"fencepost/internal/peers"
 )
 
-// Forwarded says whether another node has sent a request on.
-func Forwarded(h http.Header) bool { return len(h[wire.HeaderForwarded]) > 0 || relays(h) }
+// This file chooses the next hop of a request. A request normally takes at most two hops: to a relay, and from there
+// to the leader. A peers.Route whose URL is "" means that there is no route.
+//
+// Two headers show where a request is on its way. HeaderRelay asks the receiver to forward it once more.
+// HeaderForwarded marks the last hop, after which it is not forwarded again.
+
+// Forwarded reports whether a request comes from another node that has forwarded it, and not directly from a client.
+func Forwarded(h http.Header) bool { return len(h[wire.HeaderForwarded]) > 0 || asksForRelay(h) }
 
 // OfOtherCluster says that a forwarded request, or its answer, comes from a node of another cluster.
 // That may have the address which the leader had before it moved.
@@ -21,8 +27,9 @@ func OfOtherCluster(h http.Header, own string) bool {
 	return len(theirs) > 0 && theirs[0] != "" && own != "" && theirs[0] != own
 }
 
-// relays says that another node can't reach the leader, and asks this one to pass the request on.
-func relays(h http.Header) bool {
+// asksForRelay reports whether a request comes from a node that can't reach the leader, and asks this node to relay
+// it.
+func asksForRelay(h http.Header) bool {
 	return len(h[wire.HeaderRelay]) > 0 && len(h[wire.HeaderForwarded]) == 0
 }
 
@@ -34,26 +41,29 @@ func (f *Forwarder) route(s cluster.Status) peers.Route {
 	return f.monitor.Route(s.LeaderURL)
 }
 
-// nextHop is where this request goes if this node doesn't lead.
-func (f *Forwarder) nextHop(q *Request) peers.Route {
-	next := f.route(q.Status)
+// nextHop returns where to send a request that this node can't answer itself.
+func (f *Forwarder) nextHop(req *Request) peers.Route {
+	next := f.route(req.Status)
 	switch {
-	case relays(q.Header) && !next.Relayed():
+	case asksForRelay(req.Header) && !next.Relayed(): // act as a relay, but only if this node reaches the leader directly
 		return next
-	case Forwarded(q.Header):
+	case Forwarded(req.Header): // a forwarded request is not forwarded again
 		return peers.Route{}
 	case next.URL == "":
-		return f.otherHop(q, next)
+		return f.otherHop(req, next)
 	}
 	return next
 }
 
-// otherHop looks for a hop in place of one that has failed.
-func (f *Forwarder) otherHop(q *Request, failed peers.Route) peers.Route {
-	if Forwarded(q.Header) || !f.monitored {
+// otherHop looks for another hop, after one has failed or none is known. It waits briefly for the monitor to find one.
+// It returns no route if there is no other, if this node has become the leader, or if the request was forwarded
+// already.
+func (f *Forwarder) otherHop(req *Request, failed peers.Route) peers.Route {
+	if Forwarded(req.Header) || !f.monitored { // without a running monitor, no other hop can be found
 		return peers.Route{}
 	}
-	f.monitor.Reroute(q.Context(), func() bool {
+	// Reroute makes the monitor probe again, and waits until the callback returns true, or waiting is pointless.
+	f.monitor.Reroute(req.Context(), func() bool {
 		url := f.hopInUse()
 		return url != "" && url != failed.URL
 	})
@@ -70,35 +80,45 @@ func (f *Forwarder) hopInUse() string {
 	return f.route(f.node.Status()).URL
 }
 
-// IfCutOff forwards a read that this node answers itself as long as it follows a leader. done is
-// false if it does, or there is no way to one. A whole answer has all that was acknowledged before.
-func (f *Forwarder) IfCutOff(w http.ResponseWriter, q *Request, whole bool) (done bool, err error) {
-	if q.Status.LeaderURL != "" || Forwarded(q.Header) || len(q.Header[wire.HeaderRoute]) > 0 {
+// IfCutOff forwards a read that this node normally answers itself, such as a watch or a backup, if this node knows no
+// leader but has a route to one. If done is false, nothing was forwarded, and the caller must serve the read.
+//
+// If mustBeCurrent is true, the answer must reflect every change that was acknowledged before the request arrived.
+func (f *Forwarder) IfCutOff(w http.ResponseWriter, req *Request, mustBeCurrent bool) (done bool, err error) {
+	// Serve the read here if this node knows a leader, if another node sent it, or if the client forbids forwarding.
+	if req.Status.LeaderURL != "" || Forwarded(req.Header) || len(req.Header[wire.HeaderRoute]) > 0 {
 		return false, nil
 	}
-	next := f.nextHop(q)
-	if q.Status = f.node.Status(); next.URL == "" || q.Status.LeaderURL != "" {
+	next := f.nextHop(req)
+	// nextHop may have waited, and this node may have found a leader meanwhile.
+	if req.Status = f.node.Status(); next.URL == "" || req.Status.LeaderURL != "" {
 		return false, nil
 	}
-	if whole { // a released node answers without catching up
-		ctx, cancel := context.WithTimeout(q.Context(), f.catchUpTimeout())
+	// A node of an older version answers such reads without catching up with the leader first. So ask for the leader's
+	// index, and store it in req.minIndex. An answer that reflects a lower index is then refused.
+	if mustBeCurrent {
+		ctx, cancel := context.WithTimeout(req.Context(), f.catchUpTimeout())
 		defer cancel()
-		if q.leastIndex, err = f.askIndex(ctx, q, next); err != nil {
+		if req.minIndex, err = f.askIndex(ctx, req, next); err != nil {
 			return true, err
 		}
 	}
-	return true, f.forwardOrDetour(w, q, next)
+	return true, f.forwardOrDetour(w, req, next)
 }
 
-// makeKey makes the key of a request that has none. Without a leader, this node's reading of the
-// cluster clock stands still, and keys by that reading would soon be expired from the start.
-func (f *Forwarder) makeKey(q *Request, to peers.Route) {
-	if q.KeyLife == 0 {
+// makeIdempotencyKey sets req.Key to a new idempotency key, which expires after req.KeyLife on the cluster clock. If
+// KeyLife is 0, the request needs none.
+//
+// While this node has no leader, its own reading of the cluster clock stands still, so a deadline based on it could
+// already have passed. The route may have a newer reading: the leader's (to.ClockMS), taken at the local time
+// to.ClockAt. The later of the two is used.
+func (f *Forwarder) makeIdempotencyKey(req *Request, to peers.Route) {
+	if req.KeyLife == 0 {
 		return
 	}
 	nowMS := f.node.Status().ClockMS
 	if to.ClockMS > 0 {
 		nowMS = max(nowMS, to.ClockMS+document.Milliseconds(time.Since(to.ClockAt)))
 	}
-	q.Key = wire.NewExpiringKey(nowMS + document.Milliseconds(q.KeyLife))
+	req.Key = wire.NewExpiringKey(nowMS + document.Milliseconds(req.KeyLife))
 }

@@ -10,16 +10,16 @@ import (
 // the leader still leads.
 const LeaderLook = 50 * time.Millisecond
 
-// whoeverLeads stands for the leader of calls that go on when another node leads.
-const whoeverLeads = "*"
+// anyLeader is used in place of a URL for requests that must continue when the leader changes.
+const anyLeader = "*"
 
-// underway ends forwarded requests when this node no longer takes the node that
-// they were sent to for the leader: one that hangs or is cut off would otherwise
-// keep the client from the next one, and its lease would run out meanwhile.
+// inFlight tracks forwarded requests, and cancels those that were sent to a node which is no longer the leader, or the
+// relay to it. Otherwise a leader that hangs or is cut off would keep a client from reaching the next leader, and the
+// client's lease could expire meanwhile.
 //
-// Thousands may be under way for minutes, so all share one look, which is there
-// only while there are any. Its methods may be called from any goroutine.
-type underway struct {
+// Thousands of requests may be in flight for minutes. So they all share one timer, which runs only while there are
+// any. The methods are safe for concurrent use.
+type inFlight struct {
 	leader func() string // URL of the leader; called without the lock
 
 	mu     sync.Mutex // guards what follows
@@ -28,28 +28,29 @@ type underway struct {
 	closed bool
 }
 
-// call is one request under way, to the leader under whose URL it is kept.
-type call struct{ end context.CancelFunc }
+// call is one request in flight.
+type call struct{ cancel context.CancelFunc }
 
-func newUnderway(leader func() string) *underway {
-	return &underway{leader: leader, calls: map[string]map[*call]struct{}{}}
+func newInFlight(leader func() string) *inFlight {
+	return &inFlight{leader: leader, calls: map[string]map[*call]struct{}{}}
 }
 
-// add has end called if the leader is another one before done is.
-func (u *underway) add(leader string, end context.CancelFunc) (done func()) {
+// add registers a request that was sent to the URL leader. If the leader changes before the caller has called done,
+// cancel is called.
+func (u *inFlight) add(leader string, cancel context.CancelFunc) (done func()) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.closed {
-		end()
+		cancel()
 		return func() {}
 	}
 	switch {
 	case u.timer == nil:
-		u.timer = time.AfterFunc(LeaderLook, u.look)
+		u.timer = time.AfterFunc(LeaderLook, u.check)
 	case len(u.calls) == 0:
 		u.timer.Reset(LeaderLook)
 	}
-	c := &call{end}
+	c := &call{cancel}
 	if u.calls[leader] == nil {
 		u.calls[leader] = map[*call]struct{}{}
 	}
@@ -57,7 +58,8 @@ func (u *underway) add(leader string, end context.CancelFunc) (done func()) {
 	return func() { u.done(leader, c) }
 }
 
-func (u *underway) done(leader string, c *call) {
+// done unregisters a request.
+func (u *inFlight) done(leader string, c *call) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if _, ok := u.calls[leader][c]; !ok {
@@ -72,35 +74,38 @@ func (u *underway) done(leader string, c *call) {
 	}
 }
 
-func (u *underway) look() {
+// check cancels the requests that were sent to any other than the current leader, and schedules the next check.
+func (u *inFlight) check() {
 	leader := u.leader()
 	u.mu.Lock()
-	ended := u.takeAllBut(leader)
+	outdated := u.takeAllBut(leader)
 	if len(u.calls) > 0 {
 		u.timer.Reset(LeaderLook)
 	} else {
 		u.timer.Stop() // one that was added and ended meanwhile has started it
 	}
 	u.mu.Unlock()
-	endAll(ended)
+	cancelAll(outdated)
 }
 
-// close ends all that is under way, and what is added later at once.
-func (u *underway) close() {
+// close cancels all requests in flight. Requests that are added later are cancelled immediately.
+func (u *inFlight) close() {
 	u.mu.Lock()
 	u.closed = true
-	ended := u.takeAllBut("")
+	outdated := u.takeAllBut("") // no call has the URL "", so this takes them all
 	if u.timer != nil {
 		u.timer.Stop()
 	}
 	u.mu.Unlock()
-	endAll(ended)
+	cancelAll(outdated)
 }
 
-// takeAllBut removes the calls to any other leader; when all is closed, all. The caller has the lock.
-func (u *underway) takeAllBut(leader string) (taken []map[*call]struct{}) {
+// takeAllBut removes and returns the calls to all URLs but leader. It leaves the calls to anyLeader, unless inFlight
+// is closed. The caller must hold mu.
+func (u *inFlight) takeAllBut(leader string) (taken []map[*call]struct{}) {
 	for to, calls := range u.calls {
-		if to != leader && (to != whoeverLeads || u.closed) {
+		// Take the calls to other URLs than the leader's. Take those to anyLeader only when closing.
+		if to != leader && (to != anyLeader || u.closed) {
 			taken = append(taken, calls)
 			delete(u.calls, to)
 		}
@@ -108,10 +113,10 @@ func (u *underway) takeAllBut(leader string) (taken []map[*call]struct{}) {
 	return taken
 }
 
-func endAll(taken []map[*call]struct{}) {
+func cancelAll(taken []map[*call]struct{}) {
 	for _, calls := range taken {
 		for c := range calls {
-			c.end()
+			c.cancel()
 		}
 	}
 }

@@ -18,7 +18,7 @@ func TestForwardedRequestsShareOneLook(t *testing.T) {
 		var leader atomic.Value
 		leader.Store("a")
 		var looks, ended atomic.Int64
-		u := newUnderway(func() string { looks.Add(1); return leader.Load().(string) })
+		u := newInFlight(func() string { looks.Add(1); return leader.Load().(string) })
 		time.Sleep(time.Minute)
 		if looks.Load() != 0 {
 			t.Fatalf("%d looks before there was a request", looks.Load())
@@ -72,7 +72,7 @@ func TestForwardedRequestsShareOneLook(t *testing.T) {
 // Many at once, ending in every order: nothing is kept, nothing ends twice.
 func TestForwardedRequestsComeAndGo(t *testing.T) {
 	var changes atomic.Int64
-	u := newUnderway(func() string { return fmt.Sprint(changes.Add(1) % 2) })
+	u := newInFlight(func() string { return fmt.Sprint(changes.Add(1) % 2) })
 	var wg sync.WaitGroup
 	for client := range 32 {
 		wg.Go(func() {
@@ -80,10 +80,10 @@ func TestForwardedRequestsComeAndGo(t *testing.T) {
 				ctx, cancel := context.WithCancel(context.Background())
 				done := u.add(fmt.Sprint(client%2), cancel)
 				if client%8 == 0 {
-					u.look()
+					u.check()
 				}
 				for client%16 == 1 && ctx.Err() == nil {
-					u.look() // until it is this one's turn to end
+					u.check() // until it is this one's turn to end
 				}
 				done()
 				cancel()

@@ -31,7 +31,7 @@ type conn struct {
 	spare    []byte
 	writing  bool
 
-	writeUntil time.Time // of whoever is writing
+	writeDeadline time.Time // the socket's write deadline; only the goroutine that is writing uses it
 }
 
 func newConn(s *Server, socket net.Conn) *conn {
@@ -48,8 +48,8 @@ func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 		_ = c.socket.SetReadDeadline(time.Now())
 		time.AfterFunc(lingerBound, func() { c.socket.Close() }) // also ends a write that is stuck
 	})()
-	why, gone := c.read(lines, p)
-	if gone {
+	why, disconnected := c.read(lines, p)
+	if disconnected {
 		c.cancel(why)
 	}
 	c.mu.Lock()
@@ -57,7 +57,8 @@ func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 		c.freed.Wait()
 	}
 	c.mu.Unlock()
-	if cause := context.Cause(c.ctx); gone || errors.Is(cause, ErrNotReading) || errors.Is(cause, ErrPanic) {
+	// Send no farewell if the client has disconnected or does not read, or if an operation has panicked.
+	if cause := context.Cause(c.ctx); disconnected || errors.Is(cause, ErrNotReading) || errors.Is(cause, ErrPanic) {
 		return cause
 	}
 	// A close with unread input resets the connection, and the peer might lose what it has not read yet.
@@ -69,13 +70,15 @@ func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 	return why
 }
 
-// read starts an operation for each line, and returns why it has stopped. gone: nobody can be told.
-func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, gone bool) {
-	var until time.Time
+// read starts an operation for each line, and returns the reason why it stopped. disconnected is true if the
+// connection has failed or the client has closed it, so that no farewell can be sent.
+func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, disconnected bool) {
+	var readDeadline time.Time
 	for {
-		if now := time.Now(); until.Sub(now) < IdleBound { // to set a deadline takes time
-			until = now.Add(IdleBound + time.Second)
-			_ = c.socket.SetReadDeadline(until)
+		// Setting a deadline is costly, so set it a second too far, and move it at most once a second.
+		if now := time.Now(); readDeadline.Sub(now) < IdleBound {
+			readDeadline = now.Add(IdleBound + time.Second)
+			_ = c.socket.SetReadDeadline(readDeadline)
 		}
 		var line []byte
 		err := context.Cause(c.ctx) // only now: the deadline of Close may just have been moved
@@ -122,7 +125,7 @@ func (c *conn) awaitRoom(units int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for s := c.server; c.units > 0; c.freed.Wait() {
-		if own := c.units + units; own <= ConnUnits && (s.units.Load()+units <= NodeUnits || own <= NodeUnits/s.open.Load()) {
+		if connUnits := c.units + units; connUnits <= ConnUnits && (s.units.Load()+units <= NodeUnits || connUnits <= NodeUnits/s.open.Load()) {
 			return
 		}
 	}
@@ -172,9 +175,10 @@ func (c *conn) answer(line []byte, units int64) {
 
 // write ends the connection if it fails.
 func (c *conn) write(b []byte) {
-	if now := time.Now(); c.writeUntil.Sub(now) < WriteBound {
-		c.writeUntil = now.Add(WriteBound + time.Second)
-		_ = c.socket.SetWriteDeadline(c.writeUntil)
+	// As in read, move the deadline at most once a second.
+	if now := time.Now(); c.writeDeadline.Sub(now) < WriteBound {
+		c.writeDeadline = now.Add(WriteBound + time.Second)
+		_ = c.socket.SetWriteDeadline(c.writeDeadline)
 	}
 	_, err := c.socket.Write(b)
 	if errors.Is(err, os.ErrDeadlineExceeded) {

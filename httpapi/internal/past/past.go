@@ -23,13 +23,13 @@ const (
 	RefusalsPath = "/v1/refusals"
 )
 
-// diskBound is how long a query waits for its turn at the disk.
-const diskBound = 5 * time.Second
+// diskTimeout is how long a query waits for its turn to read the history from disk.
+const diskTimeout = 5 * time.Second
 
 // Node is a node that keeps a history.
 type Node interface {
-	Read(ctx context.Context, stale bool, see func(*fsm.State)) (cluster.ReadInfo, error)
-	History(ctx context.Context, q cluster.HistoryQuery) (cluster.HistoryAnswer, error)
+	Read(ctx context.Context, stale bool, visit func(*fsm.State)) (cluster.ReadInfo, error)
+	History(ctx context.Context, query cluster.HistoryQuery) (cluster.HistoryAnswer, error)
 }
 
 // A Query asks for the history of a name, or without one for the refusals of all names with a prefix.
@@ -37,47 +37,54 @@ type Query struct {
 	Name, Prefix string
 	Since        time.Time // zero: as far back as is known
 	Limit        int
-	// AskPeers gets a path from the other nodes, and calls take with each answer and its index. Nil: they are not asked.
-	AskPeers func(ctx context.Context, path string, take func(body []byte, index uint64))
+	// AskPeers sends a GET for path to the other nodes. It calls visit with the body of each answer, and the log index
+	// that the answer reflects. If AskPeers is nil, the other nodes are not asked.
+	AskPeers func(ctx context.Context, path string, visit func(body []byte, index uint64))
 }
 
-// Read answers a query, as of this node's last entry.
-func Read(ctx context.Context, node Node, c *service.Caller, q Query) (r service.Result[*wire.History], err error) {
-	if err := c.MayLookBack(cmp.Or(q.Name, q.Prefix)); err != nil {
+// Read answers a query, as of the last entry that this node has applied.
+func Read(ctx context.Context, node Node, c *service.Caller, query Query) (r service.Result[*wire.History], err error) {
+	// The caller needs permission to read or watch the name or prefix.
+	if err := c.MayLookBack(cmp.Or(query.Name, query.Prefix)); err != nil {
 		return r, err
 	}
-	var now present
-	info, err := node.Read(ctx, true, func(s *fsm.State) { now = presentOf(s, q.Name) }) // first: the records are then at least as new
+	var current currentLease
+	// Read the state before the history records, so that the records are at least as new as the state.
+	// true asks for a stale read, which any node can serve.
+	info, err := node.Read(ctx, true, func(s *fsm.State) { current = readCurrentLease(s, query.Name) })
 	if err != nil {
 		return r, err
 	}
-	bounded, cancel := context.WithTimeout(ctx, diskBound)
+	diskCtx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
-	own, err := node.History(bounded, cluster.HistoryQuery{Name: q.Name, Prefix: q.Prefix, SinceMS: max(q.Since.UnixMilli(), 0), Limit: q.Limit})
+	// A zero Since is long before 1970, and becomes 0.
+	own, err := node.History(diskCtx, cluster.HistoryQuery{Name: query.Name, Prefix: query.Prefix, SinceMS: max(query.Since.UnixMilli(), 0), Limit: query.Limit})
 	if err != nil {
 		return r, problem.New(wire.CodeOverloaded, "this node's disk is too busy to read the history")
 	}
-	h := documentOf(q.Name, own, now.index)
-	if q.AskPeers != nil && othersMayKnowMore(h) {
-		q.AskPeers(ctx, q.path(), func(body []byte, index uint64) {
+	h := documentOf(query.Name, own, current.index)
+	if query.AskPeers != nil && othersMayKnowMore(h) {
+		query.AskPeers(ctx, query.path(), func(body []byte, index uint64) {
 			var other wire.History
 			if json.Unmarshal(body, &other) == nil && other.Gaps != nil {
 				join(h, &other, index)
 			}
 		})
 	}
-	now.complete(h)
-	if !q.Since.IsZero() { // what ended in no gap of this answer, did in an earlier one
+	current.addTo(h) // marks which tenures are still held
+	// A tenure with an unknown end has ended in some gap. If none of this answer's gaps comes after its grant, it
+	// must have ended before Since, so drop it.
+	if !query.Since.IsZero() {
 		h.Holders = slices.DeleteFunc(h.Holders, func(t wire.Tenure) bool {
-			return t.State == wire.TenureUnknown && !missing(h.Gaps, t.Token)
+			return t.State == wire.TenureUnknown && !mayMissEnd(h.Gaps, t.Token)
 		})
 	}
 	h.Refusals = slices.DeleteFunc(h.Refusals, func(e wire.Event) bool { return c.RefusalHidden(&e) })
-	finish(h, q.Limit)
+	finish(h, query.Limit)
 	for i := range h.Refusals {
 		c.Redact(&h.Refusals[i])
 	}
-	return service.Result[*wire.History]{Meta: service.Meta{Index: now.index, Lag: info.Lag}, Value: h}, nil
+	return service.Result[*wire.History]{Meta: service.Meta{Index: current.index, Lag: info.Lag}, Value: h}, nil
 }
 
 // othersMayKnowMore says whether this node has missed something, or has forgotten whose token a refused one was.
@@ -86,55 +93,58 @@ func othersMayKnowMore(h *wire.History) bool {
 		slices.ContainsFunc(h.Refusals, func(e wire.Event) bool { return e.Holder == "" && e.Reason != string(wire.CodeTokenNotIssued) })
 }
 
-func (q Query) path() string {
-	v := url.Values{"consistency": {"stale"}, "limit": {strconv.Itoa(q.Limit)}}
-	if !q.Since.IsZero() {
-		v.Set("since", q.Since.UTC().Format(wire.TimeFormat))
+// path returns the path and query string with which to send the same query to another node.
+func (query Query) path() string {
+	v := url.Values{"consistency": {"stale"}, "limit": {strconv.Itoa(query.Limit)}}
+	if !query.Since.IsZero() {
+		v.Set("since", query.Since.UTC().Format(wire.TimeFormat))
 	}
-	if q.Name != "" {
-		return HistoryPath + url.PathEscape(q.Name) + "?" + v.Encode()
+	if query.Name != "" {
+		return HistoryPath + url.PathEscape(query.Name) + "?" + v.Encode()
 	}
-	v.Set("prefix", q.Prefix)
+	v.Set("prefix", query.Prefix)
 	return RefusalsPath + "?" + v.Encode()
 }
 
-// present is what the state says of a lease.
-type present struct {
+// currentLease is what the replicated state says about a lease now.
+type currentLease struct {
 	index   uint64
 	holders []*fsm.Holder
 }
 
-func presentOf(s *fsm.State, name string) present {
-	p := present{index: s.Index()}
+func readCurrentLease(s *fsm.State, name string) currentLease {
+	current := currentLease{index: s.Index()}
 	if l, ok := s.Lease(name); ok {
-		p.holders = l.Holders
+		current.holders = l.Holders
 	}
-	return p
+	return current
 }
 
-// complete says how the tenures without an end stand, and adds holders whose grant is not on record.
-func (p present) complete(h *wire.History) {
-	live := map[uint64]*fsm.Holder{}
-	for _, holder := range p.holders {
-		live[holder.Token] = holder
+// addTo brings a history up to date. A tenure without a recorded end is marked as held if its holder still has the
+// lease, and as unknown otherwise. Holders whose grant is missing from the history are added.
+func (current currentLease) addTo(h *wire.History) {
+	holderByToken := map[uint64]*fsm.Holder{}
+	for _, holder := range current.holders {
+		holderByToken[holder.Token] = holder
 	}
 	for i := range h.Holders {
 		switch t := &h.Holders[i]; {
 		case t.EndedIndex != 0:
-		case live[t.Token] != nil || t.Token > p.index:
+		case holderByToken[t.Token] != nil || t.Token > current.index: // still held, or granted after the state was read
 			t.State = wire.TenureHeld
 		default:
 			t.State = wire.TenureUnknown
 		}
-		delete(live, h.Holders[i].Token)
+		delete(holderByToken, h.Holders[i].Token)
 	}
-	for _, holder := range live {
+	for _, holder := range holderByToken {
 		h.Holders = append(h.Holders, wire.Tenure{Holder: holder.Holder, Token: holder.Token, State: wire.TenureHeld})
 	}
 }
 
-// missing says whether the end of a tenure may have been missed after an entry.
-func missing(gaps []wire.Gap, after uint64) bool {
+// mayMissEnd reports whether the end of a tenure may be missing from the history, because there is a gap in the
+// tenures after the given index.
+func mayMissEnd(gaps []wire.Gap, after uint64) bool {
 	return slices.ContainsFunc(gaps, func(g wire.Gap) bool {
 		return g.Missing != wire.MissingRefusals && g.ThroughIndex > after
 	})

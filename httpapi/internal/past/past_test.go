@@ -32,7 +32,7 @@ func (n restoredNode) History(context.Context, cluster.HistoryQuery) (cluster.Hi
 func (n restoredNode) read(t *testing.T, q Query) *wire.History {
 	t.Helper()
 	q.Name, q.Limit = "db", 100
-	r, err := Read(t.Context(), n, &service.Caller{Guard: service.NewGuard(nil, hclog.NewNullLogger())}, q)
+	r, err := Read(t.Context(), n, &service.Caller{Authorizer: service.NewAuthorizer(nil, hclog.NewNullLogger())}, q)
 	if err != nil {
 		t.Fatal(err)
 	}

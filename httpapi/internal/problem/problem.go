@@ -23,6 +23,7 @@ func New(code wire.Code, detail string) error { return &Error{Code: code, Detail
 
 // Invalid names the field that is wrong.
 func Invalid(field, detail string) error {
+	field = Excerpt(field, MaxEcho)
 	return &Error{Code: wire.CodeInvalidRequest, Field: field, Detail: field + " " + detail}
 }
 
@@ -46,15 +47,15 @@ func Of(err error, mutation bool) error {
 	var quota *cluster.QuotaError
 	var queue *cluster.QueueFullError
 	var compacted *feed.CompactedError
-	var older *cluster.NotUnderstoodError
+	var notUnderstood *cluster.NotUnderstoodError // a member is too old to support the command
 	unknown := errors.Is(err, cluster.ErrOutcomeUnknown) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 	switch {
 	case unknown && mutation:
 		return New(wire.CodeOutcomeUnknown, "the change may have been applied") // a client's user can't follow advice about the key
 	case unknown:
 		return New(wire.CodeOverloaded, "the read did not end in time")
-	case errors.As(err, &older):
-		return New(wire.CodeNotReady, older.Error())
+	case errors.As(err, &notUnderstood):
+		return New(wire.CodeNotReady, notUnderstood.Error())
 	case errors.As(err, &quota):
 		return New(wire.CodeQuotaReached, err.Error())
 	case errors.As(err, &queue):

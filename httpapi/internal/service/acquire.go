@@ -32,51 +32,61 @@ func (l *Limits) AcquireDefaults() wire.AcquireRequest {
 	return wire.AcquireRequest{TTLMS: l.DefaultTTLMS, Slots: 1, Take: 1}
 }
 
-// Acquire returns when the lease is granted or refused, or ctx ends.
-func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*wire.Acquired], err error) {
-	if err := s.allow(c, access.Acquire, "name", q.Name); err != nil {
+// Acquire asks the cluster for a lease. It returns when the lease is granted or refused, or ctx is done.
+func (s *Service) Acquire(ctx context.Context, c *Caller, req Acquire) (r Result[*wire.Acquired], err error) {
+	if err := s.checkNameAndPermission(c, access.Acquire, "name", req.Name); err != nil {
 		return r, err
 	}
-	command, key, err := s.acquireCommand(c, &q)
+	command, key, err := s.acquireCommand(c, &req)
 	if err != nil {
-		if follower, ok := errors.AsType[*NotLeaderError](err); ok && q.WaitMS > 0 {
-			follower.Waits = q.Name
+		// This node is a follower. Tell the code that forwards the request for which lease it may wait.
+		if follower, ok := errors.AsType[*NotLeaderError](err); ok && req.WaitMS > 0 {
+			follower.Waits = req.Name
 		}
 		return r, err
 	}
-	reply, err := s.acquireWhileAllowed(ctx, c, q.Received, command, q.Options)
+	reply, err := s.acquireWhileAllowed(ctx, c, req.Received, command, req.Options)
 	r.Meta = Meta{Index: reply.Index, Key: key.text, Claim: reply.Claim}
-	if err := (asked{c, q.Name, key}).verdict(reply, err); err != nil {
-		return r, s.explainBlock(ctx, q.Name, err)
+	// errorOf returns the proposal's error or, if the state machine refused the acquire, that refusal.
+	if err := (requestInfo{c, req.Name, key}).errorOf(reply, err); err != nil {
+		return r, s.explainBlock(ctx, req.Name, err) // if the name is blocked, the refusal now says so
 	}
-	s.reviewName(c, q.Name)
+	s.warnIfAmbiguous(c, req.Name) // logs a name that is not in Unicode's normal form
 	o := reply.Outcome
 	r.Value = &wire.Acquired{
 		Name: o.Name, Holder: o.Holder, Token: o.Token, TTLMS: o.TtlMs, ExpiresInMS: o.ExpiresInMs, WaitedMS: document.Milliseconds(reply.Waited),
-		PreviousToken: o.PreviousToken, OldestToken: o.OldestToken, Slots: o.Slots, Take: o.Take, Metadata: q.Metadata, // a repetition has the same, since its digest has
+		// Metadata is taken from the request. That is also right for a retry, because the request digest includes it.
+		PreviousToken: o.PreviousToken, OldestToken: o.OldestToken, Slots: o.Slots, Take: o.Take, Metadata: req.Metadata,
 	}
 	return r, nil
 }
 
-// acquireWhileAllowed takes a waiter out of the queue as soon as it is revoked. A caller that is
-// revoked before the answer gets no lease, but keeps one that an earlier attempt has delivered (P7).
-func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received time.Time, a *fsmpb.Acquire, o cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
+// acquireWhileAllowed proposes an acquire. If the caller's permission or credentials are revoked while it waits, its
+// waiter is withdrawn from the queue immediately. A caller that is revoked before the answer gets no lease, but it
+// keeps a lease that an earlier attempt has delivered (P7).
+func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received time.Time, command *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
 	if !c.revocable() {
-		return s.leaseNode().AcquireWith(ctx, received, a, o)
+		return s.node.Acquire(ctx, received, command, options)
 	}
-	wait := c.Waiting(ctx, a.Name)
-	watched := o
+	// Between Begin and End, wait monitors the caller's access, and cancels wait.Context if it is revoked.
+	wait := c.Waiting(ctx, command.Name)
+	// Wrap the callbacks: watch for a revocation once the request is queued, and check once more just before the grant
+	// is delivered.
+	watched := options
 	watched.Queued = func() {
-		if o.Queued != nil {
-			o.Queued()
+		if options.Queued != nil {
+			options.Queued()
 		}
 		wait.Begin()
 	}
-	watched.Disconnected = func() bool { return wait.over() || o.Disconnected != nil && o.Disconnected() }
-	reply, err := s.leaseNode().AcquireWith(wait.Context, received, a, watched)
+	// The node delivers no grant to a disconnected client, so report a revoked caller as disconnected.
+	watched.Disconnected = func() bool { return wait.revoked() || options.Disconnected != nil && options.Disconnected() }
+	reply, err := s.node.Acquire(wait.Context, received, command, watched)
 	wait.End()
 	if err != nil {
-		if refusal := wait.Refusal(); refusal != nil && s.withdraw(ctx, a) {
+		// Refusal is not nil if the caller was revoked. It promises that the caller has neither a place in the queue
+		// nor the lease, so return it only if the withdrawal succeeds.
+		if refusal := wait.Refusal(); refusal != nil && s.withdraw(ctx, command) {
 			return reply, refusal
 		}
 		err = wait.Explain(err)
@@ -84,56 +94,63 @@ func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received t
 	return reply, err
 }
 
-// withdrawBound is how long it may take to withdraw a waiter. Beyond that, the waiter grace does it.
-const withdrawBound = 1500 * time.Millisecond
+// withdrawTimeout bounds the withdrawal of a waiter. If the withdrawal times out, the leader still cancels the waiter
+// when the waiter grace has passed.
+const withdrawTimeout = 1500 * time.Millisecond
 
-// withdraw ends a wait whose attempt has ended. False: it may still have its place, or the lease.
-func (s *Service) withdraw(ctx context.Context, a *fsmpb.Acquire) bool {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawBound)
+// withdraw cancels an acquire whose attempt has returned, even if ctx is done, and reports whether that succeeded. If
+// not, the acquire may still have its place in the queue, or the lease.
+func (s *Service) withdraw(ctx context.Context, command *fsmpb.Acquire) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
-	reply, err := s.leaseNode().Withdraw(ctx, &fsmpb.Cancel{Name: a.Name, Principal: a.Principal, Request: a.Request})
+	reply, err := s.node.Withdraw(ctx, &fsmpb.Cancel{Name: command.Name, Principal: command.Principal, Request: command.Request})
 	return err == nil && reply.Outcome.GetCancelled()
 }
 
-func (s *Service) acquireCommand(c *Caller, q *Acquire) (*fsmpb.Acquire, Key, error) {
-	if err := s.limits.CheckAcquire(&q.AcquireRequest); err != nil {
-		return nil, Key{}, err
+// acquireCommand validates an acquire, and returns the command to propose and the request's idempotency key. On a
+// follower, it returns a *NotLeaderError.
+func (s *Service) acquireCommand(c *Caller, req *Acquire) (*fsmpb.Acquire, IdempotencyKey, error) {
+	if err := s.limits.CheckAcquire(&req.AcquireRequest); err != nil {
+		return nil, IdempotencyKey{}, err
 	}
-	key, err := s.KeyAtLeader(q.Attempt, time.Duration(q.WaitMS)*time.Millisecond)
+	// KeyAtLeader returns the request's idempotency key, or makes one that outlasts the wait. It fails on a follower.
+	key, err := s.KeyAtLeader(req.Attempt, time.Duration(req.WaitMS)*time.Millisecond)
 	if err != nil {
 		return nil, key, err
 	}
-	command := &fsmpb.Acquire{Holder: q.Holder, TtlMs: q.TTLMS, GraceMs: q.GraceMS, Slots: q.Slots, Take: q.Take}
-	for name, value := range q.Metadata {
+	command := &fsmpb.Acquire{Holder: req.Holder, TtlMs: req.TTLMS, GraceMs: req.GraceMS, Slots: req.Slots, Take: req.Take}
+	for name, value := range req.Metadata {
 		command.Metadata = append(command.Metadata, &fsmpb.Pair{Key: name, Value: value})
 	}
 	slices.SortFunc(command.Metadata, func(a, b *fsmpb.Pair) int { return cmp.Compare(a.Key, b.Key) })
-	// The digest has what was asked for, with defaults filled in. How long the request is ready to
-	// wait is not part of it, and so may differ between repetitions.
-	asked, err := proto.Marshal(command)
-	command.Name, command.Principal, command.WaitMs = q.Name, c.Principal, q.WaitMS
-	command.Request = acquireDigest(q.Name).Body(asked).Request(key)
+	// The request digest covers the arguments, with their defaults filled in. WaitMs is set only afterwards, so a
+	// retry may ask for a different wait.
+	arguments, err := proto.Marshal(command)
+	command.Name, command.Principal, command.WaitMs = req.Name, c.Principal, req.WaitMS
+	command.Request = acquireDigest(req.Name).Body(arguments).Request(key)
 	return command, key, err
 }
 
 // acquireDigest has the scope of an acquire's Idempotency-Key, which a cancel names too.
 func acquireDigest(name string) Digest { return NewDigest("POST /v1/leases/" + name + "/acquire") }
 
-// CheckAcquire says what is wrong with the document of an acquire.
-func (l *Limits) CheckAcquire(q *wire.AcquireRequest) error {
-	if q.Slots >= 1 && q.Slots <= fsm.MaxSlots && q.Take > q.Slots {
-		return problem.Invalid("take", "must not be more than the lease's slots, which are "+strconv.FormatUint(q.Slots, 10))
+// CheckAcquire validates the JSON body of an acquire.
+func (l *Limits) CheckAcquire(req *wire.AcquireRequest) error {
+	// Take is how many of the lease's slots the acquire wants. If Slots itself is out of range, report that below
+	// instead.
+	if req.Slots >= 1 && req.Slots <= fsm.MaxSlots && req.Take > req.Slots {
+		return problem.Invalid("take", "must not be more than the lease's slots, which are "+strconv.FormatUint(req.Slots, 10))
 	}
 	err := cmp.Or(
-		l.CheckHolder("holder", q.Holder),
-		within("ttl_ms", q.TTLMS, l.MinTTLMS, l.MaxTTLMS),
-		within("wait_ms", q.WaitMS, 0, l.MaxWaitMS),
-		within("grace_ms", q.GraceMS, 0, l.MaxGraceMS),
-		within("slots", q.Slots, 1, fsm.MaxSlots),
-		within("take", q.Take, 1, fsm.MaxSlots),
+		l.CheckHolder("holder", req.Holder),
+		checkRange("ttl_ms", req.TTLMS, l.MinTTLMS, l.MaxTTLMS),
+		checkRange("wait_ms", req.WaitMS, 0, l.MaxWaitMS),
+		checkRange("grace_ms", req.GraceMS, 0, l.MaxGraceMS),
+		checkRange("slots", req.Slots, 1, fsm.MaxSlots),
+		checkRange("take", req.Take, 1, fsm.MaxSlots),
 	)
 	size := 0
-	for name, value := range q.Metadata {
+	for name, value := range req.Metadata {
 		size += len(name) + len(value)
 	}
 	if err == nil && size > l.MetadataBytes {
@@ -142,15 +159,21 @@ func (l *Limits) CheckAcquire(q *wire.AcquireRequest) error {
 	return err
 }
 
-// Claim is for the node that has forwarded an acquire, and got Meta.Claim. With keep, it is about
-// to answer its client; otherwise it has lost it. Attempt 0 without keep withdraws a revoked waiter.
-func (s *Service) Claim(ctx context.Context, c *Caller, q Acquire, attempt uint64, keep bool) error {
+// Claim runs at the leader, for a node that has forwarded the acquire req. The leader cancels a grant that no client
+// has received, but only the forwarding node can see whether the client is still connected. So that node reports it
+// here. attempt is the number that the leader sent along with the grant (Meta.Claim).
+//
+//   - If keep is true, the node claims the grant: it is about to deliver it, so the leader must not cancel it.
+//   - If keep is false and attempt is not 0, the node takes its claim back: the client has disconnected, or the claim
+//     has failed.
+//   - If keep is false and attempt is 0, the client's access was revoked, and its waiter is withdrawn.
+func (s *Service) Claim(ctx context.Context, c *Caller, req Acquire, attempt uint64, keep bool) error {
 	if keep || !c.Node {
-		if err := s.allow(c, access.Acquire, "name", q.Name); err != nil {
+		if err := s.checkNameAndPermission(c, access.Acquire, "name", req.Name); err != nil {
 			return err
 		}
 	}
-	command, _, err := s.acquireCommand(c, &q)
+	command, _, err := s.acquireCommand(c, &req)
 	switch {
 	case err != nil:
 	case !keep && attempt == 0:
@@ -165,20 +188,22 @@ func (s *Service) Claim(ctx context.Context, c *Caller, q Acquire, attempt uint6
 	return err
 }
 
-// AcquiredUnder is the remembered outcome of the caller's acquire under a key; nil: there is none.
-func AcquiredUnder(s *fsm.State, c *Caller, name string, key Key) *fsmpb.Outcome {
+// AcquiredUnder returns the remembered outcome of the caller's acquire with the given idempotency key, or nil if there
+// is none.
+func AcquiredUnder(s *fsm.State, c *Caller, name string, key IdempotencyKey) *fsmpb.Outcome {
 	return s.Remembered(c.Principal, acquireDigest(name).Request(key))
 }
 
-// AcquiredByPrefix is AcquiredUnder for up to limit keys that begin alike.
-func AcquiredByPrefix(s *fsm.State, c *Caller, name string, prefix Key, limit int) []*fsmpb.Outcome {
+// AcquiredByPrefix is like AcquiredUnder, for all idempotency keys that begin with prefix. It examines at most limit
+// remembered requests.
+func AcquiredByPrefix(s *fsm.State, c *Caller, name string, prefix IdempotencyKey, limit int) []*fsmpb.Outcome {
 	return s.RememberedByPrefix(c.Principal, acquireDigest(name).Request(prefix), limit)
 }
 
 // Held is the refusal that an acquire of an exclusive lease would get now; nil: only an acquire can tell.
 func Held(s *fsm.State, c *Caller, name string) *problem.Error {
-	if o := s.Taken(name); o != nil {
-		p := asked{caller: c, name: name}.refusal(o, 0)
+	if o := s.LeaseHeldOutcome(name); o != nil {
+		p := requestInfo{caller: c, name: name}.refusal(o, 0) // 0: the request has not waited
 		if ms := s.BlockedMS(name); ms > 0 {
 			p.Detail = blockedDetail(name, ms)
 		}

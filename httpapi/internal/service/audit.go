@@ -1,9 +1,10 @@
 package service
 
 import (
-	"strings"
 	"sync"
 	"time"
+
+	"fencepost/httpapi/internal/problem"
 )
 
 // auditFields say who asks, from where, and for what.
@@ -12,7 +13,8 @@ func (c *Caller) auditFields(more ...any) []any {
 	if c.Via != "" {
 		fields = append(fields, "via", c.Via)
 	}
-	return append(append(fields, "method", c.Method, "path", shortened(c.Path)), more...)
+	// Excerpt shortens a path of more than MaxEcho bytes.
+	return append(append(fields, "method", c.Method, "path", problem.Excerpt(c.Path, problem.MaxEcho)), more...)
 }
 
 // AuditOldToken writes a line if the caller uses the old token of a rotation, once a minute for each
@@ -22,34 +24,27 @@ func (c *Caller) AuditOldToken() {
 		return
 	}
 	minute := time.Now().Unix() / 60
-	if last, _ := c.Guard.oldTokens.Swap(c.Principal, minute); last != minute {
-		c.Guard.audit.Info("old token used", c.auditFields()...)
+	// oldTokens maps each principal to the minute in which it last used its old auth token.
+	if last, _ := c.Authorizer.oldTokens.Swap(c.Principal, minute); last != minute {
+		c.Authorizer.audit.Info("old token used", c.auditFields()...)
 	}
 }
 
 // auditCall writes a line about a call that needs the permission admin or backup.
 func (c *Caller) auditCall(permission string) {
-	if c.Guard.access != nil && !c.audited {
+	if c.Authorizer.access != nil && !c.audited {
 		c.audited = true
-		c.Guard.audit.Info(permission, c.auditFields()...)
+		c.Authorizer.audit.Info(permission, c.auditFields()...)
 	}
 }
 
 // auditRefusal writes a line about a refusal. Of very many at a time it leaves some out, and
 // says how many: nobody may fill the disk with them.
 func (c *Caller) auditRefusal(why string) {
-	if more, ok := c.Guard.refusals.next(time.Now()); ok {
-		c.Guard.audit.Warn("refused", c.auditFields("why", shortened(why), "left_out_before", more)...)
+	// more is the number of refusals that were skipped since the last line.
+	if more, ok := c.Authorizer.refusals.next(time.Now()); ok {
+		c.Authorizer.audit.Warn("refused", c.auditFields("why", why, "left_out_before", more)...)
 	}
-}
-
-// shortened is the beginning of a text that a client has chosen.
-func shortened(s string) string {
-	const most = 200
-	if len(s) > most {
-		s = strings.ToValidUTF8(s[:most], "") + "..."
-	}
-	return s
 }
 
 // refusalsPerSecond is how many refusals are written to the log.

@@ -12,24 +12,27 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A Guard knows who may do what, and keeps the audit log. It is safe for concurrent use.
-type Guard struct {
+// This file checks permissions. "The cluster has no permissions" means that none are configured, so that everybody may
+// do everything.
+
+// An Authorizer holds the permissions and the audit log, which all Callers share. It is safe for concurrent use.
+type Authorizer struct {
 	access    *access.Source // nil: everybody may do everything
 	audit     hclog.Logger   // of refusals for lack of permission, and of what admins do
 	refusals  refusalLimit
 	oldTokens sync.Map // by principal, the minute in which it last used its old token
 }
 
-// NewGuard makes a Guard.
-func NewGuard(source *access.Source, audit hclog.Logger) *Guard {
-	return &Guard{access: source, audit: audit}
+// NewAuthorizer returns an Authorizer. source is nil if the cluster has no permissions.
+func NewAuthorizer(source *access.Source, audit hclog.Logger) *Authorizer {
+	return &Authorizer{access: source, audit: audit}
 }
 
 // A Caller is who sends one request. Its checks return a refusal, which they have written to the audit log.
 type Caller struct {
-	Guard     *Guard
-	Principal string // "": nobody has authenticated
-	Node      bool   // another node asks, for the principal or for itself
+	Authorizer *Authorizer
+	Principal  string // "": nobody has authenticated
+	Node       bool   // another node asks, for the principal or for itself
 
 	// What it has proved itself with: one of the three.
 	Bearer, Certificate, NodeSecret string
@@ -51,11 +54,14 @@ func (c *Caller) Client() string {
 	return certs.HostOf(c.From)
 }
 
-// unrestricted says that no permission is needed: the cluster has none, or a node asks for itself.
-func (c *Caller) unrestricted() bool { return c.Guard.access == nil || c.Node && c.Principal == "" }
+// unrestricted reports whether the caller needs no permission. That is so if the cluster has no permissions, or if the
+// caller is a node that sends the request for itself, and not for a client.
+func (c *Caller) unrestricted() bool {
+	return c.Authorizer.access == nil || c.Node && c.Principal == ""
+}
 
 func (c *Caller) allowed(a access.Action, name string) bool {
-	return c.Guard.access != nil && c.Guard.access.Policy().Allows(c.Principal, a, name)
+	return c.Authorizer.access != nil && c.Authorizer.access.Policy().Allows(c.Principal, a, name)
 }
 
 func (c *Caller) isAdmin() bool { return c.allowed(access.Admin, "") }
@@ -123,13 +129,16 @@ func (c *Caller) MayRelease(name string) error {
 	return c.May(access.Acquire, name)
 }
 
-// knows says whether the caller may hear of a lease, in the answer to a request about a name.
-func (c *Caller) knows(lease, asked string) bool {
-	return c.unrestricted() || lease == asked || c.allowed(access.Read, lease) || c.allowed(access.Acquire, lease)
+// mayKnowLease reports whether an answer may mention a lease to the caller. requestedName is the name that the request
+// is about, which the caller knows already.
+func (c *Caller) mayKnowLease(lease, requestedName string) bool {
+	return c.unrestricted() || lease == requestedName || c.allowed(access.Read, lease) || c.allowed(access.Acquire, lease)
 }
 
 // Deny refuses the request, and writes that down.
 func (c *Caller) Deny(why string) error {
+	// Shorten a very long reason. On a stream, it may contain a name whose length has not been checked yet.
+	why = problem.Excerpt(why, problem.MaxEcho)
 	c.auditRefusal(why)
 	if c.Principal == "" {
 		return problem.New(wire.CodeUnauthenticated, why)
@@ -143,7 +152,7 @@ func (c *Caller) Describe() (*wire.Caller, error) {
 		all := []string{""}
 		return &wire.Caller{Read: all, Acquire: all, Write: all, Watch: all, Admin: true}, nil
 	}
-	p := c.Guard.access.Policy().Principals[c.Principal]
+	p := c.Authorizer.access.Policy().Principals[c.Principal]
 	if p == nil {
 		return nil, c.Deny(c.Principal + " is no principal any more") // since a moment ago
 	}

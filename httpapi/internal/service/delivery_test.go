@@ -42,22 +42,22 @@ type revokingNode struct {
 	caller *Caller
 }
 
-func (n revokingNode) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
+func (n revokingNode) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
 	n.caller.Principal = "bob"
 	time.Sleep(time.Millisecond)
-	return n.Node.Acquire(ctx, received, c)
+	return n.Node.Acquire(ctx, received, c, options)
 }
 
 func TestP7_P10_AnAcquireThatIsRevokedBeforeItsAnswer(t *testing.T) {
 	for name, c := range map[string]struct {
-		key       Key
+		key       IdempotencyKey
 		delivered bool // an earlier attempt was answered with the lease
 		want      wire.Code
 		wantHeld  bool
 	}{
-		"is refused, and leaves no lease":     {key: Key{}, want: wire.CodeForbidden},
+		"is refused, and leaves no lease":     {key: IdempotencyKey{}, want: wire.CodeForbidden},
 		"succeeds if it can't be cancelled":   {key: Unremembered(), wantHeld: true},
-		"takes no delivered lease back again": {key: Key{text: "k"}, delivered: true, want: wire.CodeOutcomeUnknown, wantHeld: true},
+		"takes no delivered lease back again": {key: IdempotencyKey{text: "k"}, delivered: true, want: wire.CodeOutcomeUnknown, wantHeld: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

@@ -44,7 +44,7 @@ func (l *Limits) ParseFence(h FenceHeaders) (f Fence, err error) {
 		return f, problem.Invalid(wire.HeaderFencingToken, "must be one whole number from 1 to 2^53-1")
 	}
 	if len(h.Guard) > 0 {
-		if f.guard, ok = guardOf(h.Guard[0]); !ok || len(h.Guard) > 1 {
+		if f.guard, ok = parseGuard(h.Guard[0]); !ok || len(h.Guard) > 1 {
 			return f, problem.Invalid(wire.HeaderFencingGuard, `must be "latest" or "held"`)
 		}
 	}
@@ -63,11 +63,11 @@ func (l *Limits) ParseFence(h FenceHeaders) (f Fence, err error) {
 		}
 	}
 	f.headers, f.ifExists = h, len(h.IfMatch) == 1 && h.IfMatch[0] == "*"
-	f.ifVersion, err = parseCondition(h.IfMatch, h.IfNoneMatch, f.ifExists)
+	f.ifVersion, err = parseIfVersion(h.IfMatch, h.IfNoneMatch, f.ifExists)
 	return f, err
 }
 
-func guardOf(s string) (fsmpb.Guard, bool) {
+func parseGuard(s string) (fsmpb.Guard, bool) {
 	switch s {
 	case wire.GuardLatest:
 		return fsmpb.Guard_GUARD_LATEST, true
@@ -77,20 +77,24 @@ func guardOf(s string) (fsmpb.Guard, bool) {
 	return 0, false
 }
 
-// parseCondition takes If-Match or If-None-Match; nil: neither.
-func parseCondition(match, none []string, ifExists bool) (version *uint64, err error) {
+// parseIfVersion returns the version that If-Match or If-None-Match demands of the key, or nil if they demand no
+// particular version. "If-None-Match: *" demands version 0, which means that the key has no value. ifExists is true for
+// "If-Match: *", which accepts any version.
+func parseIfVersion(ifMatch, ifNoneMatch []string, ifExists bool) (version *uint64, err error) {
 	switch {
-	case len(match) > 0 && len(none) > 0:
+	case len(ifMatch) > 0 && len(ifNoneMatch) > 0:
 		return nil, problem.Invalid("If-Match", "and If-None-Match exclude each other")
-	case len(none) > 1 || len(none) == 1 && none[0] != "*":
+	case len(ifNoneMatch) > 1 || len(ifNoneMatch) == 1 && ifNoneMatch[0] != "*":
 		return nil, problem.Invalid("If-None-Match", "must be *")
-	case len(none) == 1:
+	case len(ifNoneMatch) == 1:
 		return new(uint64), nil
-	case len(match) == 0 || ifExists:
+	case len(ifMatch) == 0 || ifExists:
 		return nil, nil
 	}
-	tag := strings.TrimPrefix(match[0], "W/") // a proxy that compresses a read weakens its tag, which is still the version
-	if len(match) == 1 && len(tag) > 2 && tag[0] == '"' && tag[len(tag)-1] == '"' {
+	// A proxy that compresses the answer to a read marks its ETag as weak (W/). The tag is still the key's version.
+	tag := strings.TrimPrefix(ifMatch[0], "W/")
+	// Accept exactly one tag, which must be a number in double quotes, such as "7".
+	if len(ifMatch) == 1 && len(tag) > 2 && tag[0] == '"' && tag[len(tag)-1] == '"' {
 		if v, ok := document.WholeNumber(tag[1 : len(tag)-1]); ok {
 			return &v, nil
 		}
@@ -98,8 +102,9 @@ func parseCondition(match, none []string, ifExists bool) (version *uint64, err e
 	return nil, problem.Invalid("If-Match", "must be * or one version in double quotes")
 }
 
-// noIgnoredChecks refuses a transaction whose headers ask for a check that its body does not make.
-func (h *FenceHeaders) noIgnoredChecks(c *fsmpb.Write) error {
+// refuseIgnoredChecks refuses a transaction whose headers ask for a check that its body lacks. A transaction takes its
+// conditions only from its body, so that check would be silently skipped. command was built from the body.
+func (h *FenceHeaders) refuseIgnoredChecks(command *fsmpb.Write) error {
 	const useIfVersion = "does not apply to a transaction: set if_version in its operations"
 	switch {
 	case len(h.IfMatch) > 0:
@@ -108,12 +113,12 @@ func (h *FenceHeaders) noIgnoredChecks(c *fsmpb.Write) error {
 		return problem.Invalid("If-None-Match", useIfVersion)
 	}
 	for _, guard := range h.Guard {
-		if guard != wire.GuardLatest && c.Guard != fsmpb.Guard_GUARD_HELD {
+		if guard != wire.GuardLatest && command.Guard != fsmpb.Guard_GUARD_HELD {
 			return problem.Invalid(wire.HeaderFencingGuard, "does not apply to a transaction: set guard in its body")
 		}
 	}
 	for _, lease := range h.Lease {
-		if !slices.ContainsFunc(c.Tokens, func(t *fsmpb.LeaseToken) bool { return t.Lease == lease }) {
+		if !slices.ContainsFunc(command.Tokens, func(t *fsmpb.LeaseToken) bool { return t.Lease == lease }) {
 			return problem.Invalid(wire.HeaderFencingLease, "does not apply to a transaction: set lease in its body")
 		}
 	}

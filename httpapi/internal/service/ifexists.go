@@ -24,18 +24,18 @@ import (
 // once. So however often the request is repeated, and at whichever leader, one round at most writes (P11).
 const (
 	MaxRounds = 16
-	// turnBound is how long a write waits for its turn at a key.
-	turnBound = 5 * time.Second
+	// turnTimeout is how long a write waits for the in-memory lock of a key (see keyTurns).
+	turnTimeout = 5 * time.Second
 )
 
-// proposeIfExists proposes a write of one key that needs the key to have a value.
-func (s *Service) proposeIfExists(ctx context.Context, received time.Time, c *fsmpb.Write) (reply cluster.Reply[*fsmpb.Outcome], err error) {
-	key := c.Ops[0].Key
-	end, ok := s.turns.take(ctx, key)
+// proposeIfExists proposes a write of one key, on the condition that the key has a value.
+func (s *Service) proposeIfExists(ctx context.Context, received time.Time, command *fsmpb.Write) (reply cluster.Reply[*fsmpb.Outcome], err error) {
+	key := command.Ops[0].Key
+	unlock, ok := s.turns.take(ctx, key)
 	if !ok {
 		return reply, cluster.ErrOverloaded
 	}
-	defer end()
+	defer unlock()
 	for round := 0; round < MaxRounds; round++ {
 		var version uint64
 		_, err = s.node.Read(ctx, round > 0, func(s *fsm.State) {
@@ -44,7 +44,7 @@ func (s *Service) proposeIfExists(ctx context.Context, received time.Time, c *fs
 				version = k.Version
 			}
 			for later := round + 1; later < MaxRounds; later++ { // earlier rounds are forgotten sooner
-				if s.Remembers(c.Principal, requestOfRound(c.Request, later)) {
+				if s.Remembers(command.Principal, requestOfRound(command.Request, later)) {
 					round = later
 				}
 			}
@@ -52,8 +52,8 @@ func (s *Service) proposeIfExists(ctx context.Context, received time.Time, c *fs
 		if err != nil {
 			return reply, err
 		}
-		swap := proto.CloneOf(c)
-		swap.Request, swap.Ops[0].IfVersion = requestOfRound(c.Request, round), &version
+		swap := proto.CloneOf(command)
+		swap.Request, swap.Ops[0].IfVersion = requestOfRound(command.Request, round), &version
 		reply, err = s.node.Write(ctx, received, swap)
 		if err != nil || reply.Outcome.Code != fsmpb.Code_CODE_VERSION_MISMATCH || reply.Outcome.Version == 0 {
 			return reply, err
@@ -84,22 +84,23 @@ type keyTurn struct {
 	users int           // who has the turn or waits for it
 }
 
-// take waits for the turn at a key, at most for turnBound. If ok, the caller calls end.
-func (t *keyTurns) take(ctx context.Context, key string) (end func(), ok bool) {
-	turn := t.count(key, 1)
-	ctx, cancel := context.WithTimeout(ctx, turnBound)
+// take waits for the turn at a key, for at most turnTimeout. If ok is true, the caller must call unlock.
+func (t *keyTurns) take(ctx context.Context, key string) (unlock func(), ok bool) {
+	turn := t.addUsers(key, 1)
+	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
 	select {
 	case turn.taken <- struct{}{}:
-		return func() { <-turn.taken; t.count(key, -1) }, true
+		return func() { <-turn.taken; t.addUsers(key, -1) }, true
 	case <-ctx.Done():
-		t.count(key, -1)
+		t.addUsers(key, -1)
 		return nil, false
 	}
 }
 
-// count adds to the users of a key, and forgets a key without any.
-func (t *keyTurns) count(key string, add int) *keyTurn {
+// addUsers changes the number of a key's users by delta, and returns the key's lock. It creates the lock if necessary,
+// and removes it from the map when no user is left.
+func (t *keyTurns) addUsers(key string, delta int) *keyTurn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	turn := t.keys[key]
@@ -107,8 +108,8 @@ func (t *keyTurns) count(key string, add int) *keyTurn {
 		turn = &keyTurn{taken: make(chan struct{}, 1)}
 		t.keys[key] = turn
 	}
-	t.users.Add(int64(add))
-	if turn.users += add; turn.users == 0 {
+	t.users.Add(int64(delta))
+	if turn.users += delta; turn.users == 0 {
 		delete(t.keys, key)
 	}
 	return turn
@@ -119,11 +120,11 @@ func (t *keyTurns) yield(ctx context.Context, ops []*fsmpb.WriteOp) {
 	if t.users.Load() == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, turnBound)
+	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
 	for _, op := range ops {
-		if end, ok := t.take(ctx, op.Key); ok {
-			end()
+		if unlock, ok := t.take(ctx, op.Key); ok {
+			unlock()
 		}
 	}
 }

@@ -22,54 +22,60 @@ import (
 const (
 	// KeyUsable is how long a key can still be used when the client gets it, at the latest.
 	KeyUsable = 30 * time.Second
-	// answerBound is how long that may take, beyond what the request asks to wait.
-	answerBound = 30 * time.Second
+	// answerTimeout is the time allowed for the answer to reach the client, beyond the wait that the request asks for.
+	answerTimeout = 30 * time.Second
 )
 
-// A Key is an Idempotency-Key. The zero value says that the request has none, and gets one.
-type Key struct {
+// An IdempotencyKey is the value of an Idempotency-Key header. The zero value means that the request has none, so the
+// node makes one.
+type IdempotencyKey struct {
 	text         string
 	untilMS      uint64 // cluster clock at which it expires; 0: a client chose it
 	made         bool   // for this attempt
 	unremembered bool
 }
 
-// Unremembered is the Key of a request whose repetition is a new try.
-func Unremembered() Key { return Key{unremembered: true} }
+// Unremembered returns the IdempotencyKey for a request that the cluster must not remember. If such a request is sent
+// again, it counts as a new request.
+func Unremembered() IdempotencyKey { return IdempotencyKey{unremembered: true} }
 
-// ParseKey checks a key that a client has sent.
-func ParseKey(text string) (Key, error) {
+// ParseIdempotencyKey validates and parses an idempotency key that a client has sent.
+func ParseIdempotencyKey(text string) (IdempotencyKey, error) {
 	if err := CheckLength(wire.HeaderIdempotencyKey, text, wire.MaxIdempotencyKey); err != nil {
-		return Key{}, err
+		return IdempotencyKey{}, err
 	}
 	if text == "" {
-		return Key{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have 1 to 128 characters")
+		return IdempotencyKey{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have 1 to 128 characters")
 	}
 	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return Key{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have visible ASCII characters only")
+		return IdempotencyKey{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have visible ASCII characters only")
 	}
 	_, until, _ := strings.Cut(text, fsm.ServerKeyMark)
 	untilMS, _ := document.WholeNumber(until)
-	return Key{text: text, untilMS: untilMS}, nil
+	return IdempotencyKey{text: text, untilMS: untilMS}, nil
 }
 
-func (k Key) String() string { return k.text }
+func (k IdempotencyKey) String() string { return k.text }
 
-// KeyAtLeader is the key of a request that is about to leave for the log. One that is missing is
-// only made now: the body may have taken long to arrive.
-func (s *Service) KeyAtLeader(a Attempt, patience time.Duration) (Key, error) {
-	var life time.Duration
-	if a.Key == (Key{}) {
-		life = patience + answerBound + KeyUsable
+// KeyAtLeader returns the idempotency key with which the leader proposes a request. If the request has none,
+// KeyAtLeader makes an expiring one. It is made now, and not when the request arrives, because a slow body would use up
+// its lifetime. maxWait is how long the request may wait at the leader, such as for a lease.
+//
+// On a follower, it returns a *NotLeaderError. Its KeyLife, if not 0, tells the forwarding node to make an idempotency
+// key with that lifetime.
+func (s *Service) KeyAtLeader(a Attempt, maxWait time.Duration) (IdempotencyKey, error) {
+	var lifetime time.Duration // how long a new idempotency key must last; 0 if the request has one
+	if a.Key == (IdempotencyKey{}) {
+		lifetime = maxWait + answerTimeout + KeyUsable
 	}
 	switch {
 	case !a.AtLeader:
-		return Key{}, &NotLeaderError{Patience: patience, KeyLife: life}
-	case life == 0:
+		return IdempotencyKey{}, &NotLeaderError{Patience: maxWait, KeyLife: lifetime}
+	case lifetime == 0:
 		return a.Key, nil
 	}
-	untilMS := s.node.Status().ClockMS + document.Milliseconds(life)
-	return Key{text: wire.NewExpiringKey(untilMS), untilMS: untilMS, made: true}, nil
+	untilMS := s.node.Status().ClockMS + document.Milliseconds(lifetime)
+	return IdempotencyKey{text: wire.NewExpiringKey(untilMS), untilMS: untilMS, made: true}, nil
 }
 
 // A Digest identifies a mutation to the state machine (P11). It is replicated, so the same request
@@ -103,8 +109,9 @@ func (d Digest) Body(b []byte) Digest {
 	return d.Number(uint64(len(b)))
 }
 
-// Request is the identity of the request under a key; nil if it is not remembered.
-func (d Digest) Request(k Key) *fsmpb.Request {
+// Request returns the identity under which the state machine remembers the request: its idempotency key, scope and
+// hash. It returns nil if k is Unremembered.
+func (d Digest) Request(k IdempotencyKey) *fsmpb.Request {
 	if k.unremembered {
 		return nil
 	}

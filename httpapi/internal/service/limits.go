@@ -62,9 +62,10 @@ func (l *Limits) CheckName(field, name string) error {
 	default:
 		return problem.Invalid(field, detail)
 	}
-	meant := strings.Join(strings.FieldsFunc(strings.TrimSpace(name), func(r rune) bool { return r == '/' }), "/")
-	if fsm.CheckName(meant, l.NameBytes) == nil {
-		detail += ": did you mean " + strconv.Quote(meant) + "?"
+	// Suggest the name without surrounding white space, and without leading, trailing or repeated slashes.
+	suggestion := strings.Join(strings.FieldsFunc(strings.TrimSpace(name), func(r rune) bool { return r == '/' }), "/")
+	if fsm.CheckName(suggestion, l.NameBytes) == nil {
+		detail += ": did you mean " + strconv.Quote(suggestion) + "?"
 	}
 	return problem.Invalid(field, detail)
 }
@@ -88,8 +89,8 @@ func DefaultLimits() Limits {
 	}
 }
 
-// within says what is wrong with a number that has limits; nil: nothing.
-func within(field string, n, least, most uint64) error {
+// checkRange refuses a number that is not between least and most, inclusive.
+func checkRange(field string, n, least, most uint64) error {
 	if n >= least && n <= most {
 		return nil
 	}
@@ -125,7 +126,7 @@ func (l *Limits) checkRenewal(token uint64, ttlMS *uint64) error {
 	if ttlMS == nil {
 		return checkToken("token", token)
 	}
-	return cmp.Or(checkToken("token", token), within("ttl_ms", *ttlMS, l.MinTTLMS, l.MaxTTLMS))
+	return cmp.Or(checkToken("token", token), checkRange("ttl_ms", *ttlMS, l.MinTTLMS, l.MaxTTLMS))
 }
 
 // storable says whether a Content-Type can be kept and given back in a header.

@@ -13,8 +13,8 @@ func (c *Caller) MayLookBack(name string) error {
 	return c.May(access.Read, name)
 }
 
-// sees says whether the caller may read or watch a name.
-func (c *Caller) sees(name string) bool {
+// maySee reports whether the caller may read or watch a name.
+func (c *Caller) maySee(name string) bool {
 	return c.unrestricted() || c.allowed(access.Read, name) || c.allowed(access.Watch, name)
 }
 
@@ -22,23 +22,29 @@ func (c *Caller) sees(name string) bool {
 // permission for one of those names is none for the others.
 func (c *Caller) Redact(e *wire.Event) {
 	key := PermissionName(e.Key)
-	if e.WriterLease == "" && !c.sees(e.Lease) || e.WriterLease != "" && !c.sees(e.WriterLease) {
+	// Hide the current holder if the caller may not see the writer's lease. If that lease is unknown, the key's lease
+	// decides instead.
+	if e.WriterLease == "" && !c.maySee(e.Lease) || e.WriterLease != "" && !c.maySee(e.WriterLease) {
 		e.CurrentHolder, e.CurrentToken = "", 0
 	}
-	if !c.sees(e.WriterLease) {
-		// A watcher of the key is told who writes to it. But anybody can write with another lease's dead token, and must not learn by that whose it was.
-		foreign, dead := e.WriterLease != e.Lease, e.Reason == wire.ReasonNotOnRecord || e.Reason == wire.ReasonNewerIssued
-		if foreign && dead || !c.allowed(access.Watch, key) {
+	if !c.maySee(e.WriterLease) {
+		// The caller may not see the writer's lease. Hide who held the refused token in two cases:
+		//   - It is a stale token of another lease than the key's. Anybody can send a write with such a token, and
+		//     must not learn from the event who held it.
+		//   - The caller may not watch the key. Those who watch a key are told who wrote to it.
+		otherLease, staleToken := e.WriterLease != e.Lease, e.Reason == wire.ReasonNotOnRecord || e.Reason == wire.ReasonNewerIssued
+		if otherLease && staleToken || !c.allowed(access.Watch, key) {
 			e.Holder = ""
 		}
-		if foreign {
+		if otherLease {
 			e.WriterLease = ""
 		}
 	}
-	if c.sees(key) {
+	if c.maySee(key) {
 		return
 	}
-	if !c.sees(e.Lease) {
+	// The caller may not see the key. Hide its owner too, unless the caller may see that lease.
+	if !c.maySee(e.Lease) {
 		e.Lease = ""
 	}
 	if !c.allowed(access.Write, key) {

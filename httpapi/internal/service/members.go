@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// membersBound is how long a change of the members may take. A majority that is
-	// not there must not keep others from trying.
-	membersBound = 10 * time.Second
-	// handOvers is how often a removal may find that its node leads.
-	handOvers = 3
+	// memberChangeTimeout bounds a removal or a transfer of leadership. Without it, a change that waits for a missing
+	// majority would block all other changes.
+	memberChangeTimeout = 10 * time.Second
+	// maxHandOvers bounds the hand-overs of a leader that is to be removed, in case it keeps being elected again.
+	maxHandOvers = 3
 	// maxIDBytes bounds the id and version of a node that joins.
 	maxIDBytes = 256
 )
@@ -40,6 +40,8 @@ type MemberNode interface {
 	Transfer(ctx context.Context, to string) (leader string, err error)
 	// PeerStatus is what nodes tell each other before they are a cluster.
 	PeerStatus() cluster.PeerStatus
+	// Problems explains why this node has no leader, and what to do about it.
+	Problems() []string
 }
 
 // Members has the operations on the cluster itself. Its changes may be repeated freely, so they
@@ -52,22 +54,23 @@ type Members struct {
 	WithStates func([]cluster.Usage) []cluster.Usage
 }
 
-// Join makes a node a member, or corrects its record.
-func (m *Members) Join(ctx context.Context, c *Caller, a Attempt, q *wire.JoinRequest) (r Result[*wire.Joined], err error) {
+// Join adds a node to the cluster. If the node says that it is a member already, Join corrects its member record.
+func (m *Members) Join(ctx context.Context, c *Caller, a Attempt, req *wire.JoinRequest) (r Result[*wire.Joined], err error) {
 	if err := cmp.Or(
-		c.NodeOrAdmin(), m.Limits.CheckName("name", q.Name), checkID("id", q.ID), checkAddress("raft_addr", q.RaftAddr), checkAddress("http_addr", q.HTTPAddr),
-		checkLength("cluster_id", q.ClusterID), checkLength("version", q.Version), a.NeedLeader(),
+		c.NodeOrAdmin(), m.Limits.CheckName("name", req.Name), checkID("id", req.ID), checkAddress("raft_addr", req.RaftAddr), checkAddress("http_addr", req.HTTPAddr),
+		checkIDLength("cluster_id", req.ClusterID), checkIDLength("version", req.Version), a.NeedLeader(),
 	); err != nil {
 		return r, err
 	}
-	if own := m.Node.Status().ClusterID; q.ClusterID != "" && q.ClusterID != own {
-		return r, problem.New(wire.CodeWrongCluster, "this is cluster "+own)
+	if self := m.Node.Status().ClusterID; req.ClusterID != "" && req.ClusterID != self {
+		return r, problem.New(wire.CodeWrongCluster, "this is cluster "+self)
 	}
 	join := m.Node.Join
-	if q.Member {
+	if req.Member { // the node says that it is a member already
 		join = m.Node.Correct
 	}
-	err = join(ctx, &fsmpb.Node{Name: q.Name, Id: q.ID, RaftAddr: q.RaftAddr, HttpAddr: q.HTTPAddr, Voter: q.Voter, Version: q.Version, Understands: q.Understands})
+	// Understands is the newest version of the log format that the node supports.
+	err = join(ctx, &fsmpb.Node{Name: req.Name, Id: req.ID, RaftAddr: req.RaftAddr, HttpAddr: req.HTTPAddr, Voter: req.Voter, Version: req.Version, Understands: req.Understands})
 	r.Index, r.Value = m.Node.Status().Index, &wire.Joined{Joined: true}
 	return r, err
 }
@@ -78,9 +81,9 @@ func (m *Members) Remove(ctx context.Context, c *Caller, a Attempt, name string,
 	if err := cmp.Or(c.Admin(), a.NeedLeader()); err != nil {
 		return r, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, membersBound)
+	ctx, cancel := context.WithTimeout(ctx, memberChangeTimeout)
 	defer cancel()
-	for range handOvers {
+	for range maxHandOvers {
 		err = m.Node.Remove(ctx, name, force)
 		if status := m.Node.Status(); !errors.Is(err, cluster.ErrHandedOver) || !status.IsLeader {
 			r.Index, r.Value = status.Index, &wire.MemberRemoved{Removed: true, Name: name}
@@ -95,7 +98,7 @@ func (m *Members) Transfer(ctx context.Context, c *Caller, a Attempt, to *string
 	if err := cmp.Or(c.Admin(), m.Limits.checkOptionalName("to", to), a.NeedLeader()); err != nil {
 		return r, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, membersBound)
+	ctx, cancel := context.WithTimeout(ctx, memberChangeTimeout)
 	defer cancel()
 	leader, err := m.Node.Transfer(ctx, orZero(to))
 	r.Index, r.Value = m.Node.Status().Index, &wire.Transferred{Leader: leader}
@@ -106,10 +109,10 @@ func checkID(field, id string) error {
 	if id == "" {
 		return problem.Invalid(field, "is required")
 	}
-	return checkLength(field, id)
+	return checkIDLength(field, id)
 }
 
-func checkLength(field, s string) error {
+func checkIDLength(field, s string) error {
 	return CheckLength(field, s, maxIDBytes)
 }
 
@@ -117,7 +120,7 @@ func checkAddress(field, s string) error {
 	if host, port, err := net.SplitHostPort(s); err != nil || host == "" || port == "" {
 		return problem.Invalid(field, "must be host:port")
 	}
-	return checkLength(field, s)
+	return checkIDLength(field, s)
 }
 
 // Status is the cluster as this node sees it. ctx may ask for it without probes.
@@ -125,54 +128,61 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 	if err := c.Known(); err != nil {
 		return r, err
 	}
-	own := m.Node.Status()
+	self := m.Node.Status()
 	members, err := m.Node.Members(ctx)
 	if err != nil {
 		return r, err
 	}
-	all := &wire.Cluster{ClusterID: own.ClusterID, Term: own.Term, Removed: own.Removed, ReplacedBy: own.ReplacedBy, Nodes: make([]wire.Node, 0, len(members))}
+	status := &wire.Cluster{ClusterID: self.ClusterID, Term: self.Term, Removed: self.Removed, ReplacedBy: self.ReplacedBy, Nodes: make([]wire.Node, 0, len(members))}
 	info, err := m.Node.Read(ctx, true, func(s *fsm.State) {
-		all.ClockMS, all.Floor, all.FloorLease = s.ClockMS(), s.Floor(), nil
-		all.Notes = append(stateNotes(s, time.Now()), diskNotes(members, s.Counts().DataBytes)...)
-		if l, watermarks := s.FloorLease(); l != nil && c.knows(l.Name, "") {
-			all.FloorLease = &wire.FloorLease{Name: l.Name, Token: l.Holders[0].Token, Watermarks: watermarks}
+		status.ClockMS, status.Floor, status.FloorLease = s.ClockMS(), s.Floor(), nil
+		status.Notes = append(stateNotes(s, time.Now()), diskNotes(members, s.Counts().DataBytes)...)
+		// FloorLease is the held lease with the oldest token, which keeps the floor from rising. watermarks counts the
+		// deleted keys whose watermarks must be kept meanwhile. Show the lease only to a caller that may read or
+		// acquire it; "" means that the request names no lease itself.
+		if l, watermarks := s.FloorLease(); l != nil && c.mayKnowLease(l.Name, "") {
+			status.FloorLease = &wire.FloorLease{Name: l.Name, Token: l.Holders[0].Token, Watermarks: watermarks}
 		}
 	})
-	if err != nil && !own.Removed && own.ReplacedBy == "" { // then there is nothing to tell but that
+	// A node that was removed, or whose cluster was replaced by a recovery, may be unable to read its state. It still
+	// answers, so that the client learns of the removal or replacement.
+	if err != nil && !self.Removed && self.ReplacedBy == "" {
 		return r, err
 	}
-	all.Index = info.Index
-	if node, ok := m.Node.(interface{ Problems() []string }); ok { // no part of MemberNode, which others may have implemented
-		all.Problems = node.Problems()
-	}
+	status.Index = info.Index
+	status.Problems = m.Node.Problems()
 	for _, n := range members {
 		role := wire.RoleNonvoter
 		if n.Voter {
 			role = wire.RoleVoter
 		}
 		if n.Leader {
-			all.Leader = n.Name
+			status.Leader = n.Name
 		}
-		all.Nodes = append(all.Nodes, wire.Node{
+		status.Nodes = append(status.Nodes, wire.Node{
 			Name: n.Name, ID: n.ID, RaftAddr: n.RaftAddr, HTTPAddr: n.HTTPAddr, Role: role, Leader: n.Leader,
 			Healthy: n.Healthy, AppliedIndex: n.AppliedIndex, LastContactMS: document.Milliseconds(n.LastContact), Version: n.Version,
 			Permissions: n.Permissions,
 		})
-		if line := n.Name + ": " + n.Problem; n.Problem != "" && !slices.Contains(all.Problems, line) { // it may also be why there is no leader
-			all.Problems = append(slices.Clip(all.Problems), line)
+		// Add the member's problem, unless it is listed already as the reason why there is no leader. Clip makes append
+		// copy the slice, which came from the node.
+		if line := n.Name + ": " + n.Problem; n.Problem != "" && !slices.Contains(status.Problems, line) {
+			status.Problems = append(slices.Clip(status.Problems), line)
 		}
-		if n.ID == own.ID {
+		if n.ID == self.ID {
 			n.Condition = m.withUsages(n.Condition)
 		}
 		if n.Condition != nil {
-			addCondition(all, n, c.unrestricted() || c.isAdmin())
+			// Show the details to admins, and to callers that need no permissions.
+			addCondition(status, n, c.unrestricted() || c.isAdmin())
 		}
 	}
-	all.Problems = append(slices.Clip(all.Problems), conditionProblems(members)...)
+	status.Problems = append(slices.Clip(status.Problems), conditionProblems(members)...) // those that members report themselves
 	if c.isAdmin() {
-		all.Notes = append(all.Notes, permissionNotes(c.Guard.access.Policy(), time.Now())...)
+		// These notes are about expiring auth tokens, and an unfinished rotation of the nodes' shared secret.
+		status.Notes = append(status.Notes, permissionNotes(c.Authorizer.access.Policy(), time.Now())...)
 	}
-	return Result[*wire.Cluster]{Meta{Index: info.Index, Stale: stale, Lag: info.Lag}, all}, nil
+	return Result[*wire.Cluster]{Meta{Index: info.Index, Stale: stale, Lag: info.Lag}, status}, nil
 }
 
 // PeerStatus is for nodes that look for their cluster.
@@ -184,33 +194,35 @@ func (m *Members) PeerStatus() cluster.PeerStatus {
 
 // withUsages adds the API's limits to this node's condition.
 func (m *Members) withUsages(c *cluster.Condition) *cluster.Condition {
-	var all cluster.Condition
+	var condition cluster.Condition
 	if c != nil {
-		all = *c
+		condition = *c
 	}
-	all.Limits = m.WithStates(slices.Concat(all.Limits, m.Usages()))
-	return &all
+	condition.Limits = m.WithStates(slices.Concat(condition.Limits, m.Usages()))
+	return &condition
 }
 
-// addCondition adds a member's limits and rejected files to the status. Only admins get names and
-// reasons: a parser's error can quote the permissions file.
-func addCondition(to *wire.Cluster, m cluster.Member, admin bool) {
-	private := func(text string) string {
+// addCondition adds to the status a member's limits, and the configuration files that it rejected when it tried to
+// reload them. Only admins learn which client uses up a limit. Only they learn why a file was rejected, because a
+// parser's error can quote the permissions file. Without permissions, every caller counts as an admin here.
+func addCondition(status *wire.Cluster, m cluster.Member, admin bool) {
+	adminOnly := func(text string) string {
 		if admin {
 			return text
 		}
 		return ""
 	}
 	for _, u := range m.Condition.Limits {
-		l := wire.Limit{Node: m.Name, Name: u.Name, Unit: u.Unit, Used: min(u.Used, wire.MaxNumber), Max: min(u.Max, wire.MaxNumber), Full: u.Full, By: private(u.By)}
+		// MaxNumber is the greatest integer that every JSON parser can represent.
+		l := wire.Limit{Node: m.Name, Name: u.Name, Unit: u.Unit, Used: min(u.Used, wire.MaxNumber), Max: min(u.Max, wire.MaxNumber), Full: u.Full, By: adminOnly(u.By)}
 		if u.Full || u.Max > 0 && float64(u.Used) >= 0.8*float64(u.Max) || u.WarnFrom > 0 && u.Used >= u.WarnFrom {
 			l.Remedy = u.Remedy
 		}
-		to.Limits = append(to.Limits, l)
+		status.Limits = append(status.Limits, l)
 	}
 	for _, f := range m.Condition.Files {
 		if f.Rejected != "" {
-			to.RejectedFiles = append(to.RejectedFiles, wire.RejectedFile{Node: m.Name, Use: f.Use, Reason: private(f.Rejected)})
+			status.RejectedFiles = append(status.RejectedFiles, wire.RejectedFile{Node: m.Name, Use: f.Use, Reason: adminOnly(f.Rejected)})
 		}
 	}
 }

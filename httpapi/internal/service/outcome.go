@@ -40,54 +40,58 @@ func ReasonOf(r fsmpb.Reason) string {
 	return nameOf(fsmpb.Reason_name, r, "REASON_")
 }
 
-// asked is what the wording of an outcome depends on.
-type asked struct {
+// requestInfo holds the facts about a request that are needed to word its refusal.
+type requestInfo struct {
 	caller *Caller
 	name   string // that the request is about; "": it is a transaction
-	key    Key
+	key    IdempotencyKey
 }
 
-// verdict is nil if an entry did what was asked.
-func (a asked) verdict(reply cluster.Reply[*fsmpb.Outcome], err error) error {
+// errorOf takes the results of a proposal, and returns the operation's error: err if the proposal failed, a refusal if
+// the state machine refused the command, and nil on success.
+func (info requestInfo) errorOf(reply cluster.Reply[*fsmpb.Outcome], err error) error {
 	if err != nil {
 		return err
 	}
-	if p := a.refusal(reply.Outcome, reply.Waited); p != nil {
+	if p := info.refusal(reply.Outcome, reply.Waited); p != nil {
 		return p
 	}
 	return nil
 }
 
-// Expired refuses a request whose key has expired.
-func (k Key) Expired() *problem.Error {
+// Expired returns the refusal of a request whose idempotency key has expired. If this node made the idempotency key
+// for the current attempt, no earlier attempt can have used it, so the refusal says that nothing was changed.
+func (k IdempotencyKey) Expired() *problem.Error {
 	if k.made {
 		return problem.TooLateToAsk()
 	}
 	return &problem.Error{Code: wire.CodeKeyExpired, Detail: "this attempt changed nothing, and whether an earlier one did is not on record any more: look before you make a new request"}
 }
 
-// refusal words an outcome; nil: it is a success.
-func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
-	code, ofTxn := codeOf(o.Code), a.name == ""
+// refusal returns the refusal for an outcome, or nil if the outcome is a success. waited is how long the request has
+// waited at this node.
+func (info requestInfo) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
+	code, isTxn := codeOf(o.Code), info.name == ""
 	if code == "" {
 		return nil
 	}
 	if code == wire.CodeKeyExpired {
-		return a.key.Expired()
+		return info.key.Expired()
 	}
-	if o.Name != "" && !a.caller.knows(o.Name, a.name) {
-		o = discreet(o)
+	// Hide the lease unless the request named it, or the caller may read or acquire it.
+	if o.Name != "" && !info.caller.mayKnowLease(o.Name, info.name) {
+		o = withoutLease(o)
 	}
 	p := &problem.Error{Code: code, Reason: ReasonOf(o.Reason)}
 	switch code {
 	case wire.CodeForbidden:
 		p.Detail = "the token belongs to another principal" // loops copied from the election guide of 0.9.0 look for this text
-		a.caller.auditRefusal(p.Detail)
+		info.caller.auditRefusal(p.Detail)
 	case wire.CodeInvalidRequest:
 		p.Field = o.Field
 		p.Detail = o.Field + " was refused by the state machine"
 		if o.Field == "guard" { // which depends on the lease, and so only the state knows
-			if !ofTxn {
+			if !isTxn { // a write of one key gives its guard mode in a header
 				p.Field = wire.HeaderFencingGuard
 			}
 			p.Detail = p.Field + " must be held, since the token's lease has more than one slot"
@@ -104,7 +108,7 @@ func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
 		}
 	case wire.CodeLeaseLost:
 		p.Token, p.LastToken = o.Token, new(o.LastToken)
-		p.Detail = lostDetail(o, a.name)
+		p.Detail = lostDetail(o, info.name)
 	case wire.CodeStaleToken:
 		p.Token, p.Watermark = o.Token, new(o.Watermark)
 		p.Detail = staleDetail(o)
@@ -120,6 +124,8 @@ func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
 		if o.Name == "" {
 			p.Detail = "the key, or the token, belongs to another lease"
 		}
+	case wire.CodeKeyReused:
+		p.Detail = "another request has used this Idempotency-Key: make a new one for this request"
 	case wire.CodeNotFound:
 		p.Detail = "the key " + o.Key + " does not exist"
 	case wire.CodeVersionMismatch:
@@ -129,7 +135,8 @@ func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
 			p.Detail = "the key does not exist"
 		}
 	}
-	if ofTxn && code.OfOperation() {
+	// If one operation of a transaction caused the refusal, say which.
+	if isTxn && code.OfOperation() {
 		p.OpIndex = new(int(o.OpIndex))
 	}
 	return p
@@ -145,10 +152,10 @@ func describeHeld(p *problem.Error, o *fsmpb.Outcome, waited time.Duration) {
 	switch {
 	case o.GraceMs > 0:
 		p.GraceMS = new(o.GraceMs)
-		p.Detail = "nobody holds it, but its last holder may still be at work for " + readable(o.GraceMs)
+		p.Detail = "nobody holds it, but its last holder may still be at work for " + readableDuration(o.GraceMs)
 	case o.Token > 0:
-		p.Holder, p.Token, p.ExpiresInMS = new(o.Holder), o.Token, new(o.ExpiresInMs)
-		p.Detail = fmt.Sprintf("%s holds it with token %d for another %s, unless it renews", o.Holder, o.Token, readable(o.ExpiresInMs))
+		p.Holder, p.HolderToken, p.ExpiresInMS = new(o.Holder), o.Token, new(o.ExpiresInMs)
+		p.Detail = fmt.Sprintf("%s holds it with token %d for another %s, unless it renews", o.Holder, o.Token, readableDuration(o.ExpiresInMs))
 	default:
 		p.Detail = "others wait for it and come first"
 	}
@@ -160,8 +167,9 @@ func describeHeld(p *problem.Error, o *fsmpb.Outcome, waited time.Duration) {
 	}
 }
 
-// discreet is a refusal without what it tells of a lease that the caller may not know of.
-func discreet(o *fsmpb.Outcome) *fsmpb.Outcome {
+// withoutLease returns a copy of a refused outcome without its information about a lease, for a caller that may not
+// know of that lease.
+func withoutLease(o *fsmpb.Outcome) *fsmpb.Outcome {
 	o = proto.CloneOf(o)
 	o.Name, o.Holder, o.Ended = "", "", fsmpb.Reason_REASON_NONE
 	if o.Reason == fsmpb.Reason_REASON_WRONG_LEASE && o.Code == fsmpb.Code_CODE_LEASE_LOST {
@@ -175,8 +183,8 @@ func belongsElsewhere(o *fsmpb.Outcome, named string) string {
 	return fmt.Sprintf("token %d belongs to lease %s, not to %s", o.Token, o.Name, named)
 }
 
-// readable is a duration for people: milliseconds count in the last seconds only.
-func readable(ms uint64) string {
+// readableDuration formats milliseconds as a human-readable duration. Above ten seconds, it rounds to whole seconds.
+func readableDuration(ms uint64) string {
 	d := time.Duration(ms) * time.Millisecond
 	if d > 10*time.Second {
 		d = d.Round(time.Second)

@@ -66,7 +66,7 @@ func (s *Service) ListKeys(ctx context.Context, c *Caller, q List) (r Result[Pag
 
 // GetLease reads a lease, with its first waiters.
 func (s *Service) GetLease(ctx context.Context, c *Caller, q Read) (r Result[*wire.Lease], err error) {
-	if err := s.allow(c, access.Read, "name", q.Name); err != nil {
+	if err := s.checkNameAndPermission(c, access.Read, "name", q.Name); err != nil {
 		return r, err
 	}
 	var l SeenLease
@@ -117,24 +117,24 @@ type SeenLease struct {
 func (l SeenLease) Document() *wire.Lease {
 	holders := make([]wire.Holder, len(l.Holders))
 	for i, h := range l.Holders {
-		holders[i] = holder(h, l.clockMS)
+		holders[i] = holderDocument(h, l.clockMS)
 	}
 	var first wire.Holder
-	if h := l.First(); h != nil {
-		first = holder(h, l.clockMS)
+	if h := l.FirstToExpire(); h != nil {
+		first = holderDocument(h, l.clockMS)
 	}
 	grace, free := max(l.GraceUntilMS, l.clockMS)-l.clockMS, l.Slots-l.Used()
 	if grace > 0 {
 		free = 0 // nobody is granted any of them
 	}
 	return &wire.Lease{
-		Name: l.Name, Held: l.Live(), Holder: first.Holder, Token: first.Token, TTLMS: first.TTLMS, ExpiresInMS: first.ExpiresInMS,
+		Name: l.Name, Held: l.HasHolders(), Holder: first.Holder, Token: first.Token, TTLMS: first.TTLMS, ExpiresInMS: first.ExpiresInMS,
 		Renewals: first.Renewals, Metadata: first.Metadata, LastToken: l.LastToken, QueueLength: uint64(l.queued), GraceMS: grace,
 		Blocked: grace > 0 && l.LastToken <= l.restoreFloor, Slots: l.Slots, Free: free, Holders: holders,
 	}
 }
 
-func holder(h *fsm.Holder, clockMS uint64) wire.Holder {
+func holderDocument(h *fsm.Holder, clockMS uint64) wire.Holder {
 	return wire.Holder{
 		Holder: h.Holder, Token: h.Token, Take: h.Take, TTLMS: h.TTLMS, ExpiresInMS: h.ExpiresInMS(clockMS), Renewals: h.Renewals, Metadata: Metadata(h.Metadata),
 	}

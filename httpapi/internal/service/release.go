@@ -23,47 +23,51 @@ type Release struct {
 	Forced bool   // the caller doesn't claim to be the holder
 }
 
-// Release ends the lease of a token. An admin can release somebody else's, in that one's name.
-func (s *Service) Release(ctx context.Context, c *Caller, q Release) (r Result[*wire.Released], err error) {
-	if err := cmp.Or(s.limits.CheckName("name", q.Name), c.MayRelease(q.Name), checkToken("token", q.Token)); err != nil {
+// Release releases the lease that a token holds. An admin may release another principal's lease. The command is then
+// proposed in that principal's name.
+func (s *Service) Release(ctx context.Context, c *Caller, req Release) (r Result[*wire.Released], err error) {
+	if err := cmp.Or(s.limits.CheckName("name", req.Name), c.MayRelease(req.Name), checkToken("token", req.Token)); err != nil {
 		return r, err
 	}
-	key, err := s.KeyAtLeader(q.Attempt, 0)
+	// Get or make the idempotency key; 0 means that the request does not wait. On a follower this fails, and the
+	// request is forwarded.
+	key, err := s.KeyAtLeader(req.Attempt, 0)
 	if err != nil {
 		return r, err
 	}
-	command := &fsmpb.Release{Name: q.Name, Principal: c.Principal, Token: q.Token, Request: releaseDigest(q.Name).Body(q.Body).Request(key)}
+	command := &fsmpb.Release{Name: req.Name, Principal: c.Principal, Token: req.Token, Request: releaseDigest(req.Name).Body(req.Body).Request(key)}
 	if c.isAdmin() {
-		if err := s.takeOwner(ctx, command); err != nil {
+		if err := s.setReleasingPrincipal(ctx, command); err != nil {
 			return r, err
 		}
 	}
-	command.Forced = q.Forced || command.Principal != c.Principal
-	reply, err := s.node.Release(ctx, q.Received, command)
+	command.Forced = req.Forced || command.Principal != c.Principal // only changes how the history shows the release
+	reply, err := s.node.Release(ctx, req.Received, command)
 	r.Meta, r.Value = Meta{Index: reply.Index, Key: key.text}, &wire.Released{Released: reply.Outcome.GetReleased()}
 	if err == nil && !r.Value.Released {
-		if ms := s.blockedMS(ctx, q.Name); ms > 0 {
-			r.Value.Detail = blockedDetail(q.Name, ms)
+		if ms := s.blockedMS(ctx, req.Name); ms > 0 {
+			r.Value.Detail = blockedDetail(req.Name, ms)
 		}
 	}
-	return r, asked{c, q.Name, key}.verdict(reply, err)
+	return r, requestInfo{c, req.Name, key}.errorOf(reply, err)
 }
 
 func releaseDigest(name string) Digest { return NewDigest("POST /v1/leases/" + name + "/release") }
 
-// ReleasedUnder says whether a release by the caller is remembered under a key.
-func ReleasedUnder(s *fsm.State, c *Caller, name string, key Key) bool {
+// ReleasedUnder reports whether the cluster remembers a release by the caller with the given idempotency key.
+func ReleasedUnder(s *fsm.State, c *Caller, name string, key IdempotencyKey) bool {
 	return s.Remembers(c.Principal, releaseDigest(name).Request(key))
 }
 
 // principalsPerKey bounds the search for the first attempt of an admin's release.
 const principalsPerKey = 100
 
-// takeOwner makes an admin's release that of the token's principal.
-func (s *Service) takeOwner(ctx context.Context, c *fsmpb.Release) error {
-	principal := c.Principal
-	_, err := s.Read(ctx, Attempt{AtLeader: true}, false, func(s *fsm.State) { principal = releasingPrincipal(s, c) })
-	c.Principal = principal
+// setReleasingPrincipal sets the principal of an admin's release command to the one that releasingPrincipal chooses.
+func (s *Service) setReleasingPrincipal(ctx context.Context, command *fsmpb.Release) error {
+	principal := command.Principal
+	// false asks for a linearizable read. The caller has already made sure that this node is the leader.
+	_, err := s.Read(ctx, Attempt{AtLeader: true}, false, func(s *fsm.State) { principal = releasingPrincipal(s, command) })
+	command.Principal = principal
 	return err
 }
 
@@ -115,43 +119,50 @@ type Cancel struct {
 	document.Cancel
 }
 
-// Cancel ends a wait. By the key, it also releases what was granted.
-func (s *Service) Cancel(ctx context.Context, c *Caller, q Cancel) (r Result[*wire.Cancelled], err error) {
-	if err := cmp.Or(s.limits.CheckName("name", q.Name), c.MayRelease(q.Name)); err != nil {
+// Cancel removes a waiter from the queue. A cancel by idempotency key also releases the lease, if that acquire has
+// been granted. A cancel by ticket does not.
+func (s *Service) Cancel(ctx context.Context, c *Caller, req Cancel) (r Result[*wire.Cancelled], err error) {
+	if err := cmp.Or(s.limits.CheckName("name", req.Name), c.MayRelease(req.Name)); err != nil {
 		return r, err
 	}
 	switch {
-	case q.Cancel.Attempt != nil && (q.Ticket != nil || *q.Cancel.Attempt == 0):
+	// req.Cancel.Attempt is the body's optional field "attempt", and unrelated to req.Attempt. It means: cancel only if
+	// the acquire has been received at most this many times.
+	case req.Cancel.Attempt != nil && (req.Ticket != nil || *req.Cancel.Attempt == 0):
 		return r, problem.Invalid("attempt", "must be 1 or more, and goes with the Idempotency-Key, not with a ticket")
-	case q.Ticket != nil:
-		return s.cancelTicket(ctx, c, q)
-	case q.Key.text == "":
+	case req.Ticket != nil:
+		return s.cancelTicket(ctx, c, req)
+	case req.Key.text == "":
 		return r, problem.Invalid(wire.HeaderIdempotencyKey, "is required: that of the acquire to cancel; or give the ticket of a waiter")
-	case !q.AtLeader:
+	case !req.AtLeader:
 		return r, &NotLeaderError{}
 	}
-	reply, err := s.node.Cancel(ctx, q.Received, &fsmpb.Cancel{Name: q.Name, Principal: c.Principal, Attempt: orZero(q.Cancel.Attempt), Request: acquireDigest(q.Name).Request(q.Key)})
+	reply, err := s.node.Cancel(ctx, req.Received, &fsmpb.Cancel{Name: req.Name, Principal: c.Principal, Attempt: orZero(req.Cancel.Attempt), Request: acquireDigest(req.Name).Request(req.Key)})
 	r.Index, r.Value = reply.Index, &wire.Cancelled{Cancelled: reply.Outcome.GetCancelled()}
-	return r, asked{c, q.Name, q.Key}.verdict(reply, err)
+	return r, requestInfo{c, req.Name, req.Key}.errorOf(reply, err)
 }
 
-// cancelTicket takes somebody out of the queue by repeating the acquire without any time to wait.
-// So a lease that was granted in the meantime stays, which a Cancel would end.
-func (s *Service) cancelTicket(ctx context.Context, c *Caller, q Cancel) (r Result[*wire.Cancelled], err error) {
-	if err := within("ticket", *q.Ticket, 1, wire.MaxNumber); err != nil {
+// cancelTicket removes the waiter with the given ticket, by proposing its acquire again with a wait of zero. If the
+// lease was granted to the waiter in the meantime, the waiter keeps it, whereas a Cancel command would release it.
+func (s *Service) cancelTicket(ctx context.Context, c *Caller, req Cancel) (r Result[*wire.Cancelled], err error) {
+	if err := checkRange("ticket", *req.Ticket, 1, wire.MaxNumber); err != nil {
 		return r, err
 	}
-	var w *fsm.Waiter
+	var waiter *fsm.Waiter
 	r.Value = &wire.Cancelled{}
-	if _, err := s.Read(ctx, q.Attempt, false, func(s *fsm.State) { w, _ = s.Waiter(q.Name, *q.Ticket) }); err != nil || w == nil {
+	// Find the waiter with a linearizable read (stale is false). If there is no such waiter, cancel nothing.
+	if _, err := s.Read(ctx, req.Attempt, false, func(s *fsm.State) { waiter, _ = s.Waiter(req.Name, *req.Ticket) }); err != nil || waiter == nil {
 		return r, err
 	}
-	if w.Acquire.Principal != c.Principal && !c.unrestricted() && !c.isAdmin() {
+	// Only an admin, or a caller that needs no permissions, may cancel another principal's waiter.
+	if waiter.Acquire.Principal != c.Principal && !c.unrestricted() && !c.isAdmin() {
 		return r, c.Deny("the place in the queue belongs to another principal")
 	}
-	again := proto.CloneOf(w.Acquire)
+	again := proto.CloneOf(waiter.Acquire)
 	again.WaitMs = 0
-	reply, err := s.leaseNode().AcquireWith(ctx, q.Received, again, cluster.AcquireOptions{Forwarded: true}) // the lease isn't for us to take
+	// This request does not come from the waiter's client. So mark it as Forwarded: a grant in its reply then does not
+	// count as delivered.
+	reply, err := s.node.Acquire(ctx, req.Received, again, cluster.AcquireOptions{Forwarded: true})
 	r.Index, r.Value.Cancelled = reply.Index, reply.Outcome.GetCode() == fsmpb.Code_CODE_LEASE_HELD
 	return r, err
 }

@@ -31,17 +31,19 @@ type Renew struct {
 }
 
 // Renew renews one lease.
-func (s *Service) Renew(ctx context.Context, c *Caller, q Renew) (r Result[*wire.Renewed], err error) {
-	if err := cmp.Or(s.limits.CheckName("name", q.Name), s.limits.checkRenewal(q.Token, q.TTLMS)); err != nil {
+func (s *Service) Renew(ctx context.Context, c *Caller, req Renew) (r Result[*wire.Renewed], err error) {
+	if err := cmp.Or(s.limits.CheckName("name", req.Name), s.limits.checkRenewal(req.Token, req.TTLMS)); err != nil {
 		return r, err
 	}
-	all, err := s.renew(ctx, c, q.Attempt, q.Name, []*fsmpb.Renewal{{Name: q.Name, Token: q.Token, TtlMs: orZero(q.TTLMS)}}, q.Options)
+	reply, err := s.renew(ctx, c, req.Attempt, req.Name, []*fsmpb.Renewal{{Name: req.Name, Token: req.Token, TtlMs: orZero(req.TTLMS)}}, req.Options)
 	if err != nil {
 		return r, err
 	}
-	o := all.Outcome[0]
-	r.Index, r.Value = all.Index, &wire.Renewed{Name: o.Name, Token: o.Token, TTLMS: o.TtlMs, ExpiresInMS: o.ExpiresInMs}
-	return r, asked{c, q.Name, q.Key}.verdict(cluster.Reply[*fsmpb.Outcome]{Outcome: o}, nil)
+	o := reply.Outcome[0]
+	r.Index, r.Value = reply.Index, &wire.Renewed{Name: o.Name, Token: o.Token, TTLMS: o.TtlMs, ExpiresInMS: o.ExpiresInMs}
+	// errorOf returns the refusal in the outcome, if any. Its second argument is the proposal's error, and there was
+	// none.
+	return r, requestInfo{c, req.Name, req.Key}.errorOf(cluster.Reply[*fsmpb.Outcome]{Outcome: o}, nil)
 }
 
 // RenewMany is a batch of renewals.
@@ -51,29 +53,30 @@ type RenewMany struct {
 	Options cluster.RenewOptions
 }
 
-// RenewMany answers each renewal by itself.
-func (s *Service) RenewMany(ctx context.Context, c *Caller, q RenewMany) (r Result[*wire.RenewedMany], err error) {
-	if len(q.Leases) > s.limits.BatchRenewals {
-		return r, problem.TooMany("leases", len(q.Leases), s.limits.BatchRenewals)
+// RenewMany renews a batch of leases. Each renewal succeeds or fails separately, and has its own result.
+func (s *Service) RenewMany(ctx context.Context, c *Caller, req RenewMany) (r Result[*wire.RenewedMany], err error) {
+	if len(req.Leases) > s.limits.BatchRenewals {
+		return r, problem.TooMany("leases", len(req.Leases), s.limits.BatchRenewals)
 	}
-	if len(q.Leases) == 0 {
+	if len(req.Leases) == 0 {
 		return r, problem.Invalid("leases", "must have 1 to "+strconv.Itoa(s.limits.BatchRenewals)+" elements")
 	}
-	all, rs := make([]fsmpb.Renewal, len(q.Leases)), make([]*fsmpb.Renewal, len(q.Leases))
-	for i, l := range q.Leases {
+	// The renewals point into one slice, so that they are allocated together.
+	backing, renewals := make([]fsmpb.Renewal, len(req.Leases)), make([]*fsmpb.Renewal, len(req.Leases))
+	for i, l := range req.Leases {
 		if err := cmp.Or(s.limits.CheckName("name", l.Name), s.limits.checkRenewal(l.Token, l.TTLMS)); err != nil {
 			return r, problem.InElement("leases", i, err)
 		}
-		rs[i] = &all[i]
-		rs[i].Name, rs[i].Token, rs[i].TtlMs = l.Name, l.Token, orZero(l.TTLMS)
+		renewals[i] = &backing[i]
+		renewals[i].Name, renewals[i].Token, renewals[i].TtlMs = l.Name, l.Token, orZero(l.TTLMS)
 	}
-	reply, err := s.renew(ctx, c, q.Attempt, "", rs, q.Options)
+	reply, err := s.renew(ctx, c, req.Attempt, "", renewals, req.Options) // "" marks a batch
 	if err != nil {
 		return r, err
 	}
-	results := make([]wire.RenewResult, len(rs))
+	results := make([]wire.RenewResult, len(renewals))
 	for i, o := range reply.Outcome {
-		results[i] = wire.RenewResult{Name: rs[i].Name, Token: rs[i].Token, Code: codeOf(o.Code), Reason: ReasonOf(o.Reason)}
+		results[i] = wire.RenewResult{Name: renewals[i].Name, Token: renewals[i].Token, Code: codeOf(o.Code), Reason: ReasonOf(o.Reason)}
 		if results[i].Code == "" {
 			results[i].ExpiresInMS = o.ExpiresInMs
 		}
@@ -82,25 +85,26 @@ func (s *Service) RenewMany(ctx context.Context, c *Caller, q RenewMany) (r Resu
 	return r, nil
 }
 
-// renew asks this node first: it can refuse tokens that hold nothing any more, be it
-// the leader or not. What it can't decide goes to the leader.
-func (s *Service) renew(ctx context.Context, c *Caller, a Attempt, name string, rs []*fsmpb.Renewal, options cluster.RenewOptions) (reply cluster.Reply[[]*fsmpb.Outcome], err error) {
-	for _, r := range rs {
+// renew checks the caller's permission, and passes the renewals to this node. It does so even on a follower, because
+// any node can refuse a token that no longer holds its lease. If a follower can't refuse them all, renew returns a
+// *NotLeaderError, and the request is forwarded. name is the lease of a single renewal, or "" for a batch.
+func (s *Service) renew(ctx context.Context, c *Caller, a Attempt, name string, renewals []*fsmpb.Renewal, options cluster.RenewOptions) (reply cluster.Reply[[]*fsmpb.Outcome], err error) {
+	for _, r := range renewals {
 		if err := c.May(access.Acquire, r.Name); err != nil {
 			return reply, err
 		}
 		r.Principal = c.Principal
 	}
-	reply, err = s.leaseNode().RenewWith(ctx, rs, options)
+	reply, err = s.node.Renew(ctx, renewals, options)
 	switch {
 	case errors.Is(err, cluster.ErrNoLeader) && !a.AtLeader:
 		return reply, &NotLeaderError{}
-	case err == nil && len(reply.Outcome) != len(rs):
+	case err == nil && len(reply.Outcome) != len(renewals):
 		return reply, errors.New("the node answered another number of renewals than were asked for")
 	}
 	for i, o := range reply.Outcome {
-		if o.GetReason() == fsmpb.Reason_REASON_WRONG_LEASE && !c.knows(o.Name, name) {
-			reply.Outcome[i] = discreet(o)
+		if o.GetReason() == fsmpb.Reason_REASON_WRONG_LEASE && !c.mayKnowLease(o.Name, name) {
+			reply.Outcome[i] = withoutLease(o)
 		}
 	}
 	return reply, err

@@ -53,8 +53,9 @@ func (c *Caller) credentialsEnded() error {
 	return problem.New(wire.CodeUnauthenticated, why)
 }
 
-// revocable says that the caller has anything to lose.
-func (c *Caller) revocable() bool { return c.Guard.access != nil || c.Handshake.hasCertificate() }
+// revocable reports whether the caller's access can end during a request: the cluster has permissions, or the caller
+// used a client certificate.
+func (c *Caller) revocable() bool { return c.Authorizer.access != nil || c.Handshake.hasCertificate() }
 
 // stillMay says whether the same request on a new connection would be admitted now.
 func (c *Caller) stillMay(a access.Action, name string) bool {
@@ -66,10 +67,10 @@ func (c *Caller) StillWatches(prefix string) bool { return c.stillMay(access.Wat
 
 // stillAuthenticated says whether what the caller has proved itself with would be accepted now.
 func (c *Caller) stillAuthenticated() bool {
-	if c.Guard.access == nil {
+	if c.Authorizer.access == nil {
 		return true
 	}
-	switch p := c.Guard.access.Policy(); {
+	switch p := c.Authorizer.access.Policy(); {
 	case p == c.Policy:
 		return !access.Expired(c.Token.Expires)
 	case c.Bearer != "":
@@ -88,14 +89,14 @@ type Wait struct {
 
 	caller   *Caller
 	name     string
-	end      context.CancelFunc
+	cancel   context.CancelFunc
 	watching sync.WaitGroup
 }
 
 // Waiting prepares a Wait. The caller must End it.
 func (c *Caller) Waiting(ctx context.Context, name string) *Wait {
 	w := &Wait{caller: c, name: name}
-	w.Context, w.end = context.WithCancel(ctx)
+	w.Context, w.cancel = context.WithCancel(ctx)
 	return w
 }
 
@@ -108,34 +109,34 @@ func (w *Wait) Begin() {
 
 // End stops watching.
 func (w *Wait) End() {
-	w.end()
+	w.cancel()
 	w.watching.Wait()
 }
 
-// over says that the caller must not be answered with the lease.
-func (w *Wait) over() bool { return !w.caller.stillMay(access.Acquire, w.name) }
+// revoked reports whether the caller has lost its access, and so must not be given the lease.
+func (w *Wait) revoked() bool { return !w.caller.stillMay(access.Acquire, w.name) }
 
 func (w *Wait) watch() {
-	defer w.end()
+	defer w.cancel()
 	for c := w.caller; w.Context.Err() == nil; {
-		var permissions, authorities <-chan struct{}
-		var tokenEnds, certificateEnds time.Time
-		if source := c.Guard.access; source != nil {
-			permissions = source.Changed()
-			tokenEnds = source.Policy().Token(c.Bearer).Expires
+		var permissionsChanged, authoritiesChanged <-chan struct{}
+		var tokenExpiry, certificateExpiry time.Time
+		if source := c.Authorizer.access; source != nil {
+			permissionsChanged = source.Changed()
+			tokenExpiry = source.Policy().Token(c.Bearer).Expires
 		}
 		if h := c.Handshake; h.hasCertificate() {
-			authorities = h.Trust.Changed()
-			certificateEnds, _ = h.Trust.CheckClient(h.State.VerifiedChains)
+			authoritiesChanged = h.Trust.Changed()
+			certificateExpiry, _ = h.Trust.CheckClient(h.State.VerifiedChains)
 		}
-		if w.over() {
+		if w.revoked() {
 			return
 		}
 		select {
-		case <-permissions:
-		case <-authorities:
-		case <-alarm(tokenEnds):
-		case <-alarm(certificateEnds):
+		case <-permissionsChanged:
+		case <-authoritiesChanged:
+		case <-alarm(tokenExpiry):
+		case <-alarm(certificateExpiry):
 		case <-w.Context.Done():
 		}
 	}
@@ -168,10 +169,10 @@ func (w *Wait) Refusal() error {
 
 // Explain is the error of a wait that has ended without a refusal. It says if the certificate has ended it.
 func (w *Wait) Explain(err error) error {
-	lapsed, ok := errors.AsType[*problem.Error](w.caller.Handshake.Check())
+	invalid, ok := errors.AsType[*problem.Error](w.caller.Handshake.Check())
 	if !ok {
 		return err
 	}
-	w.caller.auditRefusal(lapsed.Detail)
-	return problem.New(wire.CodeOutcomeUnknown, lapsed.Detail+". The acquire may still have its place, or the lease")
+	w.caller.auditRefusal(invalid.Detail)
+	return problem.New(wire.CodeOutcomeUnknown, invalid.Detail+". The acquire may still have its place, or the lease")
 }

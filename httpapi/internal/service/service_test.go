@@ -34,8 +34,8 @@ func newService(t *testing.T) (s *Service, as func(principal string) *Caller, au
 	}
 	c, audit := memcluster.New(), new(bytes.Buffer)
 	t.Cleanup(c.Close)
-	guard := NewGuard(source, hclog.New(&hclog.LoggerOptions{Output: audit}))
-	return New(c.Node("n1"), new(DefaultLimits()), hclog.NewNullLogger()), func(p string) *Caller { return &Caller{Guard: guard, Principal: p} }, audit
+	authorizer := NewAuthorizer(source, hclog.New(&hclog.LoggerOptions{Output: audit}))
+	return New(c.Node("n1"), new(DefaultLimits()), hclog.NewNullLogger()), func(p string) *Caller { return &Caller{Authorizer: authorizer, Principal: p} }, audit
 }
 
 func codeOfError(err error) wire.Code {

@@ -48,28 +48,29 @@ func isNumberIn(text string, least, most int) bool {
 
 // KeyHidden says whether a key must be left out of a list or a watch whose prefix the caller may use.
 func (c *Caller) KeyHidden(a access.Action, key string) bool {
-	state := PermissionName(key)
-	return state != key && !c.unrestricted() && !c.allowed(a, state)
+	permissionName := PermissionName(key)
+	// The two names differ only for the keys of a Terraform state. An unrestricted caller needs no permissions.
+	return permissionName != key && !c.unrestricted() && !c.allowed(a, permissionName)
 }
 
 // RefusalHidden says whether a refused write must be left out, although its key has a prefix that the
 // caller may use. A caller that may see one of its leases gets it, after Redact.
 func (c *Caller) RefusalHidden(e *wire.Event) bool {
-	state := PermissionName(e.Key)
-	return state != e.Key && !c.sees(state) && !c.sees(e.Lease) && !c.sees(e.WriterLease)
+	permissionName := PermissionName(e.Key)
+	return permissionName != e.Key && !c.maySee(permissionName) && !c.maySee(e.Lease) && !c.maySee(e.WriterLease)
 }
 
-// readableKeys returns a page without hidden keys. It skips at most the keys of one state: the one
-// whose name ends at the last slash of the list's prefix.
-func (c *Caller) readableKeys(s *fsm.State, q List) Page[*fsm.Key] {
+// readableKeys returns a page of keys, without those that KeyHidden hides. The loop is short, because at most one
+// Terraform state is hidden: the one whose name ends at the last slash of the list's prefix.
+func (c *Caller) readableKeys(s *fsm.State, req List) Page[*fsm.Key] {
 	var page Page[*fsm.Key]
-	for after := q.After; ; {
-		keys, more := s.Keys(q.Prefix, after, q.Limit+1)
+	for after := req.After; ; {
+		keys, more := s.Keys(req.Prefix, after, req.Limit+1) // one extra key shows whether another page follows
 		for _, k := range keys {
 			if c.KeyHidden(access.Read, k.Key) {
 				continue
 			}
-			if len(page.Items) == q.Limit {
+			if len(page.Items) == req.Limit {
 				page.More = true
 				return page
 			}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"fencepost/cluster"
 	"fencepost/fsm"
@@ -18,49 +17,46 @@ import (
 // unblockedShown is how many names an answer lists, and the audit log.
 const unblockedShown = 1000
 
-// unblocker is what Unblock needs of a node. It is no part of Node, which others may have implemented.
-type unblocker interface {
-	Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock) (cluster.Reply[*fsmpb.Outcome], error)
-}
-
-var _ unblocker = (*cluster.Node)(nil)
-
-// Unblock ends the wait for leases from before a restore or recovery. It never ends a newer lease.
-func (s *Service) Unblock(ctx context.Context, c *Caller, a Attempt, q wire.UnblockRequest) (r Result[*wire.Unblocked], err error) {
-	if err := cmp.Or(c.Admin(), s.checkUnblock(q)); err != nil {
+// Unblock ends the block of one name, or of all names. It never ends a lease that was granted after the restore or
+// recovery. Many names take several log entries. A dry run only lists the blocked names.
+func (s *Service) Unblock(ctx context.Context, c *Caller, a Attempt, req wire.UnblockRequest) (r Result[*wire.Unblocked], err error) {
+	if err := cmp.Or(c.Admin(), s.checkUnblock(req)); err != nil {
 		return r, err
 	}
-	var key Key
-	if !q.DryRun {
+	var key IdempotencyKey
+	if !req.DryRun {
 		if key, err = s.KeyAtLeader(a, 0); err != nil {
 			return r, err
 		}
 	}
-	var floor uint64
-	if r.Meta, err = s.Read(ctx, a, false, func(s *fsm.State) { floor = s.RestoreFloor() }); err != nil {
+	// restoreFloor identifies the last restore or recovery. If another one follows, this request's entries do nothing.
+	var restoreFloor uint64
+	// This linearizable read also proves that this node's state is current, which eachBlocked relies on.
+	if r.Meta, err = s.Read(ctx, a, false, func(s *fsm.State) { restoreFloor = s.RestoreFloor() }); err != nil {
 		return r, err
 	}
 	r.Key = key.text
-	r.Value = &wire.Unblocked{Leases: []wire.BlockedLease{}, DryRun: q.DryRun}
-	if q.DryRun {
-		return r, s.eachBlocked(ctx, q, func(found []fsm.Block, _ bool) (bool, error) {
+	r.Value = &wire.Unblocked{Leases: []wire.BlockedLease{}, DryRun: req.DryRun}
+	if req.DryRun {
+		return r, s.eachBlocked(ctx, req, func(found []fsm.Block, _ bool) (bool, error) {
 			addBlocks(r.Value, found)
 			return false, nil
 		})
 	}
-	id := NewDigest("POST /v1/unblock").Text(q.Name).Request(key) // the name is empty for all
-	err = s.eachBlocked(ctx, q, func(found []fsm.Block, more bool) (bool, error) {
-		reply, err := s.unblock(ctx, a, &fsmpb.Unblock{RestoreFloor: floor, Principal: c.Principal, Request: id, More: more}, found)
-		if err := (asked{caller: c, key: key}).verdict(reply, err); err != nil {
+	id := NewDigest("POST /v1/unblock").Text(req.Name).Request(key) // Name is "" for all names
+	err = s.eachBlocked(ctx, req, func(found []fsm.Block, more bool) (bool, error) {
+		// All entries of the request have the same id. More tells the state machine that another entry follows.
+		reply, err := s.unblock(ctx, a, &fsmpb.Unblock{RestoreFloor: restoreFloor, Principal: c.Principal, Request: id, More: more}, found)
+		if err := (requestInfo{caller: c, key: key}).errorOf(reply, err); err != nil {
 			return false, err
 		}
 		r.Index = max(r.Index, reply.Index)
-		return addFreed(r.Value, found, reply.Outcome), nil
+		return addUnblocked(r.Value, found, reply.Outcome), nil
 	})
 	if err != nil && r.Value.Count > 0 && !errors.Is(err, cluster.ErrOutcomeUnknown) { // "nothing has changed" is over (P10)
 		err = fmt.Errorf("%w: %d names were freed, and then: %v", cluster.ErrOutcomeUnknown, r.Value.Count, err)
 	}
-	c.auditUnblock(q, r.Value, err)
+	c.auditUnblock(req, r.Value, err)
 	return r, err
 }
 
@@ -71,8 +67,9 @@ func addBlocks(answer *wire.Unblocked, blocks []fsm.Block) {
 	}
 }
 
-// addFreed brings the answer up to date with the outcome of one entry. finished says that the request needs no other.
-func addFreed(answer *wire.Unblocked, found []fsm.Block, o *fsmpb.Outcome) (finished bool) {
+// addUnblocked updates the answer with the outcome of one entry, which was proposed for the blocks in found. It
+// returns true if the outcome says that the request needs no further entry.
+func addUnblocked(answer *wire.Unblocked, found []fsm.Block, o *fsmpb.Outcome) (finished bool) {
 	total := o.Unblocking
 	if total == nil { // a member is older than log format 4, so the cluster remembers nothing
 		addBlocks(answer, slices.DeleteFunc(found, func(b fsm.Block) bool {
@@ -89,30 +86,31 @@ func addFreed(answer *wire.Unblocked, found []fsm.Block, o *fsmpb.Outcome) (fini
 	return !total.More
 }
 
-func (s *Service) checkUnblock(q wire.UnblockRequest) error {
+func (s *Service) checkUnblock(req wire.UnblockRequest) error {
 	switch {
-	case q.All && q.Name != "":
+	case req.All && req.Name != "":
 		return problem.Invalid("name", "must be left out with all")
-	case q.All:
+	case req.All:
 		return nil
-	case q.Name == "":
+	case req.Name == "":
 		return problem.Invalid("name", "is required, unless all is true")
 	}
-	return s.limits.CheckName("name", q.Name)
+	return s.limits.CheckName("name", req.Name)
 }
 
-// eachBlocked calls do with the blocked names that q asks for, as many at a time as fit one entry, until do
-// has finished. The last call has more set to false, and may have no names.
-// It reads this node's state, which the caller has proved to be current.
-func (s *Service) eachBlocked(ctx context.Context, q wire.UnblockRequest, do func(found []fsm.Block, more bool) (finished bool, err error)) error {
+// eachBlocked calls visit with the blocks that req asks for, in batches that fit into one log entry. It stops early if
+// visit returns true or an error. The last batch has more set to false, and may be empty.
+//
+// It uses stale reads, so the caller must have proved that this node's state is current.
+func (s *Service) eachBlocked(ctx context.Context, req wire.UnblockRequest, visit func(found []fsm.Block, more bool) (finished bool, err error)) error {
 	for after := ""; ; {
 		var found []fsm.Block
 		next := ""
 		_, err := s.Read(ctx, Attempt{}, true, func(s *fsm.State) {
-			if q.All {
+			if req.All {
 				found, next = s.Blocks(after, fsm.MaxUnblock)
 			} else {
-				found = s.BlockOf(q.Name)
+				found = s.BlockOf(req.Name)
 			}
 		})
 		if err != nil {
@@ -120,7 +118,7 @@ func (s *Service) eachBlocked(ctx context.Context, q wire.UnblockRequest, do fun
 		}
 		more := next != ""
 		if len(found) > 0 || !more {
-			if finished, err := do(found, more); err != nil || finished || !more {
+			if finished, err := visit(found, more); err != nil || finished || !more {
 				return err
 			}
 		}
@@ -128,31 +126,24 @@ func (s *Service) eachBlocked(ctx context.Context, q wire.UnblockRequest, do fun
 	}
 }
 
-// unblock proposes one entry, for these names.
-func (s *Service) unblock(ctx context.Context, a Attempt, command *fsmpb.Unblock, found []fsm.Block) (reply cluster.Reply[*fsmpb.Outcome], err error) {
-	node, ok := s.node.(unblocker)
-	switch {
-	case !ok && len(found) == 0:
-		return cluster.Reply[*fsmpb.Outcome]{Outcome: &fsmpb.Outcome{}}, nil
-	case !ok:
-		return reply, problem.New(wire.CodeNotReady, "this node cannot unblock names")
-	}
+// unblock proposes one entry, which ends the blocks in found.
+func (s *Service) unblock(ctx context.Context, a Attempt, command *fsmpb.Unblock, found []fsm.Block) (cluster.Reply[*fsmpb.Outcome], error) {
 	for _, b := range found {
 		command.Names = append(command.Names, b.Name)
 	}
-	return node.Unblock(ctx, a.Received, command)
+	return s.node.Unblock(ctx, a.Received, command)
 }
 
-// auditUnblock writes down who has freed which names, also in a cluster without permissions.
-func (c *Caller) auditUnblock(q wire.UnblockRequest, done *wire.Unblocked, err error) {
-	log := c.Guard.audit.With("principal", c.Principal, "from", c.From)
+// auditUnblock logs who has unblocked which names, even if the cluster has no permissions.
+func (c *Caller) auditUnblock(req wire.UnblockRequest, done *wire.Unblocked, err error) {
+	log := c.Authorizer.audit.With("principal", c.Principal, "from", c.From)
 	for _, l := range done.Leases {
-		log.Warn("unblocked a name", "lease", l.Name, "former_holder", l.Holder, "time_left", readable(l.BlockedMS))
+		log.Warn("unblocked a name", "lease", l.Name, "former_holder", l.Holder, "time_left", readableDuration(l.BlockedMS))
 	}
 	switch {
 	case errors.Is(err, cluster.ErrOutcomeUnknown):
-		log.Warn("unblocking has an unknown outcome", "lease", q.Name, "all", q.All, "count", done.Count, "error", err)
-	case err == nil && q.All:
+		log.Warn("unblocking has an unknown outcome", "lease", req.Name, "all", req.All, "count", done.Count, "error", err)
+	case err == nil && req.All:
 		log.Warn("unblocked all names", "count", done.Count)
 	}
 }
@@ -186,5 +177,5 @@ func (s *Service) blockedMS(ctx context.Context, name string) (ms uint64) {
 }
 
 func blockedDetail(name string, ms uint64) string {
-	return fmt.Sprintf("a lease from before a restore or recovery blocks %s for another %s; if its holder has stopped, an admin can end that with 'fencepost unblock'", name, readable(ms))
+	return fmt.Sprintf("a lease from before a restore or recovery blocks %s for another %s; if its holder has stopped, an admin can end that with 'fencepost unblock'", name, readableDuration(ms))
 }

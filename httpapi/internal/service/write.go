@@ -33,45 +33,51 @@ func CheckContentType(given ...string) error {
 }
 
 // Put writes a value.
-func (s *Service) Put(ctx context.Context, c *Caller, q KeyWrite) (Result[*wire.Put], error) {
-	if len(q.Value) > s.limits.ValueBytes {
-		return Result[*wire.Put]{}, problem.TooLarge("body", int64(len(q.Value)), int64(s.limits.ValueBytes))
+func (s *Service) Put(ctx context.Context, c *Caller, req KeyWrite) (Result[*wire.Put], error) {
+	if len(req.Value) > s.limits.ValueBytes {
+		return Result[*wire.Put]{}, problem.TooLarge("body", int64(len(req.Value)), int64(s.limits.ValueBytes))
 	}
-	if err := CheckContentType(q.ContentType); err != nil {
+	if err := CheckContentType(req.ContentType); err != nil {
 		return Result[*wire.Put]{}, err
 	}
-	if q.ContentType == "application/x-www-form-urlencoded" { // 'curl -d' says that of every body. Nobody chose it
-		q.ContentType = ""
+	// 'curl -d' sends this type with every body. The user did not choose it, so don't store it.
+	if req.ContentType == "application/x-www-form-urlencoded" {
+		req.ContentType = ""
 	}
-	op := &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_PUT, Value: q.Value, ContentType: q.ContentType, Open: q.Fence.open}
-	r, done, err := s.writeOne(ctx, c, &q, op, "PUT /v1/kv/"+q.Name)
-	return Result[*wire.Put]{r.Meta, &wire.Put{Key: q.Name, Version: r.Value.GetVersion(), Watermark: done.GetWatermark()}}, err
+	// If Open is true, a key that this put creates has no owner.
+	op := &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_PUT, Value: req.Value, ContentType: req.ContentType, Open: req.Fence.open}
+	r, opOutcome, err := s.writeOne(ctx, c, &req, op, "PUT /v1/kv/"+req.Name)
+	return Result[*wire.Put]{r.Meta, &wire.Put{Key: req.Name, Version: r.Value.GetVersion(), Watermark: opOutcome.GetWatermark()}}, err
 }
 
-// Delete removes a value. The watermark stays.
-func (s *Service) Delete(ctx context.Context, c *Caller, q KeyWrite) (Result[*wire.Deleted], error) {
-	r, done, err := s.writeOne(ctx, c, &q, &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_DELETE}, "DELETE /v1/kv/"+q.Name)
-	return Result[*wire.Deleted]{r.Meta, &wire.Deleted{Key: q.Name, Deleted: done.GetDeleted(), Watermark: done.GetWatermark()}}, err
+// Delete deletes a key's value. The key's watermark stays.
+func (s *Service) Delete(ctx context.Context, c *Caller, req KeyWrite) (Result[*wire.Deleted], error) {
+	r, opOutcome, err := s.writeOne(ctx, c, &req, &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_DELETE}, "DELETE /v1/kv/"+req.Name)
+	return Result[*wire.Deleted]{r.Meta, &wire.Deleted{Key: req.Name, Deleted: opOutcome.GetDeleted(), Watermark: opOutcome.GetWatermark()}}, err
 }
 
-// Fence raises a watermark.
-func (s *Service) Fence(ctx context.Context, c *Caller, q KeyWrite) (Result[*wire.Fenced], error) {
-	r, done, err := s.writeOne(ctx, c, &q, &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_FENCE}, "POST /v1/kv/"+q.Name+"/fence")
-	return Result[*wire.Fenced]{r.Meta, &wire.Fenced{Key: q.Name, Watermark: done.GetWatermark()}}, err
+// Fence raises a key's watermark, without changing its value.
+func (s *Service) Fence(ctx context.Context, c *Caller, req KeyWrite) (Result[*wire.Fenced], error) {
+	r, opOutcome, err := s.writeOne(ctx, c, &req, &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_FENCE}, "POST /v1/kv/"+req.Name+"/fence")
+	return Result[*wire.Fenced]{r.Meta, &wire.Fenced{Key: req.Name, Watermark: opOutcome.GetWatermark()}}, err
 }
 
-func (s *Service) writeOne(ctx context.Context, c *Caller, q *KeyWrite, op *fsmpb.WriteOp, scope string) (r Result[*fsmpb.Outcome], done *fsmpb.OpOutcome, err error) {
-	if err := s.limits.CheckName("key", q.Name); err != nil {
+// writeOne completes op with the request's key and conditions, and proposes it as a write of its own. scope is the
+// request's method and path, for the request digest. It returns the outcomes of the whole write and of op.
+func (s *Service) writeOne(ctx context.Context, c *Caller, req *KeyWrite, op *fsmpb.WriteOp, scope string) (r Result[*fsmpb.Outcome], opOutcome *fsmpb.OpOutcome, err error) {
+	if err := s.limits.CheckName("key", req.Name); err != nil {
 		return r, nil, err
 	}
-	f := &q.Fence
-	op.Key, op.IfVersion = q.Name, f.ifVersion
-	d := f.headers.addTo(NewDigest(scope))
+	f := &req.Fence
+	op.Key, op.IfVersion = req.Name, f.ifVersion
+	// The request digest covers the scope, the headers with the conditions and, for a put, the Content-Type and the
+	// value.
+	digest := f.headers.addTo(NewDigest(scope))
 	if op.Kind == fsmpb.WriteOp_KIND_PUT {
-		d = d.Text(op.ContentType)
+		digest = digest.Text(op.ContentType)
 	}
 	command := &fsmpb.Write{Tokens: []*fsmpb.LeaseToken{{Token: f.token, Lease: f.lease}}, Guard: f.guard, Ops: []*fsmpb.WriteOp{op}}
-	if r, err = s.Write(ctx, c, Write{Attempt: q.Attempt, Name: q.Name, Command: command, Digest: d.Body(op.Value), ifExists: f.ifExists}); err != nil {
+	if r, err = s.Write(ctx, c, Write{Attempt: req.Attempt, Name: req.Name, Command: command, Digest: digest.Body(op.Value), ifExists: f.ifExists}); err != nil {
 		return r, nil, err
 	}
 	return r, r.Value.Ops[0], nil
@@ -87,26 +93,30 @@ type Write struct {
 	ifExists bool
 }
 
-// Write checks the permissions for a write, and proposes it. A success has a result for each operation.
-func (s *Service) Write(ctx context.Context, c *Caller, q Write) (r Result[*fsmpb.Outcome], err error) {
-	w, count := q.Command, len(q.Command.Ops)
-	if err := mayWrite(c, q.Name, w); err != nil {
+// Write checks the permissions for a write, and proposes it. On success, the outcome has a result for each operation.
+func (s *Service) Write(ctx context.Context, c *Caller, req Write) (r Result[*fsmpb.Outcome], err error) {
+	command, opCount := req.Command, len(req.Command.Ops)
+	if err := mayWrite(c, req.Name, command); err != nil {
 		return r, err
 	}
-	key, err := s.KeyAtLeader(q.Attempt, 0)
+	// Get or make the idempotency key; 0 means that the request does not wait. On a follower this fails, and the
+	// request is forwarded.
+	key, err := s.KeyAtLeader(req.Attempt, 0)
 	if err != nil {
 		return r, err
 	}
-	w.Principal, w.Request, r.Key = c.Principal, q.Digest.Request(key), key.text
+	command.Principal, command.Request, r.Key = c.Principal, req.Digest.Request(key), key.text
 	var reply cluster.Reply[*fsmpb.Outcome]
-	if q.ifExists {
-		reply, err = s.proposeIfExists(ctx, q.Received, w)
+	if req.ifExists {
+		reply, err = s.proposeIfExists(ctx, req.Received, command)
 	} else {
 		if key.made {
-			w.Request.Key = "" // the entry gives it one, which takes less room
+			// The client sent no idempotency key, so KeyAtLeader made one. Drop it: the write then gets one from its
+			// log entry, which takes less space. reply.Key returns that one.
+			command.Request.Key = ""
 		}
-		s.turns.yield(ctx, w.Ops)
-		reply, err = s.node.Write(ctx, q.Received, w)
+		s.turns.yield(ctx, command.Ops) // wait for writes with "If-Match: *" on the same keys, so as not to starve them
+		reply, err = s.node.Write(ctx, req.Received, command)
 		if key.made {
 			r.Key = reply.Key
 		}
@@ -115,36 +125,42 @@ func (s *Service) Write(ctx context.Context, c *Caller, q Write) (r Result[*fsmp
 		return r, err
 	}
 	r.Index = reply.Index
-	if p := (asked{c, q.Name, key}).refusal(reply.Outcome, reply.Waited); p != nil {
-		for _, t := range w.Tokens {
+	// refusal returns nil if the state machine has accepted the write.
+	if p := (requestInfo{c, req.Name, key}).refusal(reply.Outcome, reply.Waited); p != nil {
+		// A wrong_lease refusal that names a lease, but no key, means that a token was sent for the wrong lease.
+		// Find that token, and replace the default detail, which is about a key's owner.
+		for _, t := range command.Tokens {
 			if p.Code == wire.CodeWrongLease && p.Lease != "" && p.Key == "" && t.Token == p.Token && t.Lease != p.Lease {
 				p.Detail = belongsElsewhere(reply.Outcome, t.Lease)
 			}
 		}
 		return r, p
 	}
-	if len(reply.Outcome.Ops) != count { // would be a bug
+	if len(reply.Outcome.Ops) != opCount { // would be a bug
 		return r, errors.New("the outcome of a write lacks operations")
 	}
 	for _, op := range reply.Outcome.Ops {
-		s.reviewName(c, op.Key)
+		s.warnIfAmbiguous(c, op.Key) // logs a name that is not in Unicode's normal form
 	}
 	r.Value = reply.Outcome
 	return r, nil
 }
 
-// mayWrite also refuses a write that names a lease which the caller may not know of: the reason of a
-// refusal by the cluster would tell of it.
-func mayWrite(c *Caller, name string, w *fsmpb.Write) error {
+// mayWrite checks the caller's permission for each operation of a write. name is the name that the request is about, or
+// "" for a transaction.
+//
+// The caller must also be allowed to know of each lease that the write names, because the state machine's refusal could
+// reveal facts about it. That is so if it may read or acquire the lease, or if the lease is called name.
+func mayWrite(c *Caller, name string, command *fsmpb.Write) error {
 	if err := c.Known(); err != nil {
 		return err
 	}
-	for _, t := range w.Tokens {
-		if t.Lease != "" && !c.knows(t.Lease, name) {
+	for _, t := range command.Tokens {
+		if t.Lease != "" && !c.mayKnowLease(t.Lease, name) {
 			return c.Deny(c.Principal + " may not use this lease")
 		}
 	}
-	for _, op := range w.Ops {
+	for _, op := range command.Ops {
 		action := access.Write
 		if op.Kind == fsmpb.WriteOp_KIND_CHECK {
 			action = access.Read

@@ -38,8 +38,8 @@ func newLeader(t *testing.T, c *memcluster.Cluster) *leader {
 		t.Cleanup(c.Close)
 	}
 	limits, log := service.DefaultLimits(), hclog.NewNullLogger()
-	l := &leader{Node: c.Node("n1"), t: t, caller: &service.Caller{Guard: service.NewGuard(nil, log)}, q: Request{Attempt: service.Attempt{AtLeader: true}, Name: name}}
-	l.backend = New(l, service.New(l, &limits, log), l.caller.Guard, &limits, log, func() {})
+	l := &leader{Node: c.Node("n1"), t: t, caller: &service.Caller{Authorizer: service.NewAuthorizer(nil, log)}, q: Request{Attempt: service.Attempt{AtLeader: true}, Name: name}}
+	l.backend = New(l, service.New(l, &limits, log), l.caller.Authorizer, &limits, log, func() {})
 	t.Cleanup(l.backend.Close)
 	return l
 }
@@ -129,7 +129,7 @@ func (l *leader) leftovers() int {
 	n := len(l.keys())
 	l.See(func(s *fsm.State) {
 		for _, head := range runsOf(s, name) {
-			state, err := gather(s, head)
+			state, err := collectParts(s, head)
 			l.must(err)
 			n -= len(state.parts)
 		}

@@ -52,95 +52,102 @@ type slot struct {
 }
 
 func takeInventory(s *fsm.State, name string) *inventory {
-	v := &inventory{name: name, last: stored(s, name, name+lastKey), next: stored(s, name, name+nextKey)}
-	for i := range v.slots {
-		v.slots[i] = readSlot(s, name, headKey(name, i))
+	inv := &inventory{name: name, last: stored(s, name, name+lastKey), next: stored(s, name, name+nextKey)}
+	for i := range inv.slots {
+		inv.slots[i] = readSlot(s, name, headKey(name, i))
 	}
 	for _, head := range runsOf(s, name) {
-		v.runs = append(v.runs, &v.slots[slices.IndexFunc(v.slots[:], func(t slot) bool { return t.key == head.Key })])
+		inv.runs = append(inv.runs, &inv.slots[slices.IndexFunc(inv.slots[:], func(sl slot) bool { return sl.key == head.Key })])
 	}
-	return v
+	return inv
 }
 
 func readSlot(s *fsm.State, name, key string) slot {
-	t := slot{key: key}
+	sl := slot{key: key}
 	for part := range maxParts {
 		switch k, ok := s.Key(partKey(key, part)); {
 		case !ok:
 		case k.Lease != name:
-			t.foreign = k.Key
+			sl.foreign = k.Key
 		case !k.Present:
 		case part == 0:
-			t.head, t.bytes = k, len(k.Value)
+			sl.head, sl.bytes = k, len(k.Value)
 		default:
-			t.parts, t.bytes = append(t.parts, k), t.bytes+len(k.Value)
+			sl.parts, sl.bytes = append(sl.parts, k), sl.bytes+len(k.Value)
 		}
 	}
-	return t
+	return sl
 }
 
-// target is the slot for the next state: a free one, or else the one that is least worth keeping. It
-// is never that of the newest state. Nil: keys of other leases are in all others.
-func (v *inventory) target() (best *slot) {
-	worth := func(t *slot) uint64 {
+// target returns the slot for the next state. It prefers a slot without a state, then one whose state is not the last
+// of its run, and then the one with the oldest state. It never returns the slot of the newest state. It returns nil if
+// all other slots contain keys of other leases.
+func (inv *inventory) target() (best *slot) {
+	// worth ranks a slot by what overwriting it would lose. The slot with the lowest worth is chosen.
+	worth := func(sl *slot) uint64 {
 		switch {
-		case t.head == nil:
+		case sl.head == nil:
 			return 0
-		case !slices.Contains(v.runs, t):
+		case !slices.Contains(inv.runs, sl):
 			return 1
 		}
-		return t.head.Version
+		return sl.head.Version
 	}
-	for i := range v.slots {
-		if t := &v.slots[i]; t.foreign == "" && slices.Index(v.runs, t) != 0 && (best == nil || worth(t) < worth(best)) {
-			best = t
+	for i := range inv.slots {
+		// A slot qualifies if no other lease has a key in it, and it does not hold the newest state (inv.runs[0]).
+		if sl := &inv.slots[i]; sl.foreign == "" && slices.Index(inv.runs, sl) != 0 && (best == nil || worth(sl) < worth(best)) {
+			best = sl
 		}
 	}
 	return best
 }
 
-// earlier lists the states that stay beside a new one with this token. Long runs save their state
-// again and again, and only the last one is worth keeping.
-func (v *inventory) earlier(token uint64) (kept []*slot) {
+// earlierToKeep returns the slots whose states are kept when a new state is saved with the given token. It keeps the
+// newest ones, up to a total size of EarlierBytes, and up to StateRuns states including the new one. It skips states
+// with that same token: a long run saves its state again and again, and only the last one is worth keeping.
+func (inv *inventory) earlierToKeep(token uint64) (kept []*slot) {
 	bytes := 0
-	for _, t := range v.runs {
-		if t.head.Token == token {
+	for _, sl := range inv.runs {
+		if sl.head.Token == token {
 			continue
 		}
-		if bytes += t.bytes; bytes > EarlierBytes || len(kept) == StateRuns-1 {
+		if bytes += sl.bytes; bytes > EarlierBytes || len(kept) == StateRuns-1 {
 			break
 		}
-		kept = append(kept, t)
+		kept = append(kept, sl)
 	}
 	return kept
 }
 
-// clear deletes the slots that are chosen. It fails if one of their states has changed.
-func (v *inventory) clear(chosen func(*slot) bool) (ops []*fsmpb.WriteOp) {
-	for i := range v.slots {
-		t := &v.slots[i]
-		if !chosen(t) {
+// deleteOps returns the operations that delete all keys of the chosen slots. Their write fails if one of those slots'
+// heads has changed since the inventory was taken.
+func (inv *inventory) deleteOps(chosen func(*slot) bool) (ops []*fsmpb.WriteOp) {
+	for i := range inv.slots {
+		sl := &inv.slots[i]
+		if !chosen(sl) {
 			continue
 		}
-		if t.head != nil {
-			ops = append(ops, remove(t.key, versionOf(t.head)))
+		if sl.head != nil {
+			ops = append(ops, deleteOp(sl.key, versionOf(sl.head)))
 		}
-		for _, k := range t.parts {
-			ops = append(ops, remove(k.Key, nil))
+		for _, k := range sl.parts {
+			ops = append(ops, deleteOp(k.Key, nil))
 		}
 	}
 	return ops
 }
 
-func remove(key string, ifVersion *uint64) *fsmpb.WriteOp {
+// deleteOp and putOp return an operation that requires the key to have ifVersion. nil means any version.
+func deleteOp(key string, ifVersion *uint64) *fsmpb.WriteOp {
 	return &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_DELETE, Key: key, IfVersion: ifVersion}
 }
 
-func put(key string, value []byte, ifVersion *uint64) *fsmpb.WriteOp {
+func putOp(key string, value []byte, ifVersion *uint64) *fsmpb.WriteOp {
 	return &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_PUT, Key: key, Value: value, IfVersion: ifVersion}
 }
 
-// expect makes a write fail unless a key has this version. A check would need permission to read.
-func expect(key string, version *uint64) *fsmpb.WriteOp {
+// expectOp returns an operation that makes its write fail unless the key has the given version. It uses the operation
+// "fence", which changes no value, because the operation "check" would need permission to read.
+func expectOp(key string, version *uint64) *fsmpb.WriteOp {
 	return &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_FENCE, Key: key, IfVersion: version}
 }

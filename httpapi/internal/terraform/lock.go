@@ -17,19 +17,23 @@ type LockedError struct{ Lock wire.TerraformLock }
 
 func (e *LockedError) Error() string { return "locked by " + e.Lock.Who }
 
-// Lock locks a state. Terraform repeats a LOCK that was refused, and that is a new try. A duplicate,
-// which has the same body with the same time, is refused after the lock's end: nobody would unlock it.
-func (b *Backend) Lock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, body []byte, ttlMS uint64) (r service.Result[*wire.TerraformLock], err error) {
+// Lock locks a state. lock is the decoded body of the LOCK request, and body is its raw bytes.
+//
+// Terraform repeats a LOCK that was refused, and each repetition can get the lock. But once a lock was granted and has
+// ended, a late duplicate of its LOCK (the same body, with the same time in Created) is refused, because nobody would
+// unlock it.
+func (b *Backend) Lock(ctx context.Context, c *service.Caller, req Request, lock *wire.TerraformLock, body []byte, ttlMS uint64) (r service.Result[*wire.TerraformLock], err error) {
 	r.Value = lock
 	if lock.ID == "" {
 		return r, problem.Invalid("ID", "is required")
 	}
-	ask := wire.AcquireRequest{Holder: lock.Who, TTLMS: ttlMS, Slots: 1, Take: 1, Metadata: map[string]string{lockID: lock.ID, lockOperation: lock.Operation}}
-	if err := cmp.Or(c.May(access.Acquire, q.Name), b.limits.CheckHolder("Who", lock.Who)); err != nil {
+	acquireRequest := wire.AcquireRequest{Holder: lock.Who, TTLMS: ttlMS, Slots: 1, Take: 1, Metadata: map[string]string{lockID: lock.ID, lockOperation: lock.Operation}}
+	if err := cmp.Or(c.May(access.Acquire, req.Name), b.limits.CheckHolder("Who", lock.Who)); err != nil {
 		return r, err
 	}
-	for range tries {
-		r.Meta, err = b.tryLock(ctx, c, q, lock, body, ask)
+	// Try again, up to maxTries times in all, if another request changed the lease between the read and the acquire.
+	for range maxTries {
+		r.Meta, err = b.tryLock(ctx, c, req, lock, body, acquireRequest)
 		if code := codeOf(err); code != wire.CodeLeaseHeld && code != wire.CodeLeaseLost && code != wire.CodeCancelled {
 			return r, err
 		}
@@ -37,47 +41,49 @@ func (b *Backend) Lock(ctx context.Context, c *service.Caller, q Request, lock *
 	return r, problem.New(wire.CodeOverloaded, "the lock keeps changing hands: try again")
 }
 
-// tryLock returns the refusal of an acquire if the lease has changed since it looked.
-func (b *Backend) tryLock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, body []byte, ask wire.AcquireRequest) (service.Meta, error) {
+// tryLock reads the lease, and acquires it if it is free. If somebody else holds it, tryLock returns a *LockedError.
+// If the lease changes between the read and the acquire, it returns the acquire's refusal, and Lock tries again.
+func (b *Backend) tryLock(ctx context.Context, c *service.Caller, req Request, lock *wire.TerraformLock, body []byte, acquireRequest wire.AcquireRequest) (service.Meta, error) {
 	var (
-		record lockRecord
-		last   *fsm.Holder
-		held   *problem.Error
-		live   bool // the caller has the lock under this ID
+		record      lockRecord
+		last        *fsm.Holder
+		held        *problem.Error
+		alreadyHeld bool // the caller already holds a live lock with this ID
 	)
-	meta, err := b.service.Read(ctx, q.Attempt, false, func(s *fsm.State) {
-		record, last, held = findLock(s, c, q.Name, lock.ID, body), s.LastHolder(q.Name), service.Held(s, c, q.Name)
-		live = checkLock(last, lock.ID) == nil && last.Principal == c.Principal && s.TimeLeftMS(q.Name, last.Token) > 0
+	meta, err := b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) {
+		record, last, held = findLock(s, c, req.Name, lock.ID, body), s.LastHolder(req.Name), service.Held(s, c, req.Name)
+		alreadyHeld = checkLock(last, lock.ID) == nil && last.Principal == c.Principal && s.TimeLeftMS(req.Name, last.Token) > 0
 	})
-	q.Key = record.unused
+	req.Key = record.unusedKey
 	switch {
 	case err != nil:
 		return meta, err
 	case record.ended(last):
 		return meta, &LockedError{wire.TerraformLock{ID: lock.ID + " (this lock has ended: a new one needs another ID, or another time in Created)", Who: lock.Who}}
-	case live: // the first answer was lost. Without the repetition, the leader would cancel the grant
+	case alreadyHeld:
 		var ok bool
-		if q.Key, ok = grantKey(last, lock.ID); !ok {
-			return b.confirm(ctx, c, q, last.Token)
+		if req.Key, ok = grantKey(last, lock.ID); !ok { // a leader of an older version granted it, without a derived idempotency key
+			return b.confirm(ctx, c, req, last.Token)
 		}
 	case held != nil:
 		return meta, lockedBy(last, held)
 	}
-	acquire := service.Acquire{Attempt: q.Attempt, Name: q.Name, AcquireRequest: ask}
-	acquire.Options.Disconnected = q.Disconnected
-	got, err := b.service.Acquire(ctx, c, acquire)
-	if live && codeOf(err) == wire.CodeKeyReused { // the same lock, with another TTL or label
-		return b.confirm(ctx, c, q, last.Token)
+	acquire := service.Acquire{Attempt: req.Attempt, Name: req.Name, AcquireRequest: acquireRequest}
+	acquire.Options.Disconnected = req.Disconnected
+	result, err := b.service.Acquire(ctx, c, acquire)
+	if alreadyHeld && codeOf(err) == wire.CodeKeyReused { // the same lock, but with another TTL or holder's label
+		return b.confirm(ctx, c, req, last.Token)
 	}
-	return service.Meta{Index: got.Index}, err
+	return service.Meta{Index: result.Index}, err
 }
 
-// confirm renews a lock whose acquire can't be repeated. That, too, tells the leader that the grant has
-// reached its client, so it is not cancelled.
-func (b *Backend) confirm(ctx context.Context, c *service.Caller, q Request, token uint64) (service.Meta, error) {
+// confirm renews a lock whose acquire can't be retried. Like a retry, a renewal tells the leader that the grant has
+// reached its client, so the leader does not cancel it.
+func (b *Backend) confirm(ctx context.Context, c *service.Caller, req Request, token uint64) (service.Meta, error) {
 	renewal := document.Renew{RenewRequest: wire.RenewRequest{Token: token}}
-	got, err := b.service.Renew(ctx, c, service.Renew{Attempt: q.unremembered(), Name: q.Name, Renew: renewal})
-	return service.Meta{Index: got.Index}, err
+	// unremembered gives the call no idempotency key, which a renewal does not need.
+	result, err := b.service.Renew(ctx, c, service.Renew{Attempt: req.unremembered(), Name: req.Name, Renew: renewal})
+	return service.Meta{Index: result.Index}, err
 }
 
 func lockedBy(last *fsm.Holder, held *problem.Error) error {
@@ -85,52 +91,60 @@ func lockedBy(last *fsm.Holder, held *problem.Error) error {
 	if held.Holder != nil {
 		other.Who = *held.Holder
 	}
-	if last != nil && last.Token == held.Token {
+	if last != nil && last.Token == held.HolderToken {
 		other.ID, other.Operation = metadataOf(last, lockID), metadataOf(last, lockOperation)
 	}
 	other.ID = cmp.Or(other.ID, "none") + " (" + held.Detail + ")" // Terraform shows nothing else; people copy the ID
 	return &LockedError{other}
 }
 
-// Unlock ends the lock with this ID. 'terraform force-unlock' sends none (OpenTofu's does), and then
-// the lock is released whoever has it. Its holder can't save its state any more, so that does no harm.
-func (b *Backend) Unlock(ctx context.Context, c *service.Caller, q Request, id string, body []byte) (service.Result[*wire.Released], error) {
-	none := service.Result[*wire.Released]{Value: &wire.Released{}}
-	if err := c.MayRelease(q.Name); err != nil {
-		return none, err
+// Unlock releases the lock with the given ID. body is the raw body of the UNLOCK request.
+//
+// 'terraform force-unlock' sends no ID (OpenTofu's command does), and then the lock is released whoever holds it. That
+// does no harm, because the former holder can no longer save its state.
+func (b *Backend) Unlock(ctx context.Context, c *service.Caller, req Request, id string, body []byte) (service.Result[*wire.Released], error) {
+	notReleased := service.Result[*wire.Released]{Value: &wire.Released{}}
+	if err := c.MayRelease(req.Name); err != nil {
+		return notReleased, err
 	}
 	var (
-		h        *fsm.Holder
-		record   lockRecord
-		repeated bool // the caller has ended this lock by an UNLOCK
+		h               *fsm.Holder
+		record          lockRecord
+		alreadyUnlocked bool // an earlier UNLOCK by the caller has released this lock
 	)
-	if _, err := b.service.Read(ctx, q.Attempt, false, func(s *fsm.State) {
-		h, record = s.LastHolder(q.Name), findLock(s, c, q.Name, id, body)
+	if _, err := b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) {
+		h, record = s.LastHolder(req.Name), findLock(s, c, req.Name, id, body)
 		token := record.token
 		if token == 0 && checkLock(h, id) != nil { // the body may have only the ID
-			token = newestToken(s, c, q.Name, id)
+			token = newestToken(s, c, req.Name, id)
 		}
-		repeated = token != 0 && service.ReleasedUnder(s, c, q.Name, unlockKey(token))
+		alreadyUnlocked = token != 0 && service.ReleasedUnder(s, c, req.Name, unlockKey(token))
 	}); err != nil {
-		return none, err
+		return notReleased, err
 	}
 	if h == nil {
-		return none, b.service.CheckNotBlocked(ctx, q.Name)
+		return notReleased, b.service.CheckNotBlocked(ctx, req.Name)
 	}
-	q.Key = unlockKey(h.Token)
+	req.Key = unlockKey(h.Token)
 	if id != "" {
-		_, keyed := grantKey(h, id)
-		superseded := checkLock(h, id) != nil || keyed && record.token != 0 && record.token != h.Token
+		// hasGrantKey is true if the last holder acquired the lease under an idempotency key that was derived from this
+		// ID.
+		_, hasGrantKey := grantKey(h, id)
+		// The lock is superseded if the last holder has another ID. It is also superseded if the ID is the same, but
+		// the lock with this body was granted another token than the last holder's.
+		superseded := checkLock(h, id) != nil || hasGrantKey && record.token != 0 && record.token != h.Token
 		switch {
-		case superseded && (repeated || record.unlocked):
-			return none, nil
+		case superseded && (alreadyUnlocked || record.unlocked): // this is a retry of an UNLOCK that succeeded
+			return notReleased, nil
 		case superseded:
-			return none, lockEnded(h, id)
-		case !keyed && !record.unlocked:
-			q.Key = record.firstUnlock
+			return notReleased, lockEnded(h, id)
+		case !hasGrantKey && !record.unlocked: // a leader of an older version granted the lock
+			// Such a grant can't be looked up. So release it under an idempotency key that is derived from the body.
+			// The remembered release (record.unlocked) then shows that this lock has ended.
+			req.Key = record.firstUnlock
 		}
 	}
-	return b.service.Release(ctx, c, service.Release{Attempt: q.Attempt, Name: q.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}, Forced: id == ""})
+	return b.service.Release(ctx, c, service.Release{Attempt: req.Attempt, Name: req.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}, Forced: id == ""})
 }
 
 // checkLock is nil if the lock with this ID is the last one.
@@ -143,11 +157,14 @@ func checkLock(h *fsm.Holder, id string) error {
 
 // lockEnded is the refusal of a lock that is not that of the last holder, which may be nil.
 func lockEnded(h *fsm.Holder, id string) error {
-	p := &problem.Error{Code: wire.CodeLeaseLost, Reason: wire.ReasonEnded, LastToken: new(uint64), Detail: "lock " + id + " has ended"}
+	p := &problem.Error{Code: wire.CodeLeaseLost, Reason: wire.ReasonEnded, LastToken: new(uint64), Detail: "lock " + shownID(id) + " has ended"}
 	if h != nil {
 		p.Reason, *p.LastToken, p.Detail = wire.ReasonSuperseded, h.Token, p.Detail+"; "+h.Holder+" has locked the state since"
 	}
 	return p
 }
+
+// shownID returns a lock ID for use in a message. It shortens an ID that is too long to fit into the body of a LOCK.
+func shownID(id string) string { return problem.Excerpt(id, service.DefaultLimits().MetadataBytes) }
 
 func metadataOf(h *fsm.Holder, key string) string { return service.Metadata(h.Metadata)[key] }

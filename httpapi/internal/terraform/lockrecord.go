@@ -41,40 +41,43 @@ func lockPrefix(name, id string, body []byte) string {
 	return fmt.Sprintf("%s%x-", idPrefix(name, id), sum[:16])
 }
 
-func keyOf(prefix string, suffix any) service.Key {
-	key, _ := service.ParseKey(fmt.Sprint(prefix, suffix)) // which is valid
+// keyOf joins a prefix and a suffix to an idempotency key.
+// The suffix may be "".
+func keyOf(prefix string, suffix any) service.IdempotencyKey {
+	key, _ := service.ParseIdempotencyKey(fmt.Sprint(prefix, suffix)) // the keys built here are valid
 	return key
 }
 
-// unlockKey is the Idempotency-Key of an UNLOCK.
-func unlockKey(token uint64) service.Key { return keyOf("terraform-", token) }
+// unlockKey returns the idempotency key for the release of the lock with this token.
+func unlockKey(token uint64) service.IdempotencyKey { return keyOf("terraform-", token) }
 
 // A lockRecord is what the cluster remembers of a lock.
 type lockRecord struct {
-	token  uint64 // of its newest grant; 0: none is on record
-	unused service.Key
+	token     uint64                 // of its newest grant; 0: none is on record
+	unusedKey service.IdempotencyKey // for the next acquire; if all are used up, that acquire has none (Unremembered)
 
 	reusable bool // its body has no time, so its grants are not looked up
 
-	// An older leader grants without a key. Terraform's UNLOCK has the body of its LOCK, so the
-	// UNLOCK of such a lock takes firstUnlock as its key, and that record stands in.
-	firstUnlock service.Key
+	// A leader of an older version grants locks without these idempotency keys, so such a grant can't be looked up.
+	// But Terraform's UNLOCK has the same body as its LOCK. So such a lock is released under the idempotency key
+	// firstUnlock, and that remembered release shows that the lock has ended.
+	firstUnlock service.IdempotencyKey
 	unlocked    bool // firstUnlock has been used
 }
 
 func findLock(s *fsm.State, c *service.Caller, name, id string, body []byte) lockRecord {
 	prefix := lockPrefix(name, id, body)
-	r := lockRecord{unused: service.Unremembered(), firstUnlock: keyOf(prefix, "unlock")}
+	r := lockRecord{unusedKey: service.Unremembered(), firstUnlock: keyOf(prefix, "unlock")}
 	r.unlocked = service.ReleasedUnder(s, c, name, r.firstUnlock)
 	if !hasTime(body) {
 		r.reusable = true
-		r.unused = keyOf(prefix+"at-", s.Index()) // an acquire under this key raises the index
+		r.unusedKey = keyOf(prefix+"at-", s.Index()) // new each time, because every acquire raises the index
 		return r
 	}
 	for i := lockKeys - 1; i >= 0; i-- {
 		switch o := service.AcquiredUnder(s, c, name, keyOf(prefix, i)); {
 		case o == nil:
-			r.unused = keyOf(prefix, i)
+			r.unusedKey = keyOf(prefix, i)
 		case o.Code == fsmpb.Code_CODE_OK:
 			r.token = max(r.token, o.Token)
 		}
@@ -98,8 +101,9 @@ func (r lockRecord) ended(last *fsm.Holder) bool {
 	return r.unlocked || r.token != 0 && (last == nil || last.Token != r.token)
 }
 
-// grantKey is the key under which the holder has got a lock with this ID. False: an older leader has granted it.
-func grantKey(h *fsm.Holder, id string) (service.Key, bool) {
+// grantKey returns the idempotency key under which holder h acquired its lease. It also reports whether that
+// idempotency key was derived from this lock ID, which is false if a leader of an older version granted the lock.
+func grantKey(h *fsm.Holder, id string) (service.IdempotencyKey, bool) {
 	return keyOf(h.AcquireKey(), ""), strings.HasPrefix(h.AcquireKey(), idPrefix(h.Lease, id))
 }
 

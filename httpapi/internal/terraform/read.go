@@ -35,18 +35,20 @@ type State struct {
 // Version is that of the state's head.
 func (s *State) Version() uint64 { return s.parts[0].Version }
 
-// Get returns the state of so many runs ago. A damaged one is an error, and never "not found":
-// Terraform would create everything anew.
-func (b *Backend) Get(ctx context.Context, c *service.Caller, q Request, back int) (r service.Result[*State], err error) {
-	if err := c.May(access.Read, q.Name); err != nil {
+// Get returns the last state of a run. back counts the runs backwards: 0 is the newest, 1 the one before it. A damaged
+// state is an internal error, and never not_found, because Terraform would then create all its resources again.
+func (b *Backend) Get(ctx context.Context, c *service.Caller, req Request, back int) (r service.Result[*State], err error) {
+	if err := c.May(access.Read, req.Name); err != nil {
 		return r, err
 	}
-	return b.read(ctx, q, back)
+	return b.read(ctx, req, back)
 }
 
-func (b *Backend) read(ctx context.Context, q Request, back int) (r service.Result[*State], err error) {
+// read is Get without the permission check.
+func (b *Backend) read(ctx context.Context, req Request, back int) (r service.Result[*State], err error) {
 	var damage error
-	if r.Meta, err = b.service.Read(ctx, q.Attempt, false, func(s *fsm.State) { r.Value, damage = find(s, q.Name, back) }); err != nil {
+	// false asks for a linearizable read.
+	if r.Meta, err = b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) { r.Value, damage = findState(s, req.Name, back) }); err != nil {
 		return r, err
 	}
 	if damage == nil && r.Value != nil {
@@ -54,7 +56,7 @@ func (b *Backend) read(ctx context.Context, q Request, back int) (r service.Resu
 	}
 	switch {
 	case damage != nil:
-		b.log.Error("a Terraform state is damaged", "name", q.Name, "back", back, "error", damage)
+		b.log.Error("a Terraform state is damaged", "name", req.Name, "back", back, "error", damage)
 		return r, problem.New(wire.CodeInternal, "the state is damaged: "+damage.Error()+". Keep an earlier one (?back=), delete the state, and push that one")
 	case r.Value == nil:
 		return r, problem.New(wire.CodeNotFound, "there is no such state")
@@ -62,8 +64,9 @@ func (b *Backend) read(ctx context.Context, q Request, back int) (r service.Resu
 	return r, nil
 }
 
-// find returns nil if there is no such state, and an error if it is damaged.
-func find(s *fsm.State, name string, back int) (*State, error) {
+// findState returns the state from back runs ago. It returns nil if there is no such state, and an error if a part is
+// missing or was overwritten. It does not verify the checksum.
+func findState(s *fsm.State, name string, back int) (*State, error) {
 	runs, last := runsOf(s, name), stored(s, name, name+lastKey)
 	if last != nil && (len(runs) == 0 || runs[0].Version < last.Version) {
 		if back == 0 {
@@ -87,11 +90,11 @@ func find(s *fsm.State, name string, back int) (*State, error) {
 	if _, compressed := headerOf(head); !compressed && head.ContentType != plainType && last != nil {
 		return nil, fmt.Errorf("its part %q was overwritten", head.Key)
 	}
-	return gather(s, head)
+	return collectParts(s, head)
 }
 
-// gather finds the parts that follow a head.
-func gather(s *fsm.State, head *fsm.Key) (*State, error) {
+// collectParts returns the State that begins with the given head, or an error if one of its parts is damaged.
+func collectParts(s *fsm.State, head *fsm.Key) (*State, error) {
 	h, compressed := headerOf(head)
 	state := &State{Size: h.size, StoredBytes: len(head.Value), Compressed: compressed, parts: []*fsm.Key{head}, sum: h.sum}
 	for k := head; compressed && len(state.parts) < h.parts || !compressed && len(k.Value) == plainPartBytes; {
@@ -132,9 +135,9 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 	for i, k := range s.parts {
 		parts[i] = bytes.NewReader(k.Value)
 	}
-	from, left := io.MultiReader(parts...), s.StoredBytes
+	source, left := io.MultiReader(parts...), s.StoredBytes
 	if s.Compressed && !asStored {
-		if from, err = gzip.NewReader(from); err != nil {
+		if source, err = gzip.NewReader(source); err != nil {
 			return err
 		}
 		left = s.Size // and no more, whatever the stream has
@@ -142,11 +145,13 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 	buffer, reserved := make([]byte, min(left, stepBytes)), false
 	for {
 		step := buffer[:min(left, len(buffer))]
-		if _, err := io.ReadFull(from, step); err != nil {
+		if _, err := io.ReadFull(source, step); err != nil {
 			return err
 		}
 		if left -= len(step); left == 0 {
-			if _, err := io.ReadFull(from, make([]byte, 1)); err != io.EOF { // which also checks gzip's checksum
+			// Before the last bytes are sent, make sure that the data ends here. Reading to the end also checks gzip's
+			// checksum.
+			if _, err := io.ReadFull(source, make([]byte, 1)); err != io.EOF {
 				return errors.New("the state does not end where its header says")
 			}
 		}
@@ -154,7 +159,7 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 			return err
 		}
 		b.yield()
-		if !reserved && !b.keeps(ctx, s) {
+		if !reserved && !b.stillStored(ctx, s) {
 			if err := reserve(SendBytes + s.StoredBytes); err != nil {
 				return err
 			}
@@ -163,8 +168,8 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 	}
 }
 
-// keeps says whether this node still stores the state.
-func (b *Backend) keeps(ctx context.Context, state *State) (kept bool) {
+// stillStored reports whether this node still stores the state.
+func (b *Backend) stillStored(ctx context.Context, state *State) (kept bool) {
 	head := state.parts[0]
 	_, _ = b.node.Read(ctx, true, func(s *fsm.State) { // it fails on a node that keeps nothing
 		kept = *versionOf(stored(s, head.Lease, head.Key)) == head.Version

@@ -18,44 +18,49 @@ import (
 )
 
 const (
-	// tries is how often a request starts again when another has changed what it has read.
-	tries = 3
-	// savingBound is how long an upload waits for another one of the same name.
-	savingBound = 30 * time.Second
-	// forwardedBound is the time that a leader gets to find room for a forwarded state, receive it and save it.
-	forwardedBound = 5 * time.Minute
+	// maxTries is how often a request is tried, if other requests keep changing what it has read.
+	maxTries = 3
+	// nameLockTimeout is how long a request waits for another one that is changing the same name.
+	nameLockTimeout = 30 * time.Second
+	// forwardedTimeout is the time that the leader gets to admit, receive and save a forwarded state.
+	forwardedTimeout = 5 * time.Minute
 	// forgottenToken stands for the token of a lock that is no longer on record. The first entry of a log grants nothing.
 	forgottenToken = 1
 )
 
-// Put saves a state under the lock with this ID. Terraform's states have serial numbers, so the same
-// one under the same lock is a repetition, which succeeds without effect, even after the lock has ended.
-func (b *Backend) Put(ctx context.Context, c *service.Caller, q Request, lock string, state []byte) (r service.Result[*wire.Put], err error) {
-	if err := c.May(access.Write, q.Name); err != nil {
+// Put saves a state under the lock whose ID is lock, and renews that lock.
+//
+// Terraform's states contain serial numbers, so the same state under the same lock must be a retry. A retry of a
+// successful Put succeeds without any effect, even after the lock has ended.
+func (b *Backend) Put(ctx context.Context, c *service.Caller, req Request, lock string, state []byte) (r service.Result[*wire.Put], err error) {
+	if err := c.May(access.Write, req.Name); err != nil {
 		return r, err
 	}
-	if !q.AtLeader {
-		return r, &service.NotLeaderError{Patience: forwardedBound}
+	if !req.AtLeader {
+		return r, &service.NotLeaderError{Patience: forwardedTimeout} // makes package httpapi forward the request
 	}
-	unlock, err := b.names.lock(ctx, q.Name)
+	unlock, err := b.names.lock(ctx, req.Name)
 	if err != nil {
 		return r, err
 	}
 	defer unlock()
-	s := saving{writer: writer{backend: b, caller: c, Request: q}, lock: lock, state: state}
-	s.digest = service.NewDigest("POST " + q.Name).Text(lock).Body(state)
-	s.id = s.digest.Request(service.Key{})
+	s := saving{writer: writer{backend: b, caller: c, Request: req}, lock: lock, state: state}
+	s.digest = service.NewDigest("POST " + req.Name).Text(lock).Body(state)
+	// Terraform sends no idempotency key, so the request digest, in hex, serves as one.
+	// Compute the digest with an empty idempotency key, and fill that in afterwards.
+	s.id = s.digest.Request(service.IdempotencyKey{})
 	s.id.Key = hex.EncodeToString(s.id.Digest)
 	s.plainID = &fsmpb.Request{Key: s.id.Key + "-plain", Path: s.id.Path, Digest: s.id.Digest}
-	for range tries {
+	for range maxTries {
 		r, err = s.try(ctx)
 		if code := codeOf(err); code != wire.CodeVersionMismatch && code != wire.CodeStaleToken {
 			break
 		}
-		s.counted = s.counted || codeOf(err) == wire.CodeStaleToken
+		s.refusalCounted = s.refusalCounted || codeOf(err) == wire.CodeStaleToken
 	}
-	if err == nil && s.live { // if this fails, the lock ends when it would have ended anyway
-		_, _ = b.service.Renew(ctx, c, service.Renew{Attempt: q.Attempt, Name: q.Name, Renew: document.Renew{RenewRequest: wire.RenewRequest{Token: s.token}}})
+	// Renew the lock. If that fails, the lock just keeps its earlier deadline.
+	if err == nil && s.lockValid {
+		_, _ = b.service.Renew(ctx, c, service.Renew{Attempt: req.Attempt, Name: req.Name, Renew: document.Renew{RenewRequest: wire.RenewRequest{Token: s.token}}})
 	}
 	return r, retryable(err)
 }
@@ -63,11 +68,15 @@ func (b *Backend) Put(ctx context.Context, c *service.Caller, q Request, lock st
 // saving is one request to save a state.
 type saving struct {
 	writer
-	lock    string
-	state   []byte
-	digest  service.Digest
-	live    bool // the lock can still save. If not, token is that of the last one with its ID, or 0
-	counted bool // the log has refused it for its token
+	lock   string
+	state  []byte
+	digest service.Digest
+	// lockValid is true if the lock's token can still write. If not, writer.token is the token of the latest lock with
+	// this ID, or 0 if none is remembered.
+	lockValid bool
+	// refusalCounted is true once the state machine has refused a write of this request as stale. That refusal is then
+	// in the metrics, so reportLate need not cause another.
+	refusalCounted bool
 	// id is that of the write that puts the head. An older leader uses it too, and fails on an outcome
 	// with other operations than its own. So while there is one, this leader uses plainID.
 	id, plainID *fsmpb.Request
@@ -76,85 +85,94 @@ type saving struct {
 func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err error) {
 	var (
 		holder                *fsm.Holder
-		have                  *inventory
+		inv                   *inventory
 		decided, plainDecided *fsmpb.Outcome
 	)
 	if r.Meta, err = s.backend.service.Read(ctx, s.Attempt, false, func(state *fsm.State) {
-		holder, have, decided = state.LastHolder(s.Name), takeInventory(state, s.Name), state.Decided(s.caller.Principal, s.id)
+		holder, inv, decided = state.LastHolder(s.Name), takeInventory(state, s.Name), state.Decided(s.caller.Principal, s.id)
 		s.token, plainDecided = newestToken(state, s.caller, s.Name, s.lock), state.Decided(s.caller.Principal, s.plainID)
 	}); err != nil {
 		return r, err
 	}
-	ended := checkLock(holder, s.lock)
-	if s.live = ended == nil; s.live {
+	lockErr := checkLock(holder, s.lock) // nil if the last holder has this lock ID
+	if s.lockValid = lockErr == nil; s.lockValid {
 		s.token = holder.Token
 	}
-	if r.Value = s.savedBefore(have, decided, plainDecided); r.Value != nil {
+	if r.Value = s.savedBefore(inv, decided, plainDecided); r.Value != nil {
 		return r, nil
 	}
-	if ended != nil {
-		if p, ok := errors.AsType[*problem.Error](ended); ok && s.token == 0 {
+	if lockErr != nil {
+		// No lock with this ID is remembered, so Terraform may be configured to lock another name than it saves.
+		if p, ok := errors.AsType[*problem.Error](lockErr); ok && s.token == 0 {
 			p.Detail += ". If it was a lock of another state, make lock_address the same as address, without a suffix such as /lock"
 		}
-		s.reportLate(ctx, have, ended)
-		return r, ended
+		s.reportLate(ctx, inv, lockErr)
+		return r, lockErr
 	}
-	u, err := newUpload(s.writer, have, len(s.state))
+	u, err := newUpload(s.writer, inv, len(s.state))
 	if err != nil {
 		return r, err
 	}
-	last := s.unremembered() // if the key has an outcome that does not count
+	// Give the write of the head its idempotency key, so that the cluster remembers it. The exception is an idempotency
+	// key that already has an outcome, one that savedBefore did not accept. The write would only get that outcome
+	// again, so it stays unremembered.
+	headAttempt := s.unremembered()
 	switch {
 	case u.compress && decided == nil:
-		last.Key, _ = service.ParseKey(s.id.Key) // any digest is a valid key
+		headAttempt.Key, _ = service.ParseIdempotencyKey(s.id.Key) // a digest in hex is always valid
 	case !u.compress && plainDecided == nil:
-		last.Key, _ = service.ParseKey(s.plainID.Key)
+		headAttempt.Key, _ = service.ParseIdempotencyKey(s.plainID.Key)
 	}
-	done, err := u.save(ctx, s.state, s.id.Key, last, s.digest)
-	r.Index = done.Index
+	written, err := u.save(ctx, s.state, s.id.Key, headAttempt, s.digest)
+	r.Index = written.Index
 	if err != nil {
 		if code := codeOf(err); u.began && code != wire.CodeVersionMismatch && code != wire.CodeStaleToken {
 			_ = s.dropUnfinished(context.WithoutCancel(ctx)) // or the next upload does, or the sweeper
 		}
 		return r, err
 	}
-	head := done.Value.Ops[0]
+	head := written.Value.Ops[0]
 	r.Value = &wire.Put{Key: head.Key, Version: head.Version, Watermark: head.Watermark}
 	return r, nil
 }
 
-// savedBefore is the answer to an earlier attempt that succeeded; nil if there is none. It does not
-// count if a newer lock has the same ID, or if the state was deleted or restored since.
-func (s *saving) savedBefore(have *inventory, decided ...*fsmpb.Outcome) *wire.Put {
-	for _, t := range have.runs {
-		if h, ok := headerOf(t.head); ok && h.upload == s.id.Key && t.head.Token >= s.token {
-			return &wire.Put{Key: t.key, Version: t.head.Version, Watermark: t.head.Watermark}
+// savedBefore returns the answer of an earlier attempt that saved this state, or nil if there was none. An earlier
+// attempt does not count if a newer lock has the same ID, or if the state was deleted or restored since. decided are
+// the remembered outcomes of earlier attempts, and may be nil.
+func (s *saving) savedBefore(inv *inventory, decided ...*fsmpb.Outcome) *wire.Put {
+	// The header of a compressed state names the request that saved it. A head with a token below s.token was saved
+	// under an earlier lock with the same ID.
+	for _, sl := range inv.runs {
+		if h, ok := headerOf(sl.head); ok && h.upload == s.id.Key && sl.head.Token >= s.token {
+			return &wire.Put{Key: sl.key, Version: sl.head.Version, Watermark: sl.head.Watermark}
 		}
 	}
 	// A plain state has no header, and a later state of the same run may have replaced this one.
 	// It counts under a newer lock, too, once that has saved: a late copy would replace that state for good.
 	for _, o := range decided {
-		if ops := o.GetOps(); len(ops) > 0 && len(have.runs) > 0 && have.runs[0].head.Version >= ops[0].Version &&
-			(ops[0].Watermark >= s.token || s.live && have.runs[0].head.Token == s.token) {
+		if ops := o.GetOps(); len(ops) > 0 && len(inv.runs) > 0 && inv.runs[0].head.Version >= ops[0].Version &&
+			(ops[0].Watermark >= s.token || s.lockValid && inv.runs[0].head.Token == s.token) {
 			return &wire.Put{Key: ops[0].Key, Version: ops[0].Version, Watermark: ops[0].Watermark}
 		}
 	}
 	return nil
 }
 
-// reportLate has the log refuse a write with the token of the ended lock. So a late state is in the
-// metrics and events of all nodes, like any other late write.
-func (s *saving) reportLate(ctx context.Context, have *inventory, why error) {
-	s.backend.log.Warn("a late Terraform state was refused", "name", s.Name, "lock", s.lock, "principal", s.caller.Principal, "from", s.caller.From, "error", why)
-	if s.counted {
+// reportLate logs that a state came after its lock had ended. It also proposes a write with that lock's token, which
+// the state machine refuses. So the late state appears in the metrics and events of all nodes, like any other stale
+// write.
+func (s *saving) reportLate(ctx context.Context, inv *inventory, why error) {
+	s.backend.log.Warn("a late Terraform state was refused", "name", s.Name, "lock", shownID(s.lock), "principal", s.caller.Principal, "from", s.caller.From, "error", why)
+	if s.refusalCounted {
 		return
 	}
 	late, key := s.writer, headKey(s.Name, 0)
 	late.token = cmp.Or(s.token, forgottenToken)
-	if len(have.runs) > 0 {
-		key = have.runs[0].key
+	if len(inv.runs) > 0 {
+		key = inv.runs[0].key
 	}
-	_, _ = late.write(ctx, expect(key, new(uint64(fsm.MaxToken)))) // no key has that version
+	// The write only demands a version that no key has, so it changes nothing even if its token is accepted.
+	_, _ = late.write(ctx, expectOp(key, new(uint64(fsm.MaxToken))))
 }
 
 // A writer changes the keys of a name under its lock.
@@ -205,7 +223,7 @@ type nameLocks struct {
 }
 
 func (l *nameLocks) lock(ctx context.Context, name string) (unlock func(), err error) {
-	ctx, cancel := context.WithTimeout(ctx, savingBound)
+	ctx, cancel := context.WithTimeout(ctx, nameLockTimeout)
 	defer cancel()
 	for {
 		freed, taken := l.take(name)

@@ -21,7 +21,8 @@ type sweeper struct {
 	timer *time.Timer
 }
 
-func (s *sweeper) start(b *Backend, guard *service.Guard) {
+// start runs b.sweep every sweepEvery, as a caller that needs no permissions.
+func (s *sweeper) start(b *Backend, authorizer *service.Authorizer) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -29,7 +30,8 @@ func (s *sweeper) start(b *Backend, guard *service.Guard) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if ctx.Err() == nil {
-			b.sweep(ctx, &service.Caller{Guard: guard, Node: true})
+			// A caller that is a node and has no principal may do everything.
+			b.sweep(ctx, &service.Caller{Authorizer: authorizer, Node: true})
 			s.timer.Reset(sweepEvery)
 		}
 	})

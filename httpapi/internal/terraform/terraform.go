@@ -45,10 +45,10 @@ type Backend struct {
 	sweeper sweeper
 }
 
-// New makes a Backend. It calls yield between the steps of long work.
-func New(node service.Node, s *service.Service, guard *service.Guard, limits *service.Limits, log hclog.Logger, yield func()) *Backend {
+// New returns a Backend, and starts its background cleanup. The Backend calls yield between the steps of long work.
+func New(node service.Node, s *service.Service, authorizer *service.Authorizer, limits *service.Limits, log hclog.Logger, yield func()) *Backend {
 	b := &Backend{node: node, service: s, limits: limits, log: log, yield: yield, writing: make(chan struct{}, partsInFlight)}
-	b.sweeper.start(b, guard)
+	b.sweeper.start(b, authorizer)
 	return b
 }
 
@@ -57,8 +57,8 @@ func (b *Backend) Close() { b.sweeper.stop() }
 
 // compresses says whether every member, and so every future leader, can read a compressed state.
 func (b *Backend) compresses() bool {
-	n, ok := b.node.(interface{ AllUnderstand(version uint32) bool }) // optional, since httpapi.Node is released
-	return ok && n.AllUnderstand(fsm.SinceLargeStates)
+	// SinceLargeStates is the version of the log format that introduced compressed states.
+	return b.node.AllUnderstand(fsm.SinceLargeStates)
 }
 
 // A Request is about the state of a name, which begins with tf/. Terraform sends no Idempotency-Key.
@@ -69,8 +69,9 @@ type Request struct {
 	Disconnected func() bool // says that the client of a Lock has gone; may be nil
 }
 
-// unremembered is the attempt for a call whose repetition is a new try.
-func (q Request) unremembered() service.Attempt {
-	q.Key = service.Unremembered()
-	return q.Attempt
+// unremembered returns the request's Attempt for a call that the cluster must not remember. If such a call is made
+// again, it counts as a new one.
+func (req Request) unremembered() service.Attempt {
+	req.Key = service.Unremembered()
+	return req.Attempt
 }

@@ -169,9 +169,9 @@ func TestDamageIsAnError(t *testing.T) {
 					l.run("B", state)
 					head := headKey(name, map[bool]int{true: 1}[earlier])
 					if key := partKey(head, part); value == nil {
-						l.byHand(remove(key, nil))
+						l.byHand(deleteOp(key, nil))
 					} else {
-						l.byHand(put(key, value, nil))
+						l.byHand(putOp(key, value, nil))
 					}
 					if got, err := l.get(0); codeOf(err) != wire.CodeInternal {
 						t.Errorf("part %d as %q: got %.12q, %v", part, value, got, err)
@@ -197,8 +197,8 @@ func TestAnEarlierStateNeverPassesForTheNewest(t *testing.T) {
 	l := newLeader(t, nil)
 	l.run("A", []byte("{}"))
 	l.run("B", []byte("{ }"))
-	l.byHand(remove(name+lastKey, nil))
-	l.byHand(remove(headKey(name, 1), nil))
+	l.byHand(deleteOp(name+lastKey, nil))
+	l.byHand(deleteOp(headKey(name, 1), nil))
 	if got, err := l.get(0); codeOf(err) != wire.CodeInternal {
 		t.Errorf("got %q, %v", got, err)
 	}
@@ -215,7 +215,7 @@ func TestAHeaderBoundsDecompression(t *testing.T) {
 	l := newLeader(t, nil)
 	l.run("A", []byte("{}"))
 	for _, size := range []int{0, 100, 2 << 20, StateBytes + 1, -1} {
-		op := put(headKey(name, 0), packed.Bytes(), nil)
+		op := putOp(headKey(name, 0), packed.Bytes(), nil)
 		op.ContentType = header{size: size, parts: 1, sum: addToSum(0, op.Value), upload: "x"}.String()
 		l.byHand(op)
 		if got, err := l.get(0); err == nil || len(got) >= max(size, 1) {

@@ -32,19 +32,21 @@ const (
 // between, even at another leader. So the parts of two states never mix.
 type upload struct {
 	writer
-	have     *inventory // before it
+	inv      *inventory // the name's keys before the upload; inv.last and inv.next are the two markers
 	slot     *slot
 	compress bool
 
-	head  []byte
-	parts int    // so far, with the head
-	sum   uint32 // of them
-	began bool   // it has tried to write nextKey
-	claim uint64 // the version of nextKey that it wrote; 0: none
+	head           []byte
+	parts          int    // so far, with the head
+	sum            uint32 // of them
+	began          bool   // it has tried to write nextKey
+	nextKeyVersion uint64 // the version of nextKey that begin wrote; 0 until then
 }
 
-func newUpload(w writer, have *inventory, size int) (*upload, error) {
-	u := &upload{writer: w, have: have, slot: have.target(), compress: w.backend.compresses()}
+// newUpload chooses the slot and the format for a state of the given size. It refuses the state in two cases: it must
+// be stored plain, and is too large for that; or no slot is usable.
+func newUpload(w writer, inv *inventory, size int) (*upload, error) {
+	u := &upload{writer: w, inv: inv, slot: inv.target(), compress: w.backend.compresses()}
 	switch {
 	case !u.compress && size > PlainStateBytes:
 		w.backend.log.Warn("a Terraform state is too large until all members are upgraded", "name", w.Name, "bytes", size, "limit", PlainStateBytes)
@@ -52,9 +54,9 @@ func newUpload(w writer, have *inventory, size int) (*upload, error) {
 		p.Detail += ", because older members can't read more: upgrade all members first"
 		return nil, p
 	case u.slot == nil:
-		i := slices.IndexFunc(have.slots[:], func(t slot) bool { return t.foreign != "" })
+		i := slices.IndexFunc(inv.slots[:], func(sl slot) bool { return sl.foreign != "" })
 		return nil, &problem.Error{
-			Code: wire.CodeWrongLease, Token: w.token, Key: have.slots[i].foreign, Detail: "keys of other leases are where the state would be stored: use another name",
+			Code: wire.CodeWrongLease, Token: w.token, Key: inv.slots[i].foreign, Detail: "keys of other leases are where the state would be stored: use another name",
 		}
 	}
 	return u, nil
@@ -72,7 +74,7 @@ func (u *upload) save(ctx context.Context, state []byte, id string, a service.At
 	if err != nil {
 		return r, err
 	}
-	return u.writeOnce(ctx, a, d, u.commit(contentType))
+	return u.writeOnce(ctx, a, d, u.commitOps(contentType))
 }
 
 func (u *upload) addPlain(ctx context.Context, state []byte) error {
@@ -85,27 +87,28 @@ func (u *upload) addPlain(ctx context.Context, state []byte) error {
 }
 
 func (u *upload) addCompressed(ctx context.Context, state []byte) error {
-	// Neither a buffer nor this level causes errors. Higher levels take several times as long, and gain
-	// nothing on encrypted states.
-	var ready bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&ready, gzip.BestSpeed)
+	// The errors are ignored, because the level is valid and writing to a buffer can't fail. Higher levels take
+	// several times as long, and gain nothing on encrypted states.
+	var compressed bytes.Buffer
+	z, _ := gzip.NewWriterLevel(&compressed, gzip.BestSpeed)
 	for step := range slices.Chunk(state, stepBytes) {
 		_, _ = z.Write(step)
-		if err := u.addFullParts(ctx, &ready); err != nil {
+		if err := u.addFullParts(ctx, &compressed); err != nil {
 			return err
 		}
 		u.backend.yield()
 	}
 	_ = z.Close()
-	if err := u.addFullParts(ctx, &ready); err != nil {
+	if err := u.addFullParts(ctx, &compressed); err != nil {
 		return err
 	}
-	return u.add(ctx, bytes.Clone(ready.Bytes()))
+	return u.add(ctx, bytes.Clone(compressed.Bytes()))
 }
 
-func (u *upload) addFullParts(ctx context.Context, ready *bytes.Buffer) error {
-	for ready.Len() >= partBytes {
-		if err := u.add(ctx, bytes.Clone(ready.Next(partBytes))); err != nil {
+// addFullParts takes all full parts out of the buffer, and adds them.
+func (u *upload) addFullParts(ctx context.Context, compressed *bytes.Buffer) error {
+	for compressed.Len() >= partBytes {
+		if err := u.add(ctx, bytes.Clone(compressed.Next(partBytes))); err != nil {
 			return err
 		}
 	}
@@ -120,14 +123,14 @@ func (u *upload) add(ctx context.Context, part []byte) error {
 		u.head = part
 		return nil
 	}
-	if u.claim == 0 {
+	if u.nextKeyVersion == 0 {
 		if err := u.begin(ctx); err != nil {
 			return err
 		}
 	}
-	ops := []*fsmpb.WriteOp{put(partKey(u.slot.key, number), part, nil), expect(u.Name+nextKey, new(u.claim))}
+	ops := []*fsmpb.WriteOp{putOp(partKey(u.slot.key, number), part, nil), expectOp(u.Name+nextKey, new(u.nextKeyVersion))}
 	if !u.compress { // an older leader ignores nextKey
-		ops = append(ops, expect(u.slot.key, new(uint64)))
+		ops = append(ops, expectOp(u.slot.key, new(uint64)))
 	}
 	_, err := u.write(ctx, ops...)
 	return err
@@ -136,28 +139,32 @@ func (u *upload) add(ctx context.Context, part []byte) error {
 // begin takes over nextKey, empties the slot, and drops what unfinished uploads have left.
 func (u *upload) begin(ctx context.Context) error {
 	u.began = true
-	ops := []*fsmpb.WriteOp{put(u.Name+nextKey, []byte(u.slot.key), versionOf(u.have.next)), expect(u.Name+lastKey, versionOf(u.have.last))}
+	// Both markers must be unchanged since the inventory. So must the slot's head: if there is one, deleteOps checks
+	// its version, and otherwise it must still be missing.
+	ops := []*fsmpb.WriteOp{putOp(u.Name+nextKey, []byte(u.slot.key), versionOf(u.inv.next)), expectOp(u.Name+lastKey, versionOf(u.inv.last))}
 	if u.slot.head == nil {
-		ops = append(ops, expect(u.slot.key, new(uint64)))
+		ops = append(ops, expectOp(u.slot.key, new(uint64)))
 	}
-	r, err := u.write(ctx, append(ops, u.have.clear(func(t *slot) bool { return t == u.slot || t.head == nil })...)...)
-	u.claim = r.Value.GetVersion()
+	r, err := u.write(ctx, append(ops, u.inv.deleteOps(func(sl *slot) bool { return sl == u.slot || sl.head == nil })...)...)
+	u.nextKeyVersion = r.Value.GetVersion()
 	return err
 }
 
-// commit is the write that makes the state the newest, and drops those that are no longer kept.
-func (u *upload) commit(contentType string) []*fsmpb.WriteOp {
-	head, next := put(u.slot.key, u.head, new(uint64)), remove(u.Name+nextKey, new(u.claim))
+// commitOps returns the operations of the last write. They put the head, which makes the state the newest, update the
+// two marker keys, and delete the states that are no longer kept.
+func (u *upload) commitOps(contentType string) []*fsmpb.WriteOp {
+	head, next := putOp(u.slot.key, u.head, new(uint64)), deleteOp(u.Name+nextKey, new(u.nextKeyVersion))
 	head.ContentType = contentType
-	ops := []*fsmpb.WriteOp{head, next, put(u.Name+lastKey, []byte(u.slot.key), versionOf(u.have.last))}
+	ops := []*fsmpb.WriteOp{head, next, putOp(u.Name+lastKey, []byte(u.slot.key), versionOf(u.inv.last))}
 	if !u.began { // so it does the work of begin, too
-		head.IfVersion, next.IfVersion = versionOf(u.slot.head), versionOf(u.have.next)
+		head.IfVersion, next.IfVersion = versionOf(u.slot.head), versionOf(u.inv.next)
 		for _, k := range u.slot.parts {
-			ops = append(ops, remove(k.Key, nil))
+			ops = append(ops, deleteOp(k.Key, nil))
 		}
 	}
-	kept := u.have.earlier(u.token)
-	return append(ops, u.have.clear(func(t *slot) bool {
-		return t != u.slot && !slices.Contains(kept, t) && (t.head != nil || !u.began)
+	kept := u.inv.earlierToKeep(u.token) // the newest states of earlier runs, as far as the limits allow
+	// Delete the other slots that are not kept. If begin has run, it has already emptied those without a head.
+	return append(ops, u.inv.deleteOps(func(sl *slot) bool {
+		return sl != u.slot && !slices.Contains(kept, sl) && (sl.head != nil || !u.began)
 	})...)
 }

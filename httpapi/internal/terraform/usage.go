@@ -39,17 +39,19 @@ func (b *Backend) Sizes() Sizes {
 	return c.sizes
 }
 
-func (b *Backend) measure(ctx context.Context) (all Sizes) {
+// measure computes the Sizes, except for Limit, with stale reads.
+func (b *Backend) measure(ctx context.Context) (sizes Sizes) {
 	for _, name := range b.allNames(ctx) {
 		var state *State
-		_, _ = b.node.Read(ctx, true, func(s *fsm.State) { state, _ = find(s, name, 0) }) // what can't be read has no size
+		// 0 selects the newest state. It stays nil if it is missing or damaged, or if the read fails.
+		_, _ = b.node.Read(ctx, true, func(s *fsm.State) { state, _ = findState(s, name, 0) })
 		if state == nil {
 			continue
 		}
-		all.StoredBytes = max(all.StoredBytes, state.StoredBytes)
-		if state.Size > all.Bytes {
-			all.Largest, all.Bytes = name, state.Size
+		sizes.StoredBytes = max(sizes.StoredBytes, state.StoredBytes)
+		if state.Size > sizes.Bytes {
+			sizes.Largest, sizes.Bytes = name, state.Size
 		}
 	}
-	return all
+	return sizes
 }

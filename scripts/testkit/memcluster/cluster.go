@@ -111,7 +111,7 @@ func (c *Cluster) advance() {
 		return
 	}
 	next, ok := c.state.NextExpiryMS()
-	for c.state.Ready() > 0 || ok && next <= c.now() {
+	for c.state.GrantableCount() > 0 || ok && next <= c.now() {
 		c.commit(&fsmpb.Command{Op: &fsmpb.Command_Advance{Advance: &fsmpb.Advance{}}})
 		next, ok = c.state.NextExpiryMS()
 	}

@@ -28,12 +28,14 @@ func (n *Node) Status() cluster.Status {
 	}
 }
 
-func (n *Node) Acquire(ctx context.Context, received time.Time, a *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
+func (n *Node) Acquire(ctx context.Context, received time.Time, a *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
 	r := n.Apply(&fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: a}})
 	if r.Outcome.Code != fsmpb.Code_CODE_QUEUED {
 		return r, nil
 	}
-	cluster.Queued(ctx)
+	if options.Queued != nil {
+		options.Queued()
+	}
 	for {
 		n.mu.Lock()
 		d, ok := n.decided[fsm.RequestKey(a.Principal, a.Request)]
@@ -60,6 +62,11 @@ func (n *Node) Cancel(_ context.Context, _ time.Time, c *fsmpb.Cancel) (cluster.
 	return n.Apply(&fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}}), nil
 }
 
+// Withdraw is a plain Cancel here: unlike a real node, it does not spare a delivered lease.
+func (n *Node) Withdraw(ctx context.Context, c *fsmpb.Cancel) (cluster.Reply[*fsmpb.Outcome], error) {
+	return n.Cancel(ctx, time.Now(), c)
+}
+
 func (n *Node) Release(_ context.Context, _ time.Time, r *fsmpb.Release) (cluster.Reply[*fsmpb.Outcome], error) {
 	return n.Apply(&fsmpb.Command{Op: &fsmpb.Command_Release{Release: r}}), nil
 }
@@ -69,7 +76,7 @@ func (n *Node) Write(_ context.Context, _ time.Time, w *fsmpb.Write) (cluster.Re
 }
 
 // Renew refuses what is lost without an entry, as a real node does.
-func (n *Node) Renew(_ context.Context, rs []*fsmpb.Renewal) (reply cluster.Reply[[]*fsmpb.Outcome], err error) {
+func (n *Node) Renew(_ context.Context, rs []*fsmpb.Renewal, _ cluster.RenewOptions) (reply cluster.Reply[[]*fsmpb.Outcome], err error) {
 	live := &fsmpb.Renew{}
 	n.See(func(s *fsm.State) {
 		for _, r := range rs {
@@ -77,7 +84,7 @@ func (n *Node) Renew(_ context.Context, rs []*fsmpb.Renewal) (reply cluster.Repl
 				live.Renewals = append(live.Renewals, r)
 				reply.Outcome = append(reply.Outcome, nil)
 			} else {
-				reply.Outcome = append(reply.Outcome, s.Lost(r.Name, r.Token))
+				reply.Outcome = append(reply.Outcome, s.LeaseLostOutcome(r.Name, r.Token))
 			}
 		}
 		reply.Index = s.Index()
@@ -107,6 +114,17 @@ func (n *Node) Read(_ context.Context, _ bool, see func(*fsm.State)) (info clust
 func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 	return n.Feed.Watch(from, renewals)
 }
+
+func (n *Node) EventsSince(t time.Time, renewals bool) (from uint64, kept time.Time, complete bool) {
+	return n.Feed.Since(t, renewals)
+}
+
+// History is always empty.
+func (n *Node) History(context.Context, cluster.HistoryQuery) (cluster.HistoryAnswer, error) {
+	return cluster.HistoryAnswer{}, nil
+}
+
+func (n *Node) Problems() []string { return nil }
 
 func (n *Node) Members(context.Context) (ms []cluster.Member, err error) {
 	n.See(func(s *fsm.State) {

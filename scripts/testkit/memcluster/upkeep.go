@@ -8,6 +8,10 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
+func (n *Node) Unblock(_ context.Context, _ time.Time, c *fsmpb.Unblock) (cluster.Reply[*fsmpb.Outcome], error) {
+	return n.Apply(&fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}}), nil
+}
+
 func (n *Node) DeletePrefix(_ context.Context, _ time.Time, c *fsmpb.DeletePrefix) (cluster.Reply[*fsmpb.Outcome], error) {
 	return n.Apply(&fsmpb.Command{Op: &fsmpb.Command_DeletePrefix{DeletePrefix: c}}), nil
 }

@@ -28,7 +28,7 @@ var layers = map[string][]string{
 	"cluster/internal/pipeline": {"cluster/internal/await"},
 
 	"cluster/datadir":   {"cluster/internal/filelock"},
-	"cluster/certs":     {"internal/hangup"},
+	"cluster/certs":     {"internal/hangup", "internal/keyfile"},
 	"cluster/transport": {"cluster/internal/await", "cluster/internal/latency", "cluster/internal/pipeline", "cluster/certs"},
 	"cluster/storage":   {"cluster/internal/await", "cluster/internal/filelock", "cluster/internal/latency", "cluster/internal/logcheck", "cluster/datadir", "fsm", "internal/noroom"},
 	"cluster/backup":    {"fsm", "internal/noroom"},
@@ -56,12 +56,12 @@ var layers = map[string][]string{
 	"client/internal/clock":       {},
 	"client/internal/retry":       {},
 	"client/internal/flatjson":    {},
-	"client/internal/credentials": {},
+	"client/internal/credentials": {"internal/keyfile"},
 	"client/internal/events":      {"httpapi/wire"},
 	"client/internal/idempotency": {"httpapi/wire"},
 	"client/internal/transport":   {"client/internal/clock", "client/internal/credentials"},
 	"client/internal/stream":      {"client/internal/clock", "client/internal/credentials", "client/internal/retry", "httpapi/wire"},
-	"client/internal/endpoints":   {"client/internal/clock", "client/internal/stream", "client/internal/transport", "client/internal/retry", "client/internal/background", "httpapi/wire"},
+	"client/internal/endpoints":   {"client/internal/clock", "client/internal/stream", "client/internal/transport", "client/internal/retry", "client/internal/background", "httpapi/wire", "internal/endpointlist"},
 	"client":                      {"client", "httpapi/wire", "internal/rundetails"},
 	"client/internal/call": {
 		"client/internal/endpoints", "client/internal/stream", "client/internal/transport", "client/internal/idempotency", "client/internal/flatjson",
@@ -70,16 +70,18 @@ var layers = map[string][]string{
 
 	"internal/fencing": {},
 	"internal/hangup":  {},
+	"internal/keyfile": {},
 	"internal/noroom":  {},
 	"internal/peers":   {"cluster/certs", "httpapi/wire"},
 
-	"internal/yamlindent": {},
-	"internal/rundetails": {},
+	"internal/yamlindent":   {},
+	"internal/rundetails":   {},
+	"internal/endpointlist": {},
 
 	"examples": {"client"},
 
 	"guard":   {"internal/fencing"},
-	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard", "internal/noroom", "internal/rundetails", "internal/yamlindent"},
+	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard", "internal/endpointlist", "internal/keyfile", "internal/noroom", "internal/rundetails", "internal/yamlindent"},
 	"scripts": {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -69,7 +70,7 @@ func (w *world) proposeSteadily(t *testing.T, every time.Duration) (end func() t
 			return
 		}
 		began := time.Now()
-		_, _ = p.node.Acquire(ctx, began, &fsmpb.Acquire{Name: "job", Holder: "h", TtlMs: 3_600_000})
+		_, _ = p.node.Acquire(ctx, began, &fsmpb.Acquire{Name: "job", Holder: "h", TtlMs: 3_600_000}, cluster.AcquireOptions{})
 		mu.Lock()
 		defer mu.Unlock()
 		slowest = max(slowest, time.Since(began))

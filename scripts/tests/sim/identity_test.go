@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/bubble"
@@ -50,7 +51,7 @@ func (w *world) commit(t *testing.T) {
 		if p == nil {
 			return false
 		}
-		_, err := p.node.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "job", Holder: "h", TtlMs: 3_600_000})
+		_, err := p.node.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "job", Holder: "h", TtlMs: 3_600_000}, cluster.AcquireOptions{})
 		return err == nil
 	})
 }
@@ -233,7 +234,7 @@ func TestP9_AFollowerThatDroppedUncommittedEntriesIsNoCopy(t *testing.T) {
 		node := deposed.up.Load().node
 		for i := range 40 {
 			go func() {
-				_, _ = node.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: fmt.Sprint("lost/", i), Holder: "h", TtlMs: 60_000})
+				_, _ = node.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: fmt.Sprint("lost/", i), Holder: "h", TtlMs: 60_000}, cluster.AcquireOptions{})
 			}()
 			time.Sleep(3 * time.Millisecond)
 		}

@@ -47,7 +47,7 @@ func TestAReplacedClusterStopsUnderLoad(t *testing.T) {
 					load.Go(func() {
 						for i := range 10_000 {
 							acquire := &fsmpb.Acquire{Name: fmt.Sprint(worker, "/", i), Holder: "h", TtlMs: 60_000}
-							if _, err := leader.up.Load().node.Acquire(t.Context(), time.Now(), acquire); err != nil {
+							if _, err := leader.up.Load().node.Acquire(t.Context(), time.Now(), acquire, cluster.AcquireOptions{}); err != nil {
 								return
 							}
 							time.Sleep(time.Millisecond)

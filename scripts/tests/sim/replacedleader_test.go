@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -58,6 +59,6 @@ func reads(t *testing.T, h *host) bool {
 func grants(t *testing.T, h *host, holder string) bool {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	r, err := h.up.Load().node.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: "db", Holder: holder, TtlMs: 3_600_000})
+	r, err := h.up.Load().node.Acquire(ctx, time.Now(), &fsmpb.Acquire{Name: "db", Holder: holder, TtlMs: 3_600_000}, cluster.AcquireOptions{})
 	return err == nil && r.Outcome.Code == fsmpb.Code_CODE_OK
 }

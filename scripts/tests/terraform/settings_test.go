@@ -68,8 +68,8 @@ func TestTerraformWithWrongSettingsLosesNoState(t *testing.T) {
 			if log, err := os.ReadFile(n.Log); err != nil || !strings.Contains(string(log), "TF_HTTP_UNLOCK_METHOD") {
 				t.Errorf("the log does not name the setting: %v: %s", err, log)
 			}
-			if got := n.Do("DELETE", path, ""); got.Body["deleted"] != true {
-				t.Errorf("a plain DELETE: got %d %s", got.Status, got.Raw)
+			if got := n.Do("DELETE", path+"?all=true", ""); got.Body["deleted"] != true {
+				t.Errorf("a deletion: got %d %s", got.Status, got.Raw)
 			}
 		})
 	}

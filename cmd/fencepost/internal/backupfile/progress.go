@@ -15,16 +15,17 @@ const progressEvery = 2 * time.Second
 
 // progress tells a person how many bytes have passed. It is for one piece of work.
 type progress struct {
-	done atomic.Int64
-	quit chan struct{}
-	over chan struct{}
+	done    atomic.Int64
+	quit    chan struct{}
+	stopped chan struct{} // closed when that goroutine has returned
 }
 
-// newProgress begins; of is how many bytes there are, 0: not known. stop ends it.
-func newProgress(to io.Writer, verb string, of int64) *progress {
-	p := &progress{quit: make(chan struct{}), over: make(chan struct{})}
+// newProgress starts printing lines that begin with verb, such as "sent", until stop is called. total is the expected
+// number of bytes, or 0 if that is unknown.
+func newProgress(to io.Writer, verb string, total int64) *progress {
+	p := &progress{quit: make(chan struct{}), stopped: make(chan struct{})}
 	go func() {
-		defer close(p.over)
+		defer close(p.stopped)
 		for tick := time.Tick(progressEvery); ; {
 			select {
 			case <-p.quit:
@@ -33,10 +34,10 @@ func newProgress(to io.Writer, verb string, of int64) *progress {
 			}
 			done := p.done.Load()
 			switch {
-			case of > 0 && done >= of:
-				fmt.Fprintf(to, "%s all %s, waiting\n", verb, display.Bytes(uint64(of)))
-			case of > 0:
-				fmt.Fprintf(to, "%s %s of %s\n", verb, display.Bytes(uint64(done)), display.Bytes(uint64(of)))
+			case total > 0 && done >= total: // all bytes are transferred, but the work is not finished yet
+				fmt.Fprintf(to, "%s all %s, waiting\n", verb, display.Bytes(uint64(total)))
+			case total > 0:
+				fmt.Fprintf(to, "%s %s of %s\n", verb, display.Bytes(uint64(done)), display.Bytes(uint64(total)))
 			default:
 				fmt.Fprintf(to, "%s %s\n", verb, display.Bytes(uint64(done)))
 			}
@@ -48,7 +49,7 @@ func newProgress(to io.Writer, verb string, of int64) *progress {
 // stop returns when nothing is printed any more.
 func (p *progress) stop() {
 	close(p.quit)
-	<-p.over
+	<-p.stopped
 }
 
 // Write counts.

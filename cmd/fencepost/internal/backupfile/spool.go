@@ -24,13 +24,15 @@ func (e Files) newSpool() spool {
 		e.Warn("keeping the backup in memory, because no temporary file can be made (TMPDIR says where): %v", err)
 		return &memorySpool{limit: maxMemorySpool}
 	}
-	undeleted := os.Remove(f.Name()) != nil // so that not even kill -9 leaves the values behind
-	return &fileSpool{File: f, undeleted: undeleted}
+	// Unlink the file while it is open, so that not even kill -9 leaves the backup's data behind. If that fails, Close
+	// removes the file.
+	removeOnClose := os.Remove(f.Name()) != nil
+	return &fileSpool{File: f, removeOnClose: removeOnClose}
 }
 
 type fileSpool struct {
 	*os.File
-	undeleted bool // it is a temporary copy that can't be deleted while it is open, as on Windows
+	removeOnClose bool // true for a temporary copy that could not be deleted while open, as on Windows
 }
 
 func (s *fileSpool) Write(b []byte) (int, error) {
@@ -45,7 +47,7 @@ func (s *fileSpool) reader(size int64) io.Reader { return io.NewSectionReader(s.
 
 func (s *fileSpool) Close() error {
 	err := s.File.Close()
-	if s.undeleted {
+	if s.removeOnClose {
 		os.Remove(s.Name())
 	}
 	return err

@@ -48,7 +48,7 @@ type Cell struct {
 	Ops           int     `json:"ops"`
 	Errors        int     `json:"errors"`
 	Error         string  `json:"error,omitempty"` // the first one
-	left          error   // why something could not be cleaned up
+	cleanUpErr    error   // why some keys or leases could not be removed
 }
 
 // Run measures all cells, and hands them to report before it cleans up. It writes notes for
@@ -65,7 +65,7 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 		base: cfg.Leader, options: cfg.Options, tls: cfg.TLS, bearer: cfg.AuthToken, shared: cfg.SharedClients, rate: cfg.Rate, duration: cfg.Duration, names: run + "/held",
 	}
 	if cfg.Held > 0 {
-		end, err := holdBeside(ctx, log, setup, cfg.Held)
+		end, err := holdLeases(ctx, log, setup, cfg.Held) // end releases them
 		defer end()
 		if err != nil {
 			return err
@@ -75,7 +75,7 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 	for _, work := range cfg.Works {
 		for _, n := range cfg.Clients {
 			setup.work, setup.clients, setup.names = work, n, run+"/"+work+"/"+strconv.Itoa(n)
-			end, err := stopReaders(ctx, setup, cfg.StoppedReaders)
+			end, err := openStoppedReaders(ctx, setup, cfg.StoppedReaders) // end closes them
 			if err != nil {
 				return err
 			}
@@ -84,8 +84,8 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 			if err != nil {
 				return err
 			}
-			if cell.left != nil {
-				fmt.Fprintf(log, "Some keys and leases under %s are left behind: %v\n", setup.names, cell.left)
+			if cell.cleanUpErr != nil {
+				fmt.Fprintf(log, "Some keys and leases under %s are left behind: %v\n", setup.names, cell.cleanUpErr)
 			}
 			if ctx.Err() != nil {
 				return fmt.Errorf("bench: %w", ctx.Err())
@@ -125,12 +125,12 @@ type benchSetup struct {
 
 // connect makes a Go client. It does not retry, so that what fails is an error of the result.
 func (s benchSetup) connect() (*client.Client, error) {
-	return client.New([]string{s.base}, append(slices.Clone(s.options), client.WithoutRetry(), client.WithAttemptTimeout(benchCallBound), client.WithLogger(slog.New(slog.DiscardHandler)))...)
+	return client.New([]string{s.base}, append(slices.Clone(s.options), client.WithoutRetry(), client.WithAttemptTimeout(callTimeout), client.WithLogger(slog.New(slog.DiscardHandler)))...)
 }
 
 // get is for what the Go client does not do.
 func (s benchSetup) get(ctx context.Context, t http.RoundTripper, path string) (io.ReadCloser, error) {
-	q, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -139,9 +139,9 @@ func (s benchSetup) get(ctx context.Context, t http.RoundTripper, path string) (
 		return nil, err
 	}
 	if token != "" {
-		q.Header.Set("Authorization", "Bearer "+token)
+		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	resp, err := t.RoundTrip(q)
+	resp, err := t.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func measure(ctx context.Context, s benchSetup) (Cell, error) {
 		defer api.Close()
 		apis[i] = api
 	}
-	done := make([]benchTally, s.clients)
+	tallies := make([]benchTally, s.clients)
 	var ready, finished sync.WaitGroup
 	start := make(chan struct{})
 	var plan *schedule // written before start is closed
@@ -172,29 +172,29 @@ func measure(ctx context.Context, s benchSetup) (Cell, error) {
 		ready.Add(1)
 		finished.Go(func() {
 			err := w.prepare(ctx)
-			defer func() { done[i].left = w.cleanUp(ctx) }()
+			defer func() { tallies[i].cleanUpErr = w.cleanUp(ctx) }()
 			ready.Done()
 			if err != nil {
-				done[i].fail(err)
+				tallies[i].fail(err)
 				return
 			}
 			<-start
-			plan.run(ctx, w.operate, &done[i])
+			plan.run(ctx, w.operate, &tallies[i]) // repeats the operation for the cell's duration
 		})
 	}
 	ready.Wait()
 	plan = newSchedule(s.duration, s.rate)
 	close(start)
 	finished.Wait()
-	return summarize(s, done), nil
+	return summarize(s, tallies), nil
 }
 
 // benchTally is what one client has measured.
 type benchTally struct {
-	micros []uint32 // of each counted operation
-	errors int
-	first  error
-	left   error // why something could not be cleaned up
+	micros     []uint32 // of each counted operation
+	errors     int
+	first      error
+	cleanUpErr error // why the worker's key or lease could not be removed
 }
 
 func (t *benchTally) fail(err error) {
@@ -208,7 +208,7 @@ func summarize(s benchSetup, tallies []benchTally) Cell {
 	for _, t := range tallies {
 		all = append(all, t.micros...)
 		cell.Errors += t.errors
-		cell.left = cmp.Or(cell.left, t.left)
+		cell.cleanUpErr = cmp.Or(cell.cleanUpErr, t.cleanUpErr)
 		if t.first != nil && cell.Error == "" {
 			cell.Error = t.first.Error()
 		}

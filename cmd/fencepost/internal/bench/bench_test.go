@@ -74,7 +74,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodGet && strings.Contains(path, "/"+workExpiry+"/"):
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		over := time.Since(n.acquired[path]) >= benchLeased-n.early
+		over := time.Since(n.acquired[path]) >= expiryTTL-n.early
 		if over {
 			n.held[path] = 0
 		}
@@ -197,7 +197,7 @@ func TestP7_BenchSeesEarlyExpiry(t *testing.T) {
 	if c := cells[0]; c.Ops == 0 || c.Errors != 0 {
 		t.Errorf("leases that end on time: %+v", c)
 	}
-	early := &benchNode{early: benchWatched / 2}
+	early := &benchNode{early: expiryPollLead / 2}
 	startBenchNode(t, early)
 	synctest.Test(t, func(t *testing.T) { // in real time, a busy machine would look too late
 		api, err := client.New([]string{"http://node"}, client.WithTransport(early))

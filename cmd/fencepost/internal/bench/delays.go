@@ -11,12 +11,12 @@ import (
 // The works that measure a delay of the cluster, not the time of a request.
 
 const (
-	workExpiry  = "expiry"
-	benchLeased = 300 * time.Millisecond // TTL of a lease that is left to run out
-	// benchWatched is when a client begins to look, before the TTL is over: a
-	// lease that ended earlier by more would not be noticed, but then by much.
-	benchWatched = 20 * time.Millisecond
-	benchLook    = time.Millisecond // between two looks
+	workExpiry = "expiry"
+	expiryTTL  = 300 * time.Millisecond // the TTL of the lease that is left to expire
+	// expiryPollLead is how long before the end of the TTL a worker starts to poll the lease. If the lease expired
+	// even earlier, the worker can't tell by how much, but still sees that it was early.
+	expiryPollLead     = 20 * time.Millisecond
+	expiryPollInterval = time.Millisecond
 )
 
 // expire takes a lease, does nothing, and measures how long after its TTL it is
@@ -24,19 +24,20 @@ const (
 // it must never be free early (P7).
 func (w *worker) expire(ctx context.Context) (late time.Duration, err error) {
 	sent := time.Now()
-	if _, err := w.grant(ctx, benchLeased, 0); err != nil {
+	if _, err := w.grant(ctx, expiryTTL, 0); err != nil {
 		return 0, err
 	}
-	for pause := time.Until(sent.Add(benchLeased - benchWatched)); sleep(ctx, pause); pause = benchLook {
+	// Sleep until shortly before the TTL ends, and then poll. sleep returns false if ctx is done.
+	for pause := time.Until(sent.Add(expiryTTL - expiryPollLead)); sleep(ctx, pause); pause = expiryPollInterval {
 		lease, err := w.api.GetLease(ctx, w.name)
-		switch late := time.Since(sent) - benchLeased; {
+		switch late := time.Since(sent) - expiryTTL; {
 		case err != nil:
 			return 0, err
-		case lease.Held && late > benchCallBound:
-			return 0, fmt.Errorf("a lease of %s is still held %s later", benchLeased, benchCallBound)
+		case lease.Held && late > callTimeout:
+			return 0, fmt.Errorf("a lease of %s is still held %s later", expiryTTL, callTimeout)
 		case lease.Held:
 		case late < -time.Millisecond: // the cluster clock rounds down to that
-			return 0, fmt.Errorf("a lease of %s was free %s early", benchLeased, -late)
+			return 0, fmt.Errorf("a lease of %s was free %s early", expiryTTL, -late)
 		default:
 			return max(0, late), nil
 		}
@@ -59,13 +60,13 @@ func (w *worker) handOff(ctx context.Context) (time.Duration, error) {
 	answered := make(chan struct{})
 	go func() {
 		defer close(answered)
-		next.token, next.err = w.grant(waiting, w.ttl, 2*benchCallBound)
+		next.token, next.err = w.grant(waiting, w.ttl, 2*callTimeout)
 		next.at = time.Now()
 	}()
 	queued, err := w.awaitWaiter(ctx, answered)
 	sent := time.Now()
 	if queued {
-		err = w.giveBack(ctx)
+		err = w.release(ctx)
 	}
 	if err != nil {
 		giveUp()

@@ -44,7 +44,7 @@ func eachHeld(ctx context.Context, s benchSetup, tokens []uint64, do func(*worke
 
 // leaderMemory is what the leader's metrics say that its process takes.
 func leaderMemory(ctx context.Context, s benchSetup) (bytesUsed float64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, benchCallBound)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	conf, err := s.tls()
 	if err != nil {
@@ -64,17 +64,18 @@ func leaderMemory(ctx context.Context, s benchSetup) (bytesUsed float64, err err
 	return strconv.ParseFloat(string(value), 64)
 }
 
-// holdBeside takes n leases with a key each, and says what that has cost. end gives them back, also if ctx is over.
-func holdBeside(ctx context.Context, log io.Writer, s benchSetup, n int) (end func(), err error) {
+// holdLeases acquires n leases, writes a key for each, and logs the time taken and the leader's memory. Call cleanUp
+// even after an error. It deletes the keys and releases the leases, even if ctx is done.
+func holdLeases(ctx context.Context, log io.Writer, s benchSetup, n int) (cleanUp func(), err error) {
 	start, tokens := time.Now(), make([]uint64, n)
 	err = eachHeld(ctx, s, tokens, func(w *worker) error {
-		err := w.take(ctx)
+		err := w.acquire(ctx)
 		if err == nil {
 			_, err = w.api.Put(ctx, w.name, nil, client.Write{Token: w.token})
 		}
 		return err
 	})
-	end = func() {
+	cleanUp = func() {
 		ctx := context.WithoutCancel(ctx)
 		if err := eachHeld(ctx, s, tokens, func(w *worker) error {
 			if w.token == 0 {
@@ -86,13 +87,13 @@ func holdBeside(ctx context.Context, log io.Writer, s benchSetup, n int) (end fu
 		}
 	}
 	if err != nil {
-		return end, fmt.Errorf("bench: hold %d leases: %w", n, err)
+		return cleanUp, fmt.Errorf("bench: hold %d leases: %w", n, err)
 	}
 	memory, err := leaderMemory(ctx, s)
 	if err != nil {
-		return end, fmt.Errorf("bench: the leader's memory: %w", err)
+		return cleanUp, fmt.Errorf("bench: the leader's memory: %w", err)
 	}
 	fmt.Fprintf(log, "%d leases with a key each were taken in %s. The leader uses %.0f MiB.\n",
 		n, time.Since(start).Round(100*time.Millisecond), memory/(1<<20))
-	return end, nil
+	return cleanUp, nil
 }

@@ -51,13 +51,13 @@ func (w *ownWatch) close() {
 	}
 }
 
-// writeAndSee writes, and waits until the worker's watch tells of that write.
-func (w *worker) writeAndSee(ctx context.Context) error {
+// writeAndAwaitEvent writes the worker's key, and waits until the worker's watch delivers that write.
+func (w *worker) writeAndAwaitEvent(ctx context.Context) error {
 	version, err := w.write(ctx)
 	if err != nil {
 		return err
 	}
-	for timeout := time.After(benchCallBound); ; {
+	for timeout := time.After(callTimeout); ; {
 		select {
 		case index, open := <-w.watch.indexes:
 			if !open {
@@ -67,7 +67,7 @@ func (w *worker) writeAndSee(ctx context.Context) error {
 				return nil
 			}
 		case <-timeout:
-			return errors.New("the watch did not report a write within " + benchCallBound.String())
+			return errors.New("the watch did not report a write within " + callTimeout.String())
 		}
 	}
 }
@@ -76,13 +76,13 @@ func (w *worker) writeAndSee(ctx context.Context) error {
 // the server soon feels it.
 const stoppedReadBytes = 4 << 10
 
-// stopReaders opens streams of everything, of which nobody reads more than the head.
-func stopReaders(ctx context.Context, s benchSetup, n int) (end func(), err error) {
+// openStoppedReaders opens n watches of all events, and reads only their response headers. closeAll closes them.
+func openStoppedReaders(ctx context.Context, s benchSetup, n int) (closeAll func(), err error) {
 	conf, err := s.tls()
 	if err != nil && n > 0 {
 		return nil, err
 	}
-	ctx, end = context.WithCancel(ctx)
+	ctx, closeAll = context.WithCancel(ctx)
 	t := &http.Transport{
 		TLSClientConfig: conf, ReadBufferSize: stoppedReadBytes,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -95,9 +95,9 @@ func stopReaders(ctx context.Context, s benchSetup, n int) (end func(), err erro
 	}
 	for range n {
 		if _, err := s.get(ctx, t, "/v1/watch"); err != nil { // it ends with ctx
-			end()
+			closeAll()
 			return nil, fmt.Errorf("bench: a stopped reader: %w", err)
 		}
 	}
-	return end, nil
+	return closeAll, nil
 }

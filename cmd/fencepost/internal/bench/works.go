@@ -13,7 +13,7 @@ import (
 const (
 	benchValueBytes = 256
 	benchTTL        = 10 * time.Minute // beyond the cell: no lease ends while it is measured
-	benchCallBound  = 10 * time.Second
+	callTimeout     = 10 * time.Second // the timeout of one request
 
 	workAcquireRelease = "acquire-release"
 	workRenew          = "renew"
@@ -46,7 +46,7 @@ func (w *worker) prepare(ctx context.Context) error {
 	if w.work == workAcquireRelease || w.work == workExpiry {
 		return nil
 	}
-	err := w.take(ctx)
+	err := w.acquire(ctx)
 	switch {
 	case err != nil:
 	case w.work == workRead:
@@ -66,7 +66,7 @@ func (w *worker) operate(ctx context.Context) (took time.Duration, err error) {
 	case workHandOff:
 		return w.handOff(ctx)
 	case workWatch:
-		err = w.writeAndSee(ctx)
+		err = w.writeAndAwaitEvent(ctx)
 	case workRenew:
 		_, err = w.api.Renew(ctx, w.name, w.token, 0)
 	case workWrite:
@@ -75,10 +75,10 @@ func (w *worker) operate(ctx context.Context) (took time.Duration, err error) {
 		_, err = w.api.Get(ctx, w.name)
 	case workAcquireRelease:
 		if w.token == 0 { // else the last release failed, and comes first
-			err = w.take(ctx)
+			err = w.acquire(ctx)
 		}
 		if err == nil {
-			err = w.giveBack(ctx)
+			err = w.release(ctx)
 		}
 	}
 	return time.Since(began), err
@@ -92,12 +92,12 @@ func (w *worker) grant(ctx context.Context, ttl, wait time.Duration) (token uint
 	return g.Token, nil
 }
 
-func (w *worker) take(ctx context.Context) (err error) {
+func (w *worker) acquire(ctx context.Context) (err error) {
 	w.token, err = w.grant(ctx, w.ttl, 0)
 	return err
 }
 
-func (w *worker) giveBack(ctx context.Context) error {
+func (w *worker) release(ctx context.Context) error {
 	_, err := w.api.Release(ctx, w.name, w.token)
 	if err == nil {
 		w.token = 0
@@ -124,10 +124,11 @@ func (w *worker) cleanUp(ctx context.Context) error {
 		return nil
 	}
 	ctx = context.WithoutCancel(ctx)
-	if err := w.giveBack(ctx); err != nil || !slices.Contains([]string{workWrite, workRead, workWatch}, w.work) {
+	// Only these three works write a key. For the others, the release is all.
+	if err := w.release(ctx); err != nil || !slices.Contains([]string{workWrite, workRead, workWatch}, w.work) {
 		return err
 	}
-	if err := w.take(ctx); err != nil {
+	if err := w.acquire(ctx); err != nil {
 		return err
 	}
 	return w.remove(ctx)
@@ -136,5 +137,5 @@ func (w *worker) cleanUp(ctx context.Context) error {
 // remove deletes the key, and gives the lease back.
 func (w *worker) remove(ctx context.Context) error {
 	_, err := w.api.Delete(ctx, w.name, client.Write{Token: w.token})
-	return errors.Join(err, w.giveBack(ctx))
+	return errors.Join(err, w.release(ctx))
 }

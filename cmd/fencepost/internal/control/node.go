@@ -18,9 +18,9 @@ const retryPause = 20 * time.Millisecond
 type Node struct {
 	*cluster.Node
 
-	mu         sync.Mutex         // guards the maps
-	replaced   map[grant]uint64   // the TTLs of holders that are not to learn of their loss, in milliseconds
-	successors map[label][]uint64 // the tokens that each one replaces
+	mu         sync.Mutex               // guards the maps
+	replaced   map[grant]uint64         // the TTLs of holders that are not to learn of their loss, in milliseconds
+	successors map[holderLabel][]uint64 // for each successor, the tokens of the holders that it replaces
 }
 
 type grant struct {
@@ -28,33 +28,35 @@ type grant struct {
 	token uint64
 }
 
-type label struct{ name, holder string }
+// A holderLabel identifies a successor, which has no token yet, by the lease's name and its holder label.
+type holderLabel struct{ name, holder string }
 
 // Wrap puts a node under the control of a test.
 func Wrap(node *cluster.Node) *Node {
-	return &Node{Node: node, replaced: map[grant]uint64{}, successors: map[label][]uint64{}}
+	return &Node{Node: node, replaced: map[grant]uint64{}, successors: map[holderLabel][]uint64{}}
 }
 
-// revoke releases a lease in its holders' name.
-func (n *Node) revoke(ctx context.Context, q request) (answer, error) {
-	_, holders, err := n.holders(ctx, q)
+// revoke releases the lease of the selected holders by force.
+func (n *Node) revoke(ctx context.Context, req request) (answer, error) {
+	_, holders, err := n.holders(ctx, req)
 	if err != nil {
 		return answer{}, err
 	}
 	tokens := tokensOf(holders)
-	return answer{Tokens: tokens}, n.release(ctx, q.Name, tokens)
+	return answer{Tokens: tokens}, n.release(ctx, req.Name, tokens)
 }
 
-// holders returns a lease, and those of its holders that a request means. There is at least one.
-func (n *Node) holders(ctx context.Context, q request) (lease *fsm.Lease, holders []*fsm.Holder, err error) {
+// holders returns the lease req.Name, and its live holders: the one with req.Token, or all if that is 0. It fails if
+// there are none.
+func (n *Node) holders(ctx context.Context, req request) (lease *fsm.Lease, holders []*fsm.Holder, err error) {
 	err = n.read(ctx, func(s *fsm.State) {
 		holders = nil
-		lease, _ = s.Lease(q.Name)
+		lease, _ = s.Lease(req.Name)
 		if lease == nil {
 			return
 		}
 		for _, h := range lease.Holders {
-			if h.ExpiresInMS(s.ClockMS()) > 0 && (q.Token == 0 || q.Token == h.Token) {
+			if h.ExpiresInMS(s.ClockMS()) > 0 && (req.Token == 0 || req.Token == h.Token) {
 				holders = append(holders, h)
 			}
 		}
@@ -62,10 +64,10 @@ func (n *Node) holders(ctx context.Context, q request) (lease *fsm.Lease, holder
 	switch {
 	case err != nil || len(holders) > 0:
 		return lease, holders, err
-	case q.Token != 0:
-		return nil, nil, fmt.Errorf("token %d does not hold lease %q", q.Token, q.Name)
+	case req.Token != 0:
+		return nil, nil, fmt.Errorf("token %d does not hold lease %q", req.Token, req.Name)
 	}
-	return nil, nil, fmt.Errorf("nobody holds lease %q: check its name, and wait until the code under test has acquired it", q.Name)
+	return nil, nil, fmt.Errorf("nobody holds lease %q: check its name, and wait until the code under test has acquired it", req.Name)
 }
 
 func tokensOf(holders []*fsm.Holder) (tokens []uint64) {
@@ -88,9 +90,9 @@ func (n *Node) release(ctx context.Context, name string, tokens []uint64) error 
 	return nil
 }
 
-func (n *Node) read(ctx context.Context, see func(*fsm.State)) error {
+func (n *Node) read(ctx context.Context, visit func(*fsm.State)) error {
 	return retry(ctx, func() error {
-		_, err := n.Read(ctx, false, see)
+		_, err := n.Read(ctx, false, visit) // false: not a stale read
 		return err
 	})
 }

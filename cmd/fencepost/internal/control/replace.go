@@ -20,10 +20,11 @@ const (
 
 // replace begins a replacement. The holders keep the lease until the successor asks for it: see Acquire.
 //
-// The successor takes every slot that the other holders leave. So it has to queue until the former
-// holders are gone, and none of their tokens is its oldest token.
-func (n *Node) replace(ctx context.Context, q request) (answer, error) {
-	lease, holders, err := n.holders(ctx, q)
+// A shared lease has several slots. The successor asks for the slots of the replaced holders, and also for all free
+// ones. Otherwise free slots could give it the lease at once, beside the holders that it should replace. Its grant
+// would then report one of their tokens as the oldest live one, and its writes would not shut them out.
+func (n *Node) replace(ctx context.Context, req request) (answer, error) {
+	lease, holders, err := n.holders(ctx, req)
 	if err != nil {
 		return answer{}, err
 	}
@@ -36,33 +37,39 @@ func (n *Node) replace(ctx context.Context, q request) (answer, error) {
 		return answer{}, fmt.Errorf("at most %d holders can be replaced: start another node", maxReplaced)
 	}
 	for _, h := range holders {
-		n.replaced[grant{q.Name, h.Token}] = h.TTLMS
+		n.replaced[grant{req.Name, h.Token}] = h.TTLMS // for Renew, which reports this TTL
 		next.Take += h.Take
 	}
-	n.successors[label{q.Name, next.Holder}] = tokens
+	n.successors[holderLabel{req.Name, next.Holder}] = tokens // for Acquire, which recognizes the successor by its label
 	return answer{Tokens: tokens, Successor: next}, nil
 }
 
-// Acquire hands the lease over if a successor asks for it. The former holders are released only
-// once the successor is first in the queue, so nobody else gets the lease in between.
-func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
-	next := label{c.Name, c.Holder}
+// Acquire completes a replacement if the acquire comes from a successor, and otherwise just calls the real node. The
+// former holders are released only once the successor is first in the queue, so nobody else gets the lease in
+// between.
+func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
+	next := holderLabel{c.Name, c.Holder}
 	n.mu.Lock()
 	former, isSuccessor := n.successors[next]
 	n.mu.Unlock()
 	if !isSuccessor {
-		return n.Node.Acquire(ctx, received, c)
+		return n.Node.Acquire(ctx, received, c, options)
 	}
 
 	wait, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	handOver := func() {
-		cluster.Queued(ctx)
+	// The real node calls Queued when the acquire has joined the queue. Extend that callback to clear the successor's
+	// way.
+	queued := options.Queued
+	options.Queued = func() {
+		if queued != nil {
+			queued()
+		}
 		if err := n.handOver(ctx, next, former); err != nil {
 			abort(err)
 		}
 	}
-	reply, err := n.Node.AcquireWith(wait, received, c, cluster.AcquireOptions{Queued: handOver})
+	reply, err := n.Node.Acquire(wait, received, c, options)
 	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_OK {
 		err = n.release(ctx, c.Name, former) // it has not queued if other holders made room
 	}
@@ -71,7 +78,7 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 
 // handOver cancels the waiters that are ahead of the successor, and releases the former holders.
 // Clients whose wait is cancelled queue again.
-func (n *Node) handOver(ctx context.Context, next label, former []uint64) error {
+func (n *Node) handOver(ctx context.Context, next holderLabel, former []uint64) error {
 	ahead, err := n.waitersAhead(ctx, next)
 	if err != nil {
 		return err
@@ -88,7 +95,8 @@ func (n *Node) handOver(ctx context.Context, next label, former []uint64) error 
 	return n.release(ctx, next.name, former)
 }
 
-func (n *Node) waitersAhead(ctx context.Context, next label) ([]*fsm.Waiter, error) {
+// waitersAhead returns the waiters that are ahead of the successor in the queue.
+func (n *Node) waitersAhead(ctx context.Context, next holderLabel) ([]*fsm.Waiter, error) {
 	var queue []*fsm.Waiter
 	if err := n.read(ctx, func(s *fsm.State) { queue = s.Waiters(next.name, math.MaxInt) }); err != nil {
 		return nil, err
@@ -101,9 +109,9 @@ func (n *Node) waitersAhead(ctx context.Context, next label) ([]*fsm.Waiter, err
 	return nil, nil // it has the lease already
 }
 
-// Renew tells replaced holders that their leases go on.
-func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal) (cluster.Reply[[]*fsmpb.Outcome], error) {
-	reply, err := n.Node.Renew(ctx, renewals)
+// Renew calls the real node, but reports success for each replaced holder, whatever the real outcome was.
+func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal, options cluster.RenewOptions) (cluster.Reply[[]*fsmpb.Outcome], error) {
+	reply, err := n.Node.Renew(ctx, renewals, options)
 	if err != nil {
 		return reply, err
 	}

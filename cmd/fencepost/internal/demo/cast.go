@@ -144,7 +144,8 @@ func (c *cast) awaitServers(ctx context.Context) error {
 	return nil
 }
 
-func (c *cast) roll() string {
+// describeServers lists the servers' names and pids.
+func (c *cast) describeServers() string {
 	var parts []string
 	for _, s := range c.servers {
 		parts = append(parts, fmt.Sprintf("%s (pid %d)", s.name, s.pid()))
@@ -152,9 +153,9 @@ func (c *cast) roll() string {
 	return strings.Join(parts, ", ")
 }
 
-// lastWords is what servers that have ended by themselves have left, for when the
-// story could not be told to its end.
-func (c *cast) lastWords() error {
+// exitedServerLogs returns the end of the log of each server that has exited, as an error. That helps to explain why
+// the story failed.
+func (c *cast) exitedServerLogs() error {
 	const tail = 800
 	var errs []error
 	for _, s := range c.servers {

@@ -18,8 +18,8 @@ const (
 	demoTTL   = 2 * time.Second // of A, whose lease has to run out
 	demoLease = "report"
 	demoKey   = "report/today"
-	// demoBound is for the whole story, which takes about ten seconds.
-	demoBound = 3 * time.Minute
+	// demoTimeout limits the whole story, which normally takes about ten seconds.
+	demoTimeout = 3 * time.Minute
 	// demoLongTTL is B's. It outlasts the story, so no pause can make B give up its lease.
 	demoLongTTL = 5 * time.Minute
 )
@@ -49,7 +49,7 @@ type demo struct {
 // Run tells the story, and removes all that it has made. It fails if a promise was broken.
 func Run(ctx context.Context, cfg Config) (err error) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeoutCause(ctx, demoBound, fmt.Errorf("it has taken longer than %s; if this machine is busy, try again later", demoBound))
+	ctx, cancel := context.WithTimeoutCause(ctx, demoTimeout, fmt.Errorf("it has taken longer than %s; if this machine is busy, try again later", demoTimeout))
 	defer cancel()
 	cast, err := newCast()
 	if err != nil {
@@ -66,7 +66,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		if ctx.Err() != nil {
 			err = fmt.Errorf("the demo was ended: %w", context.Cause(ctx))
 		}
-		return errors.Join(err, cast.lastWords())
+		return errors.Join(err, cast.exitedServerLogs()) // a server's log may explain the failure
 	}
 	return d.judge(time.Since(began))
 }
@@ -105,14 +105,15 @@ func (d *demo) step(format string, args ...any) {
 	d.line("\n%d. %s", d.steps, text)
 }
 
-// peers tells what other locks would have done at this point: pairs of who and
-// what.
-func (d *demo) peers(pairs ...string) {
+// compareOthers prints what other lock services would have done at this step. Its arguments alternate between a
+// service's name and the text about it.
+func (d *demo) compareOthers(pairs ...string) {
 	for i := 0; i+1 < len(pairs); i += 2 {
 		d.line("     | %-6s  %s", pairs[i], strings.ReplaceAll(pairs[i+1], "\n", "\n     |         "))
 	}
 }
 
-func (d *demo) found(promise string, kept bool, format string, args ...any) {
+// addFinding records whether a promise was kept, with a description of what was checked.
+func (d *demo) addFinding(promise string, kept bool, format string, args ...any) {
 	d.findings = append(d.findings, finding{promise, fmt.Sprintf(format, args...), kept})
 }

@@ -13,8 +13,8 @@ import (
 func TestDemoJudgesBrokenPromises(t *testing.T) {
 	var story, report bytes.Buffer
 	d := &demo{Config: Config{Story: &story, Report: json.NewEncoder(&report).Encode}}
-	d.found("P1", true, "order")
-	d.found("P4", false, "fence")
+	d.addFinding("P1", true, "order")
+	d.addFinding("P4", false, "fence")
 	if err := d.judge(time.Second); exit.Code(err) != exit.Refused {
 		t.Errorf("exit %d with a broken promise: %v", exit.Code(err), err)
 	}

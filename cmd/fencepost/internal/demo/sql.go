@@ -22,35 +22,37 @@ type demoDatabase struct {
 	Place   string        `json:"place"` // a file of SQLite, a database of PostgreSQL
 }
 
-// newDemoDatabase makes the table, and the guard. remove takes all of it away.
-func newDemoDatabase(ctx context.Context, d guard.Dialect, dir string) (b demoDatabase, remove func() error, err error) {
-	b, remove = demoDatabase{d, filepath.Join(dir, "demo.db")}, func() error { return nil }
+// newDemoDatabase creates a database with the SQL guard and the table. Call remove even after an error. It drops a
+// PostgreSQL database; an SQLite file is deleted along with dir.
+func newDemoDatabase(ctx context.Context, d guard.Dialect, dir string) (db demoDatabase, remove func() error, err error) {
+	db, remove = demoDatabase{d, filepath.Join(dir, "demo.db")}, func() error { return nil }
 	text, err := d.Schema()
 	if err != nil {
-		return b, remove, err
+		return db, remove, err
 	}
 	if d == guard.Postgres {
-		b.Place = fmt.Sprintf("fencepost_demo_%d", os.Getpid())
+		db.Place = fmt.Sprintf("fencepost_demo_%d", os.Getpid())
 		server := demoDatabase{Dialect: d} // where people connect by default
-		if _, err := server.run(ctx, "CREATE DATABASE "+b.Place); err != nil {
-			return b, remove, err
+		if _, err := server.run(ctx, "CREATE DATABASE "+db.Place); err != nil {
+			return db, remove, err
 		}
 		remove = func() error {
-			_, err := server.run(context.WithoutCancel(ctx), "DROP DATABASE "+b.Place+" WITH (FORCE)")
+			_, err := server.run(context.WithoutCancel(ctx), "DROP DATABASE "+db.Place+" WITH (FORCE)")
 			return err
 		}
 	}
-	_, err = b.run(ctx, text+"CREATE TABLE "+demoTable+" (text varchar(100)); INSERT INTO "+demoTable+" VALUES ('');")
-	return b, remove, err
+	_, err = db.run(ctx, text+"CREATE TABLE "+demoTable+" (text varchar(100)); INSERT INTO "+demoTable+" VALUES ('');")
+	return db, remove, err
 }
 
-// run has the database's own command line run some SQL. The error is what that printed.
-func (b demoDatabase) run(ctx context.Context, text string) (out string, err error) {
-	cmd := exec.CommandContext(ctx, "sqlite3", "-bail", b.Place)
-	if b.Dialect == guard.Postgres {
+// run executes SQL with sqlite3 or psql, and returns the output. If that fails, the error is what the program printed
+// to stderr.
+func (db demoDatabase) run(ctx context.Context, text string) (out string, err error) {
+	cmd := exec.CommandContext(ctx, "sqlite3", "-bail", db.Place)
+	if db.Dialect == guard.Postgres {
 		cmd = exec.CommandContext(ctx, "psql", "-qtAX", "-v", "ON_ERROR_STOP=1", "-v", "SHOW_CONTEXT=never")
-		if b.Place != "" {
-			cmd.Args = append(cmd.Args, "-d", b.Place)
+		if db.Place != "" {
+			cmd.Args = append(cmd.Args, "-d", db.Place)
 		}
 	}
 	var errs strings.Builder
@@ -62,10 +64,11 @@ func (b demoDatabase) run(ctx context.Context, text string) (out string, err err
 	return strings.TrimSpace(string(got)), err
 }
 
-// transaction is as any program would make it: the guard first.
-func (b demoDatabase) transaction(token uint64, text string) string {
+// transaction returns the SQL of a transaction that stores text in the table. As in any fenced program, it calls the
+// SQL guard first.
+func (db demoDatabase) transaction(token uint64, text string) string {
 	call := "SELECT fencepost_guard('%s', '%s', %d);"
-	if b.Dialect == guard.SQLite {
+	if db.Dialect == guard.SQLite {
 		call = "INSERT INTO fencepost_guard VALUES ('%s', '%s', %d);"
 	}
 	return fmt.Sprintf("BEGIN;\n"+call+"\nUPDATE %[1]s SET text = '%[4]s';\nCOMMIT;", demoTable, demoLease, token, text)
@@ -73,7 +76,7 @@ func (b demoDatabase) transaction(token uint64, text string) string {
 
 // sqlStory is the story of the demo with a database that is not ours.
 func (d *demo) sqlStory(ctx context.Context) (err error) {
-	b, remove, err := newDemoDatabase(ctx, d.Database, d.cast.dir)
+	db, remove, err := newDemoDatabase(ctx, d.Database, d.cast.dir)
 	defer func() { err = errors.Join(err, remove()) }()
 	if err != nil {
 		return fmt.Errorf("prepare the database: %w", err)
@@ -81,7 +84,7 @@ func (d *demo) sqlStory(ctx context.Context) (err error) {
 	if err := d.cast.startServers(ctx); err != nil {
 		return err
 	}
-	d.step("Three servers form a cluster: %s.\nThe data is in a real database: %s, table %q.", d.cast.roll(), d.Database, demoTable)
+	d.step("Three servers form a cluster: %s.\nThe data is in a real database: %s, table %q.", d.cast.describeServers(), d.Database, demoTable)
 	a, err := d.cast.startWorker("A")
 	if err != nil {
 		return err
@@ -90,8 +93,8 @@ func (d *demo) sqlStory(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	draft := b.transaction(first.Token, "first draft, by A")
-	if _, err = a.must(ctx, order{Do: doSQL, Value: draft, Database: &b}); err != nil {
+	draft := db.transaction(first.Token, "first draft, by A")
+	if _, err = a.must(ctx, order{Do: doSQL, Value: draft, Database: &db}); err != nil {
 		return err
 	}
 	d.step("A (pid %d) takes the lease %q, gets token %d, and changes the table. Its\ntransaction begins with a call of the guard:\n\n%s", a.pid(), demoLease, first.Token, indented(draft))
@@ -103,20 +106,21 @@ func (d *demo) sqlStory(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if _, err = w.must(ctx, order{Do: doSQL, Value: b.transaction(second.Token, "report, by B"), Database: &b}); err != nil {
+	if _, err = w.must(ctx, order{Do: doSQL, Value: db.transaction(second.Token, "report, by B"), Database: &db}); err != nil {
 		return err
 	}
 	d.step("A's lease expires. B (pid %d) gets it, with token %d, and changes the table.", w.pid(), second.Token)
-	return d.wakeForSQL(ctx, b, a, first, second)
+	return d.wakeForSQL(ctx, db, a, first, second)
 }
 
-// wakeForSQL has A make its transaction, too late.
-func (d *demo) wakeForSQL(ctx context.Context, b demoDatabase, a *worker, first, second reply) error {
-	late, err := a.wakeWith(ctx, order{Do: doSQL, Value: b.transaction(first.Token, "second draft, by A"), Database: &b})
+// wakeForSQL wakes A, has it send a transaction with its stale token, and checks that the database refuses it. first
+// and second are the replies to A's and B's acquires.
+func (d *demo) wakeForSQL(ctx context.Context, db demoDatabase, a *worker, first, second reply) error {
+	late, err := a.wakeWith(ctx, order{Do: doSQL, Value: db.transaction(first.Token, "second draft, by A"), Database: &db})
 	if err != nil {
 		return err
 	}
-	now, err := b.run(ctx, "SELECT text FROM "+demoTable+";")
+	now, err := db.run(ctx, "SELECT text FROM "+demoTable+";") // now is the table's current text
 	if err != nil {
 		return err
 	}
@@ -125,9 +129,9 @@ func (d *demo) wakeForSQL(ctx context.Context, b demoDatabase, a *worker, first,
 	}
 	answer := cmp.Or(late.Error, "nothing: the change was made")
 	d.step("A wakes (SIGCONT). To A, no time has passed, so it sends its next\ntransaction. The database answers:\n\n%s\n\nThe table still says %q.", indented(answer), now)
-	d.found("P1", second.Token > first.Token, "B's token %d is greater than A's %d", second.Token, first.Token)
-	d.found("P4", strings.Contains(late.Error, "stale_token"), "the database refused A's late UPDATE")
-	d.found("P4", now == "report, by B", "the table is as B left it")
+	d.addFinding("P1", second.Token > first.Token, "B's token %d is greater than A's %d", second.Token, first.Token)
+	d.addFinding("P4", strings.Contains(late.Error, "stale_token"), "the database refused A's late UPDATE")
+	d.addFinding("P4", now == "report, by B", "the table is as B left it")
 	return nil
 }
 

@@ -28,7 +28,7 @@ func (d *demo) story(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.step("Three servers form a cluster: %s. %s leads.", d.cast.roll(), leader.name)
+	d.step("Three servers form a cluster: %s. %s leads.", d.cast.describeServers(), leader.name)
 	a, first, err := d.enterA(ctx)
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func (d *demo) enterA(ctx context.Context) (a *worker, got tenure, err error) {
 		return nil, got, err
 	}
 	d.step("A (pid %d) takes the lease %q, for %s at a time, and is given token %d.\nUnder it A writes %s = \"A's first draft\".", a.pid(), demoLease, demoTTL, got.token, demoKey)
-	d.peers("etcd", "gives a lock a number, too: its revision",
+	d.compareOthers("etcd", "gives a lock a number, too: its revision",
 		"Consul", "the same: the lock's index",
 		"Redis", "gives the lock a random value, which doesn't say who is newer")
 	return a, got, nil
@@ -103,11 +103,11 @@ func (d *demo) stopAAndEnterB(ctx context.Context, a *worker, first tenure) (b *
 		return nil, got, err
 	}
 	d.step("B (pid %d) waits. %s later A's time is up, and B is given token %d, for %.0f minutes.\nB writes %s = \"B's report\".", b.pid(), granted.Sub(stopped).Round(10*time.Millisecond), got.Token, demoLongTTL.Minutes(), demoKey)
-	d.peers("etcd", "also hands the lock on. Every lock service has to: A could be dead",
+	d.compareOthers("etcd", "also hands the lock on. Every lock service has to: A could be dead",
 		"Consul", "does so after a lock-delay of, by default, 15 s, which makes a late\nwrite less likely",
 		"Redis", "also hands it on")
-	d.found("P1", got.Token > first.token, "B's token %d is greater than A's %d", got.Token, first.token)
-	d.found("P7", !granted.Before(first.checked.Add(first.left)), "A's lease was not ended early: A could count on %s, B was granted it after %s", first.left, granted.Sub(first.checked).Round(time.Millisecond))
+	d.addFinding("P1", got.Token > first.token, "B's token %d is greater than A's %d", got.Token, first.token)
+	d.addFinding("P7", !granted.Before(first.checked.Add(first.left)), "A's lease was not ended early: A could count on %s, B was granted it after %s", first.left, granted.Sub(first.checked).Round(time.Millisecond))
 	return b, got, nil
 }
 
@@ -140,17 +140,17 @@ func (d *demo) killLeader(ctx context.Context, c *client.Client, b *worker, seco
 	if acked, err = b.must(ctx, order{Do: doPut, Value: "B's report, second page"}); err != nil {
 		return acked, err
 	}
-	on, err := c.GetLease(ctx, demoLease)
+	lease, err := c.GetLease(ctx, demoLease)
 	if err != nil {
 		return acked, err
 	}
 	d.step("The leader, %s, is killed (kill -9). %s leads %s later. B still holds the\nlease with token %d, and writes its second page.", leader.name, next.name, took, second.Token)
-	d.peers("etcd", "also keeps the lock; its TTL starts anew unless checkpoints are on",
+	d.compareOthers("etcd", "also keeps the lock; its TTL starts anew unless checkpoints are on",
 		"Consul", "also keeps the lock; the session's TTL starts anew",
 		"Redis", "may lose the lock: the replica that takes over may not know it yet,\nand then somebody else gets it while B has it")
-	d.found("P9", after.Version == before.Version && string(after.Value) == string(before.Value), "what B had written was there after the kill")
-	d.found("P8", held.Held && on.Held && on.Token == second.Token, "B's lease, token %d, outlived the leader", second.Token)
-	d.found("P3", len(on.Holders) == 1, "the lease had one holder")
+	d.addFinding("P9", after.Version == before.Version && string(after.Value) == string(before.Value), "what B had written was there after the kill")
+	d.addFinding("P8", held.Held && lease.Held && lease.Token == second.Token, "B's lease, token %d, outlived the leader", second.Token)
+	d.addFinding("P3", len(lease.Holders) == 1, "the lease had one holder")
 	return acked, nil
 }
 
@@ -167,7 +167,7 @@ func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, second
 	if err != nil {
 		return err
 	}
-	now, err := c.Get(ctx, demoKey)
+	stored, err := c.Get(ctx, demoKey)
 	if err != nil {
 		return err
 	}
@@ -175,27 +175,28 @@ func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, second
 	if late.Status == 0 {
 		answer = "nothing: the write was done"
 	}
-	d.step("A wakes (SIGCONT). To A, no time has passed: it has just checked its lease,\nso it sends its write. The cluster answers:\n\n    %s\n\n%s is %q. Only now A hears that its lease is lost.", answer, demoKey, now.Value)
-	d.peers("etcd", "takes A's put, and B's report is gone; unless A made it a transaction\nthat compares its lock's revision, which is easy to forget",
+	d.step("A wakes (SIGCONT). To A, no time has passed: it has just checked its lease,\nso it sends its write. The cluster answers:\n\n    %s\n\n%s is %q. Only now A hears that its lease is lost.", answer, demoKey, stored.Value)
+	d.compareOthers("etcd", "takes A's put, and B's report is gone; unless A made it a transaction\nthat compares its lock's revision, which is easy to forget",
 		"Consul", "takes A's put as well; unless A made it a transaction that checks\nits session",
 		"Redis", "takes A's SET",
 		"all", "for a file, a database, another service: a lock gives out a number at\nbest, and the resource must check it. That is so with fencepost, too;\nits own keys are always checked")
-	d.found("P4", late.Status == 412 && late.Code == string(wire.CodeStaleToken), "A's late write was refused with %s", answer)
-	d.found("P4", string(now.Value) == "B's report, second page" && now.Version == acked.Version, "the key is as B left it")
-	d.found("P5", now.Watermark >= second.Token, "the key's watermark, %d, is not below B's token", now.Watermark)
-	d.found("P7", !held.Held, "A, awake and asked, knew by its own clock that its time was up")
+	d.addFinding("P4", late.Status == 412 && late.Code == string(wire.CodeStaleToken), "A's late write was refused with %s", answer)
+	d.addFinding("P4", string(stored.Value) == "B's report, second page" && stored.Version == acked.Version, "the key is as B left it")
+	d.addFinding("P5", stored.Watermark >= second.Token, "the key's watermark, %d, is not below B's token", stored.Watermark)
+	d.addFinding("P7", !held.Held, "A, awake and asked, knew by its own clock that its time was up")
 	released, err := b.must(ctx, order{Do: doRelease})
 	if err != nil {
 		return err
 	}
-	d.found("P7", released.Released, "B held its lease until it gave it back")
+	d.addFinding("P7", released.Released, "B held its lease until it gave it back")
 	return nil
 }
 
-// leader waits until somebody other than the one named leads.
-func (d *demo) leader(ctx context.Context, c *client.Client, not string) (*node, error) {
+// leader waits until the cluster has a leader whose name is not except, and returns that node. If except is "", any
+// leader will do.
+func (d *demo) leader(ctx context.Context, c *client.Client, except string) (*node, error) {
 	for {
-		if s, err := c.Cluster(ctx); err == nil && s.Leader != "" && s.Leader != not {
+		if s, err := c.Cluster(ctx); err == nil && s.Leader != "" && s.Leader != except {
 			if i := slices.IndexFunc(d.cast.servers, func(n *node) bool { return n.name == s.Leader }); i >= 0 {
 				return d.cast.servers[i], nil
 			}

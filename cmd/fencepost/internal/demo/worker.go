@@ -48,7 +48,7 @@ type reply struct {
 // Work is the process that A and B are: a program that uses the client package as any other
 // would. It carries out the orders from stdin until that ends.
 func Work(ctx context.Context, c *client.Client, name string, stdin io.Reader, stdout io.Writer) error {
-	w := working{client: c, name: name}
+	w := workerState{client: c, name: name}
 	for in, out := json.NewDecoder(stdin), json.NewEncoder(stdout); ; {
 		var o order
 		if err := in.Decode(&o); errors.Is(err, io.EOF) {
@@ -62,14 +62,15 @@ func Work(ctx context.Context, c *client.Client, name string, stdin io.Reader, s
 	}
 }
 
-type working struct {
+// A workerState is what a worker process keeps between orders.
+type workerState struct {
 	client *client.Client
 	name   string
 	lease  *client.Lease
 }
 
-func (w *working) do(ctx context.Context, o order) (r reply) {
-	ctx, cancel := context.WithTimeout(ctx, demoBound)
+func (w *workerState) do(ctx context.Context, o order) (r reply) {
+	ctx, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
 	var err error
 	switch {
@@ -111,10 +112,11 @@ func (w *working) do(ctx context.Context, o order) (r reply) {
 	return r
 }
 
-// acquire tries again if a slow machine delivers the grant after its TTL, until ctx ends.
-func (w *working) acquire(ctx context.Context, ttl time.Duration) (*client.Lease, error) {
+// acquire waits for the lease. If the machine is so slow that the grant arrives after its TTL, it tries again, until
+// ctx is done.
+func (w *workerState) acquire(ctx context.Context, ttl time.Duration) (*client.Lease, error) {
 	for {
-		l, err := w.client.Acquire(ctx, demoLease, client.Holder(w.name), client.TTL(ttl), client.Wait(demoBound))
+		l, err := w.client.Acquire(ctx, demoLease, client.Holder(w.name), client.TTL(ttl), client.Wait(demoTimeout))
 		if !errors.Is(err, client.ErrLost) || ctx.Err() != nil {
 			return l, err
 		}

@@ -15,13 +15,13 @@ import (
 // Printable is a text as a terminal may have it: what would move its cursor, change its
 // title or the like is escaped as in Go. Lines and tabs stay.
 func Printable(s string) string {
-	if strings.IndexFunc(s, escapes) < 0 {
+	if strings.IndexFunc(s, needsEscape) < 0 {
 		return s
 	}
 	var b strings.Builder
 	for len(s) > 0 {
 		r, size := utf8.DecodeRuneInString(s)
-		if escapes(r) {
+		if needsEscape(r) {
 			quoted := strconv.QuoteToASCII(s[:size])
 			b.WriteString(quoted[1 : len(quoted)-1])
 		} else {
@@ -32,9 +32,9 @@ func Printable(s string) string {
 	return b.String()
 }
 
-// escapes says whether a rune is a control character, invisible formatting such as a
-// change of direction, or no character at all.
-func escapes(r rune) bool {
+// needsEscape reports whether r is invalid UTF-8, a control character other than newline and tab, or an invisible
+// formatting character such as a change of text direction.
+func needsEscape(r rune) bool {
 	return r == utf8.RuneError || unicode.In(r, unicode.Cc, unicode.Cf) && r != '\n' && r != '\t'
 }
 
@@ -50,7 +50,7 @@ func Quoted(s string) string {
 		switch {
 		case r == '\'':
 			word = append(word, `'\''`...)
-		case escapes(r):
+		case needsEscape(r):
 			word = append(word, `'"$(printf '`...)
 			for i := range size {
 				word = fmt.Appendf(word, `\%03o`, s[i])

@@ -18,8 +18,8 @@ func Time(stamp string) string {
 	return t.Local().Format(time.DateTime)
 }
 
-// refusals says why a write was refused.
-var refusals = map[string]string{
+// refusalTexts maps the reason code of a refused write to an explanation.
+var refusalTexts = map[string]string{
 	wire.ReasonBelowWatermark: "the key has accepted a newer token",
 	wire.ReasonNewerIssued:    "somebody else has acquired the lease since",
 	wire.ReasonNotOnRecord:    "the lease had ended",
@@ -30,7 +30,7 @@ var refusals = map[string]string{
 }
 
 func whyRefused(e *wire.Event) string {
-	why := cmp.Or(refusals[e.Reason], e.Reason)
+	why := cmp.Or(refusalTexts[e.Reason], e.Reason)
 	if e.Reason == wire.ReasonWrongLease && (e.Lease == "" || e.Lease == e.WriterLease) { // the write named another lease, so the key is not the cause
 		why = "the token is of the wrong lease"
 	}
@@ -46,43 +46,45 @@ func whyRefused(e *wire.Event) string {
 // Describe is what a person wants to know of an event beside what it was about.
 func Describe(e *wire.Event) string {
 	var parts []string
-	say := func(when bool, format string, args ...any) {
-		if when {
+	addIf := func(condition bool, format string, args ...any) {
+		if condition {
 			parts = append(parts, fmt.Sprintf(format, args...))
 		}
 	}
 	switch e.Kind {
 	case wire.EventGranted, wire.EventRenewed:
-		say(true, "to %q, token %d", e.Holder, e.Token)
-		say(e.TTLMS > 0, "for %s", Millis(e.TTLMS))
-		say(e.Slots > 1, "%d of %d slots", e.Take, e.Slots)
-		say(e.PreviousToken > 0, "before: %q, token %d", e.PreviousHolder, e.PreviousToken)
+		addIf(true, "to %q, token %d", e.Holder, e.Token)
+		addIf(e.TTLMS > 0, "for %s", Millis(e.TTLMS))
+		addIf(e.Slots > 1, "%d of %d slots", e.Take, e.Slots)
+		addIf(e.PreviousToken > 0, "before: %q, token %d", e.PreviousHolder, e.PreviousToken)
 	case wire.EventReleased, wire.EventExpired:
-		say(e.Reason != wire.ReasonRestored, "by %q, token %d", e.PreviousHolder, e.PreviousToken)
-		say(e.Reason == wire.ReasonRestored, "no longer blocked for %q, token %d, whose lease a restore had ended", e.PreviousHolder, e.PreviousToken)
-		say(e.GraceMS > 0, "nobody is granted it for %s", Millis(e.GraceMS))
+		// These events name the holder whose lease has ended in PreviousHolder. A lease that a restore has ended
+		// still blocks its name for a while, and with ReasonRestored the event reports the end of that block.
+		addIf(e.Reason != wire.ReasonRestored, "by %q, token %d", e.PreviousHolder, e.PreviousToken)
+		addIf(e.Reason == wire.ReasonRestored, "no longer blocked for %q, token %d, whose lease a restore had ended", e.PreviousHolder, e.PreviousToken)
+		addIf(e.GraceMS > 0, "nobody is granted it for %s", Millis(e.GraceMS))
 	case wire.EventQueued, wire.EventDequeued:
-		say(true, "%q, ticket %d", e.Holder, e.Ticket)
-		say(e.Reason == wire.ReasonRestored, "because of a restore")
+		addIf(true, "%q, ticket %d", e.Holder, e.Ticket)
+		addIf(e.Reason == wire.ReasonRestored, "because of a restore")
 	case wire.EventRestored:
-		say(true, "a backup has replaced all keys, and all leases have ended")
+		addIf(true, "a backup has replaced all keys, and all leases have ended")
 	case wire.EventRefused:
-		say(true, "a write with token %d", e.Token)
-		say(e.Holder != "", "of %q", e.Holder)
-		say(e.WriterLease != "", "of lease %s", e.WriterLease)
-		say(e.Principal != "", "by %s", e.Principal)
-		say(true, "%s", whyRefused(e))
+		addIf(true, "a write with token %d", e.Token)
+		addIf(e.Holder != "", "of %q", e.Holder)
+		addIf(e.WriterLease != "", "of lease %s", e.WriterLease)
+		addIf(e.Principal != "", "by %s", e.Principal)
+		addIf(true, "%s", whyRefused(e))
 	case wire.EventMoved:
-		say(e.Lease != "", "to lease %s", e.Lease)
-		say(e.Lease == "", "open to all leases")
-		say(true, "token %d", e.Token)
+		addIf(e.Lease != "", "to lease %s", e.Lease)
+		addIf(e.Lease == "", "open to all leases")
+		addIf(true, "token %d", e.Token)
 	case wire.EventPut, wire.EventDeleted, wire.EventFenced:
-		say(e.Token > 0, "token %d", e.Token)
-		say(e.Token == 0, "by prefix")
-		say(e.Principal != "", "by %s", e.Principal)
-		say(e.Version > 0, "version %d", e.Version)
+		addIf(e.Token > 0, "token %d", e.Token)
+		addIf(e.Token == 0, "by prefix") // only an admin's deletion by prefix has no token
+		addIf(e.Principal != "", "by %s", e.Principal)
+		addIf(e.Version > 0, "version %d", e.Version)
 	}
-	say(e.QueueLength > 0, "%d waiting", e.QueueLength)
+	addIf(e.QueueLength > 0, "%d waiting", e.QueueLength)
 	if len(parts) == 0 {
 		return ""
 	}

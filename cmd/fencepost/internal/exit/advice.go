@@ -36,46 +36,47 @@ func Explain(w io.Writer, cmd *cobra.Command, err error) {
 
 // Advice says what to do about an error, or nothing.
 func Advice(cmd *cobra.Command, err error) string {
-	var s *statusError
-	var out *client.OutcomeError
-	var e *client.Error
+	var explicit *statusError        // made by UsageError or With
+	var outcome *client.OutcomeError // the call ended without an answer that decides it
+	var refusal *client.Error        // the cluster has answered no
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return "Another program uses this port. Stop it, or choose another port: see '" + cmd.CommandPath() + " --help'."
-	case errors.As(err, &s) && s.mistake:
+	case errors.As(err, &explicit) && explicit.isUsage:
 		return fmt.Sprintf("See '%s --help'.", cmd.CommandPath())
-	case errors.As(err, &out) && out.Unknown:
-		return adviceOnUnknown(cmd, out.Key)
-	case errors.As(err, &out):
-		return adviceOnSilence(out.Last)
-	case errors.As(err, &e):
-		return adviceOn(cmd, e)
+	case errors.As(err, &outcome) && outcome.Unknown: // the change may have been applied
+		return adviceOnUnknown(cmd, outcome.Key)
+	case errors.As(err, &outcome): // it was definitely not applied
+		return adviceOnUnavailable(outcome.Last)
+	case errors.As(err, &refusal):
+		return adviceOnRefusal(cmd, refusal)
 	}
 	return ""
 }
 
-// adviceOnUnknown says how to learn what became of a command. It has to work as printed, so
-// what the command made up by itself (key and holder) is given back to it.
-func adviceOnUnknown(cmd *cobra.Command, key string) string {
+// adviceOnUnknown says how to learn the outcome of a request that may have been applied: by repeating the command
+// with the same idempotency key. The retry must be the same request. But if the user left out --holder or --from, the
+// command has chosen a value itself, and might choose another next time. So the advice includes those values.
+func adviceOnUnknown(cmd *cobra.Command, idempotencyKey string) string {
 	if cmd.Flags().Lookup(KeyFlag) == nil {
 		return "Look at 'fencepost leases' or 'fencepost cluster status', or repeat the same command: it does no harm if it has happened."
 	}
-	again := "--" + KeyFlag + " " + display.Quoted(key)
+	flagsToAdd := "--" + KeyFlag + " " + display.Quoted(idempotencyKey)
 	for _, name := range []string{"holder", "from"} { // what the command has filled in by itself
 		if f := cmd.Flags().Lookup(name); f != nil && !f.Changed && f.Value.String() != "" {
-			again += " --" + name + " " + display.Quoted(f.Value.String())
+			flagsToAdd += " --" + name + " " + display.Quoted(f.Value.String())
 		}
 	}
 	where := ""
 	if cmd.ArgsLenAtDash() >= 0 {
 		where = " before the -- separator"
 	}
-	// The flags come last, on a line of their own: a key with punctuation after it is another key.
-	return "To find out, repeat the same command within ten minutes. It is applied once if you add this" + where + ":\n  " + again
+	// The flags come last, on a line of their own, so that nobody copies punctuation as part of the idempotency key.
+	return "To find out, repeat the same command within ten minutes. It is applied once if you add this" + where + ":\n  " + flagsToAdd
 }
 
-// adviceOnSilence says what to do if nobody answered, and the last attempt failed so.
-func adviceOnSilence(last error) string {
+// adviceOnUnavailable returns the advice for a call that no node has served. last is the error of its last attempt.
+func adviceOnUnavailable(last error) string {
 	var untrusted *tls.CertificateVerificationError
 	var invalid x509.CertificateInvalidError
 	var op *net.OpError
@@ -99,8 +100,8 @@ func adviceOnSilence(last error) string {
 	return "Check that the nodes are running, and that --endpoints has their addresses."
 }
 
-// adviceOn says what to do about a refusal.
-func adviceOn(cmd *cobra.Command, e *client.Error) string {
+// adviceOnRefusal returns the advice for a refusal by the cluster, or "". The first rule that applies wins.
+func adviceOnRefusal(cmd *cobra.Command, e *client.Error) string {
 	for _, rule := range []struct {
 		applies bool
 		advice  string

@@ -48,7 +48,7 @@ func UsageError(err error) error {
 type statusError struct {
 	code    int
 	err     error
-	mistake bool // of the caller
+	isUsage bool // made by UsageError, so the advice points to --help
 }
 
 func (e *statusError) Error() string {
@@ -65,14 +65,14 @@ func With(code int, err error) error { return &statusError{code, err, false} }
 
 // Code is the exit code for the error of a command.
 func Code(err error) int {
-	var s *statusError
-	var e *client.Error
+	var explicit *statusError // the program has chosen the code
+	var refusal *client.Error // the cluster has answered no
 	switch {
 	case err == nil:
 		return Done
-	case errors.As(err, &s):
-		return s.code
-	case errors.As(err, &e) && e.Code == wire.CodeInvalidRequest:
+	case errors.As(err, &explicit):
+		return explicit.code
+	case errors.As(err, &refusal) && refusal.Code == wire.CodeInvalidRequest:
 		return Usage
 	case errors.Is(err, client.ErrUnknown):
 		return Unknown

@@ -95,7 +95,7 @@ func (s *search) add(job Job) error {
 	return nil
 }
 
-func (s *search) noteSkipped(key string) {
+func (s *search) addSkipped(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.skipped) < maxSkipped {
@@ -107,7 +107,7 @@ func (s *search) noteSkipped(key string) {
 func (s *search) list(ctx context.Context, prefix string, candidates chan<- Job) error {
 	for page := (client.Page{Prefix: prefix, Limit: pageKeys}); ; {
 		var next string
-		keys, err := paced(ctx, func() (keys []*client.Key, err error) {
+		keys, err := retryRateLimited(ctx, func() (keys []*client.Key, err error) {
 			keys, next, err = s.client.List(ctx, page, false)
 			return keys, err
 		})
@@ -133,19 +133,19 @@ func (s *search) list(ctx context.Context, prefix string, candidates chan<- Job)
 func (s *search) read(ctx context.Context, job Job) error {
 	mayReadLease := slices.ContainsFunc(s.readable, func(prefix string) bool { return strings.HasPrefix(job.Lease, prefix) })
 	var lease *wire.Lease
-	var leaseAfter uint64 // the version of the record that was read before the lease
+	var versionBeforeLease uint64 // the version of the record that was read before the lease
 	for range maxRereads {
-		key, err := paced(ctx, func() (*client.Key, error) { return s.client.Get(ctx, job.Key) })
+		key, err := retryRateLimited(ctx, func() (*client.Key, error) { return s.client.Get(ctx, job.Key) })
 		if err != nil {
 			return unlessNotFound(err)
 		}
-		if key.Version != leaseAfter {
+		if key.Version != versionBeforeLease {
 			lease = nil
 		}
 		var ok bool
 		job.Verdict, ok = lastruns.Judge(key.Value, lease)
 		if !ok {
-			s.noteSkipped(job.Key)
+			s.addSkipped(job.Key)
 			return nil
 		}
 		if lease != nil || !job.MayBeRunning() || !mayReadLease {
@@ -159,14 +159,14 @@ func (s *search) read(ctx context.Context, job Job) error {
 			job.Verdict = verdict
 			break
 		}
-		leaseAfter = key.Version
+		versionBeforeLease = key.Version
 	}
 	return s.add(job)
 }
 
 // lease returns a lease without holders if the cluster has forgotten it.
 func (s *search) lease(ctx context.Context, name string) (*wire.Lease, error) {
-	lease, err := paced(ctx, func() (*wire.Lease, error) { return s.client.GetLease(ctx, name) })
+	lease, err := retryRateLimited(ctx, func() (*wire.Lease, error) { return s.client.GetLease(ctx, name) })
 	if errors.Is(err, client.ErrNotFound) {
 		return &wire.Lease{Name: name}, nil
 	}
@@ -180,8 +180,9 @@ func unlessNotFound(err error) error {
 	return err
 }
 
-// paced repeats a read that exceeds --max-client-rate, which a search of many jobs does by itself.
-func paced[T any](ctx context.Context, read func() (T, error)) (T, error) {
+// retryRateLimited calls read, and retries while the node answers 429. A search of many jobs can exceed
+// --max-client-rate on its own.
+func retryRateLimited[T any](ctx context.Context, read func() (T, error)) (T, error) {
 	for {
 		result, err := read()
 		if refusal, ok := errors.AsType[*client.Error](err); !ok || refusal.Status != http.StatusTooManyRequests {

@@ -27,12 +27,12 @@ func PrintTable(to io.Writer, jobs []Job, now time.Time) error {
 		}
 		var late string
 		if by, ok := j.Late(now); ok {
-			late = "late by " + span(by)
+			late = "late by " + formatDuration(by)
 			rows[0][len(rows[0])-1] = "LATE"
 		}
 		rows = append(rows, []string{
 			j.Title(), string(j.State), display.InCell(j.Last.Holder), fmt.Sprint(j.Last.Token), withAge(j.Last.Started, now), success,
-			duration(&j, now), display.InCell(cmp.Or(j.Result, "-")), late,
+			durationCell(&j, now), display.InCell(cmp.Or(j.Result, "-")), late,
 		})
 	}
 	return printTrimmed(to, rows)
@@ -55,14 +55,15 @@ func withAge(t, now time.Time) string {
 	if t.IsZero() {
 		return "never"
 	}
-	age := span(now.Sub(t)) + " ago"
+	age := formatDuration(now.Sub(t)) + " ago"
 	if t.Sub(now) >= time.Second {
-		age = span(t.Sub(now)) + " in the future"
+		age = formatDuration(t.Sub(now)) + " in the future"
 	}
 	return fmt.Sprintf("%s (%s)", t.In(now.Location()).Format("2006-01-02 15:04 MST"), age)
 }
 
-func span(d time.Duration) string {
+// formatDuration formats d briefly, rounded down, as in 45s, 3h20m or 5d2h.
+func formatDuration(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d < time.Minute:
@@ -75,13 +76,13 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
 }
 
-// duration words how long a job's command has taken, or has been running.
-func duration(j *Job, now time.Time) string {
+// durationCell formats how long a job's command took, or has been running.
+func durationCell(j *Job, now time.Time) string {
 	d, known := j.Duration(now)
 	if !known {
 		return "-"
 	}
-	text := span(d)
+	text := formatDuration(d)
 	if d < 10*time.Second {
 		text = fmt.Sprintf("%.1fs", d.Truncate(time.Second/10).Seconds())
 	}
@@ -131,10 +132,10 @@ func Documents(jobs []Job, now time.Time) []Document {
 	for _, j := range jobs {
 		d := Document{
 			Lease: j.Lease, Job: j.Name, Key: j.Key, State: j.State, Holder: j.Last.Holder, Token: j.Last.Token, AtMostOnce: j.Last.State == "started",
-			Started: stamp(j.Last.Started), StartedAge: now.Unix() - j.Last.Started.Unix(), LastSuccess: stamp(j.Counted),
-			For: j.For(), Began: stamp(j.Details.Began), Ended: stamp(j.Details.Ended),
+			Started: formatTime(j.Last.Started), StartedAge: now.Unix() - j.Last.Started.Unix(), LastSuccess: formatTime(j.Counted),
+			For: j.For(), Began: formatTime(j.Details.Began), Ended: formatTime(j.Details.Ended),
 			ExitCode: j.Details.ExitCode, Signal: j.Details.Signal, NotStarted: j.Details.NotStarted, Damaged: j.Damaged,
-			LateAt: stamp(j.LateAt),
+			LateAt: formatTime(j.LateAt),
 		}
 		if !j.Counted.IsZero() {
 			d.SuccessAge = new(now.Unix() - j.Counted.Unix())
@@ -147,8 +148,8 @@ func Documents(jobs []Job, now time.Time) []Document {
 	return documents
 }
 
-// stamp returns "" for the zero time.
-func stamp(t time.Time) string {
+// formatTime formats t as RFC 3339 in UTC. It returns "" for the zero time.
+func formatTime(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}

@@ -39,7 +39,7 @@ func Read(ctx context.Context, c *client.Client, lease *wire.Lease, readable []s
 			if !ok || owner != lease.Name {
 				return
 			}
-			if run, ok := lastIn(key, lease); ok {
+			if run, ok := lastRunIn(key, lease); ok {
 				run.Job = job
 				runs = append(runs, run)
 			}
@@ -51,11 +51,12 @@ func Read(ctx context.Context, c *client.Client, lease *wire.Lease, readable []s
 	return runs, nil
 }
 
-func eachKey(ctx context.Context, c *client.Client, prefix string, see func(*client.Key)) error {
+// eachKey calls visit for each key under prefix, with its value. It fails if there are more than maxKeys.
+func eachKey(ctx context.Context, c *client.Client, prefix string, visit func(*client.Key)) error {
 	for page := (client.Page{Prefix: prefix, Limit: maxKeys}); page.Limit > 0; {
 		keys, next, err := c.List(ctx, page, true)
 		for _, key := range keys {
-			see(key)
+			visit(key)
 		}
 		if err != nil || next == "" {
 			return err
@@ -66,8 +67,8 @@ func eachKey(ctx context.Context, c *client.Client, prefix string, see func(*cli
 	return fmt.Errorf("more than %d keys begin with %s", maxKeys, prefix)
 }
 
-// lastIn returns false if the key is no record of runs.
-func lastIn(key *client.Key, lease *wire.Lease) (Run, bool) {
+// lastRunIn returns the last run in a job's record. It returns false if the key holds no such record.
+func lastRunIn(key *client.Key, lease *wire.Lease) (Run, bool) {
 	v, ok := Judge(key.Value, lease)
 	if !ok {
 		return Run{}, false

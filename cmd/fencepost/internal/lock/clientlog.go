@@ -28,9 +28,11 @@ func (h clientLog) Handle(ctx context.Context, r slog.Record) error {
 	for a := range r.Attrs {
 		attrs[a.Key] = a.Value.String()
 	}
-	// TellWaiting names an outage that is there from the start. A route is only lost after it has worked.
-	isNews := time.Since(h.began) > 3*tellAfter || attrs["status"] == "404"
-	if attrs["cause"] != "" && isNews {
+	// Skip an outage in the first three seconds (reportWaitAfter is one second), because lock's message about its wait
+	// for the lease already reports that outage. Always print a 404: the client logs it only if it has reached the
+	// cluster before.
+	worthPrinting := time.Since(h.began) > 3*reportWaitAfter || attrs["status"] == "404"
+	if attrs["cause"] != "" && worthPrinting {
 		say(h.w, "warning: %s: %s", r.Message, display.Printable(attrs["cause"]))
 	}
 	return h.Handler.Handle(ctx, r)

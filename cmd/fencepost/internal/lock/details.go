@@ -22,8 +22,8 @@ func (k *lock) now() time.Time {
 	return time.Now()
 }
 
-// ending describes a command that has ended.
-func ending(began, ended time.Time, status syscall.WaitStatus) rundetails.Details {
+// detailsOfExit returns the details of a command that has exited or was killed by a signal.
+func detailsOfExit(began, ended time.Time, status syscall.WaitStatus) rundetails.Details {
 	d := rundetails.Details{Began: recordTime(began), Ended: recordTime(ended)}
 	if status.Signaled() {
 		d.Signal = int(status.Signal())

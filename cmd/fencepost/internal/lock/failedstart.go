@@ -96,7 +96,7 @@ func (k *lock) recordFailedStart(ctx context.Context, l *client.Lease, reason st
 
 // acquireAndRecord takes the lease only if that is free, and only for a moment.
 func (f *failedStart) acquireAndRecord(ctx context.Context, reason string) {
-	if !f.isNews(ctx) {
+	if !f.shouldRecord(ctx) {
 		return
 	}
 	if f.claim.Wait < shortWait {
@@ -105,7 +105,7 @@ func (f *failedStart) acquireAndRecord(ctx context.Context, reason string) {
 		case <-ctx.Done():
 			return
 		}
-		if !f.isNews(ctx) {
+		if !f.shouldRecord(ctx) {
 			return
 		}
 	}
@@ -125,15 +125,16 @@ func (f *failedStart) acquireAndRecord(ctx context.Context, reason string) {
 func (f *failedStart) record(ctx context.Context, l *client.Lease, reason string) {
 	ctx, cancel := context.WithTimeout(ctx, f.limits.step)
 	defer cancel()
-	if !f.isNews(ctx) {
+	if !f.shouldRecord(ctx) {
 		return
 	}
 	rundetails.Of(f.turn).Details = rundetails.Details{NotStarted: reason}
 	_, _, _ = f.turn.Begin(ctx, l)
 }
 
-// isNews reports whether the job is due, and our attempt would hide no run that says more.
-func (f *failedStart) isNews(ctx context.Context) bool {
+// shouldRecord reads the job's record. It reports whether the job is due, and our failed start would not hide a more
+// informative run.
+func (f *failedStart) shouldRecord(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, f.limits.step)
 	defer cancel()
 	ours, due, err := f.turn.Check(ctx)

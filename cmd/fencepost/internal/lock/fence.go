@@ -26,7 +26,7 @@ func (k *lock) acquireFenced(ctx context.Context, c *client.Client) (*client.Lea
 	}
 	err = k.beforeStart(l.Context(), l, func(ctx context.Context) error { return k.Fence.Raise(ctx, l.Token()) })
 	if err != nil {
-		k.release(l, releaseBound)
+		k.release(l, releaseTimeout)
 		return nil, err
 	}
 	return l, nil
@@ -36,8 +36,9 @@ func (k *lock) acquireFenced(ctx context.Context, c *client.Client) (*client.Lea
 func (k *lock) beforeStart(ctx context.Context, l *client.Lease, step func(context.Context) error) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if ended := k.untilSignal(cancel, func() { err = step(ctx) }); ended != nil {
-		err = fmt.Errorf("%s while waiting for the database", ended)
+	// untilSignal runs the function. If such a signal arrives meanwhile, it calls cancel, and returns the signal.
+	if interruptedBy := k.untilSignal(cancel, func() { err = step(ctx) }); interruptedBy != nil {
+		err = fmt.Errorf("%s while waiting for the database", interruptedBy)
 	} else if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	} else if err != nil {
@@ -54,9 +55,9 @@ func (k *lock) recheckFence() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var err error
-	ended := k.untilSignal(cancel, func() { err = k.Fence.Recheck(ctx) })
+	interruptedBy := k.untilSignal(cancel, func() { err = k.Fence.Recheck(ctx) })
 	switch {
-	case ended != nil:
+	case interruptedBy != nil: // the user wants lock to exit, so print nothing
 	case errors.Is(err, pgfence.ErrPasswordRejected):
 		say(k.progress(), "could not check the fence again after the command: %v", err)
 	case err != nil:

@@ -186,8 +186,8 @@ func sendSignal(pid int, s syscall.Signal) error {
 	return nil
 }
 
-// stuck says that some descendant is stopped although the command itself is not.
-func (g *group) stuck() bool {
+// hasStoppedDescendant reports whether some descendant is stopped although the command itself is not.
+func (g *group) hasStoppedDescendant() bool {
 	found := false
 	for _, p := range g.tree.descendants() {
 		if p.stopped && p.pid == g.id {
@@ -207,7 +207,7 @@ func (g *group) empty() bool {
 		return false
 	}
 	if g.watcher.isRunning() {
-		if g.tree.hasJobBesideWatcher() {
+		if g.tree.jobHasProcesses() {
 			return false
 		}
 		g.watcher.dismiss()

@@ -64,7 +64,7 @@ func TestAfterASleepTheJobGetsTermBeforeKill(t *testing.T) {
 				lease.leave(54 * time.Second)
 				job := &group{exited: make(chan syscall.WaitStatus)}
 				sent := make(map[syscall.Signal]time.Time)
-				h := &holding{lease: lease, group: job, killAfter: 3 * time.Second, ask: 3 * time.Second, messages: io.Discard}
+				h := &holding{lease: lease, group: job, killAfter: 3 * time.Second, termLead: 3 * time.Second, messages: io.Discard}
 				h.send = func(s syscall.Signal) error {
 					if sent[s].IsZero() {
 						sent[s] = time.Now()
@@ -113,7 +113,7 @@ func TestASleepEndsTheTimeThatAShellsChildrenHaveAfterTerm(t *testing.T) {
 
 		err := h.finish(false)
 
-		if late := time.Since(woke); err != nil || late < 0 || late > lookEvery {
+		if late := time.Since(woke); err != nil || late < 0 || late > deadlinePoll {
 			t.Errorf("the job ended %s after waking, with %v", late, err)
 		}
 	})

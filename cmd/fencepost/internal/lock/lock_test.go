@@ -53,7 +53,7 @@ func TestTheJobIsAllDescendantsButTheInheritedOnes(t *testing.T) {
 	}
 	all := []processInfo{process(10, 1, 5, "fencepost"), process(11, 10, 5, "tee"), process(12, 1, 5, "stranger")}
 	tree := &processTree{self: 10, list: func() []processInfo { return all }}
-	tree.noteInherited()
+	tree.recordInherited()
 	if !tree.onlyInherited() {
 		t.Errorf("before the job has started, it has %v", tree.descendants())
 	}

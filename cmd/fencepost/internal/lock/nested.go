@@ -36,8 +36,8 @@ func WarnIfNested(ctx context.Context, w io.Writer, c *client.Client, name strin
 	if claim.Wait == 0 || !slices.ContainsFunc(entries, sameName) {
 		return
 	}
-	// The variables can outlive their lease, or be those of another cluster.
-	ctx, cancel := context.WithTimeout(ctx, 5*tellAfter)
+	// Confirm with the cluster: the variables can outlive their lease, or belong to another cluster.
+	ctx, cancel := context.WithTimeout(ctx, 5*reportWaitAfter) // five seconds
 	defer cancel()
 	lease, err := c.GetLease(ctx, name)
 	// Without permission to read the lease, assume that the enclosing lock has taken as many slots as this claim.

@@ -77,9 +77,9 @@ func TestANoteThatHangsDelaysTheReleaseByASecond(t *testing.T) {
 		must(err)
 
 		ended := time.Now()
-		k.describe(ending(ended, ended, 0))
+		k.describe(detailsOfExit(ended, ended, 0))
 		k.noteDetails()
-		k.release(l, releaseBound)
+		k.release(l, releaseTimeout)
 		held, _ := node.cluster.Held()
 		if took := time.Since(ended); !node.hung.Load() || took != time.Second || held != 0 || stderr.text.Len() > 0 {
 			t.Errorf("hung: %t; after %s, %d leases are held, and it said %q", node.hung.Load(), took, held, &stderr.text)

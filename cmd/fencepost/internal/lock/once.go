@@ -18,7 +18,7 @@ import (
 
 const (
 	checkAgainAfter = time.Second
-	tellAgainAfter  = 5 * time.Minute
+	warnAgainAfter  = 5 * time.Minute // the least time between warnings that those attempts fail
 )
 
 // runOnce runs the command unless another run counts.
@@ -47,10 +47,10 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 	defer cancel()
 	run, due, err := k.begin(bounded, l)
 	if err != nil || !due {
-		k.release(l, releaseBound)
+		k.release(l, releaseTimeout)
 		return k.notRun(run, err)
 	}
-	k.tellBoundary(run)
+	k.reportPeriodBoundary(run)
 	k.period = subjectOf(run)
 	return k.hold(l, func() error { return k.record(ctx, turn, l) })
 }
@@ -61,15 +61,15 @@ func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTur
 	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
 	defer cancel()
 	defer tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)()
-	var told time.Time
+	var warnedAt time.Time
 	for {
 		run, due, err := turn.Check(bounded)
 		// Without a deadline, one call ends with the client's patience.
 		if k.Wait != client.Forever || !errors.Is(err, client.ErrUnavailable) || ctx.Err() != nil {
 			return run, due, err
 		}
-		if time.Since(told) >= tellAgainAfter {
-			told = time.Now()
+		if time.Since(warnedAt) >= warnAgainAfter {
+			warnedAt = time.Now()
 			say(k.Stderr, "warning: can't read the earlier runs, still trying: %s", display.Printable(lastFailure(err).Error()))
 		}
 		// A document that can't be used ends a call at once.
@@ -103,8 +103,8 @@ func (k *lock) job() string {
 	return fmt.Sprintf("job %s of %s", k.Once.Name, k.Name)
 }
 
-// tellFailure prints a line if the command has failed. Cron mails output, and ignores the exit code.
-func (k *lock) tellFailure(status syscall.WaitStatus) {
+// reportFailure prints a line if the command has failed, because cron mails output but ignores the exit code.
+func (k *lock) reportFailure(status syscall.WaitStatus) {
 	switch job := display.Printable(k.job()); {
 	case status.Signaled():
 		say(k.Stderr, "%s failed: the command was ended by signal %d (%s)", job, status.Signal(), status.Signal())
@@ -128,7 +128,7 @@ func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Leas
 	}
 	extension, endExtension := context.WithCancel(l.Context())
 	defer endExtension()
-	bounded, cancel := k.recordBound(extension)
+	bounded, cancel := k.recordContext(extension)
 	defer cancel()
 	var err error
 	k.untilSignal(endExtension, func() { _, err = turn.Record(bounded) })
@@ -138,8 +138,9 @@ func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Leas
 	return nil
 }
 
-// recordBound returns a context that lasts for the timeout. If that is the default, it then lasts as long as extension.
-func (k *lock) recordBound(extension context.Context) (context.Context, context.CancelFunc) {
+// recordContext returns the context for recording a success. If the user has set k.Timeout, the context is done after
+// that time. Otherwise it is done once k.Timeout has passed and extension is done too.
+func (k *lock) recordContext(extension context.Context) (context.Context, context.CancelFunc) {
 	if k.TimeoutGiven {
 		return context.WithTimeout(context.Background(), k.Timeout)
 	}
@@ -158,8 +159,9 @@ func (k *lock) recordBound(extension context.Context) (context.Context, context.
 
 func subjectOf(run client.OnceRun) string { return cmp.Or(run.Value, run.Period.Format(time.RFC3339)) }
 
-// tellBoundary points out a run whose period is not the obvious one.
-func (k *lock) tellBoundary(run client.OnceRun) {
+// reportPeriodBoundary tells the user if a run counts for a period that has not begun yet. It also warns if daylight
+// saving time would move the run into another period.
+func (k *lock) reportPeriodBoundary(run client.OnceRun) {
 	if early := run.Period.Sub(run.Started); early > 0 {
 		say(k.progress(), "this run is %s early, and counts for the period from %s", early.Round(time.Millisecond), subjectOf(run))
 	}
@@ -172,10 +174,11 @@ func (k *lock) tellBoundary(run client.OnceRun) {
 // under one of the offsets that the zone has within a year.
 func changesPeriod(run client.OnceRun, length time.Duration, zone *time.Location) bool {
 	_, offset := run.Started.In(zone).Zone()
-	into := max(0, run.Started.Sub(run.Period))
+	sincePeriodStart := max(0, run.Started.Sub(run.Period))
 	for week := range 53 {
 		_, other := run.Started.AddDate(0, 0, 7*week).In(zone).Zone()
-		if moved := into + time.Duration(offset-other)*time.Second; moved < 0 || moved >= length {
+		// moved is how long after the period's start the run would begin under the other offset.
+		if moved := sincePeriodStart + time.Duration(offset-other)*time.Second; moved < 0 || moved >= length {
 			return true
 		}
 	}

@@ -87,7 +87,7 @@ func TestARecordGetsAtLeastTheTimeout(t *testing.T) {
 			extension, end := context.WithTimeout(t.Context(), tt.extension)
 			defer end()
 			began := time.Now()
-			bounded, cancel := k.recordBound(extension)
+			bounded, cancel := k.recordContext(extension)
 			defer cancel()
 			<-bounded.Done()
 			if got := time.Since(began); got != tt.want {

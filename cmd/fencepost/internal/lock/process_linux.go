@@ -27,7 +27,7 @@ func adoptOrphans() *processTree {
 	}
 	t := &processTree{self: os.Getpid(), list: listProcesses, children: listChildren}
 	if hasChildren() { // a listing takes long on a big machine
-		t.noteInherited()
+		t.recordInherited()
 	}
 	return t
 }

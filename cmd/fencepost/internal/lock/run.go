@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	// releaseBound is how long a release may take after the command has ended;
-	// lostReleaseBound likewise when the lease could not be renewed either.
-	releaseBound     = 5 * time.Second
-	lostReleaseBound = time.Second
+	// releaseTimeout limits how long lock tries to release its lease.
+	releaseTimeout = 5 * time.Second
+	// lostReleaseTimeout replaces releaseTimeout if the lease was lost or could not be renewed.
+	lostReleaseTimeout = time.Second
 )
 
 // A lock is one run of a command.
@@ -54,8 +54,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		}
 		return err
 	}
-	// A standby may start before its cluster does.
-	hooks := client.WithHooks(client.Hooks{Renewed: k.noteRenewal})
+	// There is no connect timeout, because a standby machine may start before the cluster does.
+	hooks := client.WithHooks(client.Hooks{Renewed: k.reportRenewal})
 	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(newClientLog(k.Stderr)), hooks)
 	if err != nil {
 		return err
@@ -72,7 +72,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	return k.hold(l, nil)
 }
 
-func (k *lock) noteRenewal(*client.Lease) {
+// reportRenewal tells the watcher that the lease's deadline has moved. It never blocks.
+func (k *lock) reportRenewal(*client.Lease) {
 	select {
 	case k.renewed <- struct{}{}:
 	default:
@@ -88,16 +89,19 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 	defer endWait()
 	var l *client.Lease
 	var err error
-	began, told := time.Now(), tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
-	ended := k.untilSignal(cancel, func() {
+	// tellWaiting prints in the background why the wait takes long. stopReporting stops that, and reports whether
+	// anything was printed.
+	began, stopReporting := time.Now(), tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
+	// untilSignal runs the function. If a signal asks lock to exit meanwhile, it calls cancel, and returns the signal.
+	interruptedBy := k.untilSignal(cancel, func() {
 		l, err = c.Acquire(bounded, k.Name, k.Options()...)
 		if heldForNote(err) {
-			told() // the wait is over
+			stopReporting() // the regular wait is over
 			l, err = k.acquireAfterNote(acquiring, c, err)
 		}
 	})
-	if ended == nil && ctx.Err() == nil {
-		if told() && err == nil {
+	if interruptedBy == nil && ctx.Err() == nil {
+		if stopReporting() && err == nil {
 			say(k.progress(), "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
 		}
 		if errors.Is(err, client.ErrHeld) {
@@ -105,14 +109,15 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 		}
 		return l, NotStarted("not acquired", err)
 	}
-	told()
+	// The wait was interrupted. If the lease was granted at the same moment, release it.
+	stopReporting()
 	if l != nil {
-		k.release(l, releaseBound)
+		k.release(l, releaseTimeout)
 	}
-	if ended == nil {
+	if interruptedBy == nil {
 		return nil, exit.With(ExitNotAcquired, fmt.Errorf("lease %s not acquired: %w", k.Name, context.Cause(ctx)))
 	}
-	return nil, exit.With(ExitNotAcquired, fmt.Errorf("lease %s not acquired: %s while waiting for it", k.Name, ended))
+	return nil, exit.With(ExitNotAcquired, fmt.Errorf("lease %s not acquired: %s while waiting for it", k.Name, interruptedBy))
 }
 
 // conflict is the result if somebody else holds the lease. With exit code 0, that is no failure.
@@ -159,20 +164,24 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 		err = cannotRun(err)
 		k.describe(rundetails.Details{NotStarted: reasonOf(err)})
 		k.noteDetails()
-		k.release(l, releaseBound)
+		k.release(l, releaseTimeout)
 		return err
 	}
-	h := &holding{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, ask: min(k.KillAfter, k.TTL/LossParts)}
+	// A holding supervises the running job. If renewals fail, it sends TERM shortly before the lease's deadline (by
+	// termLead), and KILL at the deadline.
+	h := &holding{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, termLead: min(k.KillAfter, k.TTL/LossParts)}
 	h.messages = k.Stderr
 	status, lost := h.run()
-	k.describe(ending(began, k.now(), status))
-	left := h.finish(status.Exited() && lost == nil)
+	k.describe(detailsOfExit(began, k.now(), status))
+	// Stop the processes that the command left behind. If the command exited of its own accord, they first get a moment
+	// to exit too.
+	leftoverErr := h.finish(status.Exited() && lost == nil)
 	w.dismiss()
 	g.terminal.takeBack(status)
 	result := exitOf(status)
 	recording := record != nil && result == nil && lost == nil
 	if lost == nil {
-		lost = h.lostNow()
+		lost = h.leaseLoss() // the lease may have been lost without h.run noticing
 	}
 	if lost == nil && status.Signaled() && w.hasFired() { // the answer to a renewal was waiting for us
 		lost = fmt.Errorf("lease %s (token %d) ran out while lock was stopped, so the job got KILL", k.Name, l.Token())
@@ -183,12 +192,12 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 		k.noteDetails()
 	}
 	switch {
-	case left != nil:
-		say(k.Stderr, "lease %s is not released: %v", k.Name, left)
+	case leftoverErr != nil:
+		say(k.Stderr, "lease %s is not released: %v", k.Name, leftoverErr)
 	case lost != nil:
-		k.release(l, lostReleaseBound)
+		k.release(l, lostReleaseTimeout)
 	default:
-		k.release(l, releaseBound)
+		k.release(l, releaseTimeout)
 	}
 	k.recheckFence()
 	// A record that the cluster takes shows that nobody else has had the lease.
@@ -196,14 +205,14 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 		return exit.With(ExitLost, lost)
 	}
 	if k.RunsOnce() {
-		k.tellFailure(status)
+		k.reportFailure(status)
 	}
 	k.dieOfInterrupt(status)
 	return result
 }
 
-func (k *lock) release(l *client.Lease, bound time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), bound)
+func (k *lock) release(l *client.Lease, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if err := l.Release(ctx); err != nil {
 		say(k.Stderr, "could not release lease %s, so it expires within %s: %v", k.Name, l.TTL(), err)

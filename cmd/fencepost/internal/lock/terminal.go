@@ -43,15 +43,15 @@ func openControllingTerminal() *terminal {
 	return &terminal{fd: fd, own: syscall.Getpgrp(), waiting: map[int]bool{}, resuming: map[int]int{}}
 }
 
-// front is the group in the foreground; 0 after a hangup. t must not be nil.
-func (t *terminal) front() int {
+// foreground returns the process group that is in the foreground, or 0 after a hangup.
+func (t *terminal) foreground() int {
 	group, _ := unix.IoctlGetInt(t.fd, unix.TIOCGPGRP)
 	return group
 }
 
 // offer has the command start in the foreground, unless a pager or a calling script may need it.
 func (t *terminal) offer(attr *syscall.SysProcAttr) {
-	if t == nil || t.front() != t.own {
+	if t == nil || t.foreground() != t.own {
 		return
 	}
 	alone := t.own == os.Getpid() && !slices.ContainsFunc([]*os.File{os.Stdin, os.Stdout, os.Stderr}, isPipe)
@@ -82,8 +82,9 @@ func (t *terminal) poll() {
 			t.resuming[group]--
 			syscall.Kill(-group, syscall.SIGCONT)
 		}
-		// While the shell has the terminal, it is not ours to give.
-		if front := t.front(); t.waiting[group] && (front == t.own || front == t.job) {
+		// Switch only between our two groups. While another has the terminal, such as the shell's, we must not take
+		// it.
+		if foreground := t.foreground(); t.waiting[group] && (foreground == t.own || foreground == t.job) {
 			t.waiting[group] = false
 			setTerminalGroup(t.fd, group)
 			syscall.Kill(-group, syscall.SIGCONT)
@@ -99,8 +100,10 @@ func (t *terminal) takeBack(s syscall.WaitStatus) {
 		return
 	}
 	signal.Ignore(syscall.SIGTTOU) // our last messages may come from the background
-	front := t.front()
-	if front <= 0 || front != t.job && syscall.Kill(-front, 0) != syscall.ESRCH {
+	foreground := t.foreground()
+	// Do nothing after a hangup. Also leave the terminal to a group other than the job's, as long as that group exists
+	// (signal 0 tests that).
+	if foreground <= 0 || foreground != t.job && syscall.Kill(-foreground, 0) != syscall.ESRCH {
 		return
 	}
 	setTerminalGroup(t.fd, t.own)

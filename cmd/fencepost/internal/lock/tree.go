@@ -36,8 +36,8 @@ type descendant struct {
 	supervised bool // it runs under a nested lock, which forwards signals to it
 }
 
-// noteInherited is for before the job starts.
-func (t *processTree) noteInherited() {
+// recordInherited remembers our current descendants as not being part of the job. Call it before the job starts.
+func (t *processTree) recordInherited() {
 	t.inherited = map[processID]bool{}
 	for _, p := range t.descendants() {
 		t.inherited[p.processID] = true
@@ -77,9 +77,9 @@ func (t *processTree) onlyInherited() bool {
 	return t == nil || len(t.inherited) > 0 && len(t.descendants()) == 0
 }
 
-// hasJobBesideWatcher says whether the job has a process left, while the watcher is our child, too.
-// It is polled between TERM and KILL, so it avoids a listing of all processes, which would delay the KILL.
-func (t *processTree) hasJobBesideWatcher() bool {
+// jobHasProcesses reports whether the job has a process left. Call it while the watcher is still our child. It is
+// polled between TERM and KILL, so where possible it avoids listing all processes, which would delay the KILL.
+func (t *processTree) jobHasProcesses() bool {
 	children := t.children(t.self)
 	if len(t.inherited) == 0 && slices.Contains(children, t.watcher.pid) {
 		return len(children) > 1

@@ -12,46 +12,47 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// tellAfter is when somebody begins to wonder.
-const tellAfter = time.Second
+// reportWaitAfter is how long a wait for a lease may last before the user is told about it.
+const reportWaitAfter = time.Second
 
-// TellWaiting says whom a lease is waited for, if the wait takes longer than a moment. The
-// caller calls stop when it is over: nothing is printed afterwards, and told says whether
-// anything was.
-func TellWaiting(ctx context.Context, w io.Writer, c *client.Client, name string, wait time.Duration) (stop func() (told bool)) {
+// TellWaiting prints who holds the lease, or why the cluster doesn't answer, if the caller's wait for the lease takes
+// longer than a second. It works in the background. Call stop when the wait is over: nothing is printed after that,
+// and stop reports whether anything was printed.
+func TellWaiting(ctx context.Context, w io.Writer, c *client.Client, name string, wait time.Duration) (stop func() (printed bool)) {
 	return tellWaiting(ctx, w, w, c, name, wait)
 }
 
-// tellWaiting is TellWaiting with a separate writer for outages.
-func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Client, name string, wait time.Duration) (stop func() (told bool)) {
+// tellWaiting is like TellWaiting, but has two writers. Failures to read the lease go to warnings, except for timeouts.
+// All other messages go to progress.
+func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Client, name string, wait time.Duration) (stop func() (printed bool)) {
 	ctx, cancel := context.WithCancel(ctx)
-	told, over := false, make(chan struct{})
+	printed, done := false, make(chan struct{})
 	go func() {
-		defer close(over)
+		defer close(done)
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(tellAfter):
+		case <-time.After(reportWaitAfter):
 		}
 		for ctx.Err() == nil {
 			who, err := waitingFor(ctx, c, name)
 			switch {
 			case ctx.Err() != nil:
 				return
-			case err == nil && !told:
+			case err == nil && !printed:
 				say(progress, "waiting for lease %s, %s, %s", name, who, limitOf(wait))
-			case timedOut(err) && !told: // the cluster may only be slow
+			case timedOut(err) && !printed: // the cluster may only be slow
 				say(progress, "%s", whyNoAnswer(name, err))
 			case err != nil && !timedOut(err):
 				say(warnings, "%s", whyNoAnswer(name, err))
 			}
-			told = true
+			printed = true
 			if !timedOut(err) { // a timeout may hide the cause, so ask again
 				return
 			}
 		}
 	}()
-	return func() bool { cancel(); <-over; return told }
+	return func() bool { cancel(); <-done; return printed }
 }
 
 // timedOut reports whether a call has failed, and its last attempt says no more than that it took too long.
@@ -86,7 +87,7 @@ func limitOf(wait time.Duration) string {
 
 // waitingFor says who has the lease.
 func waitingFor(ctx context.Context, c *client.Client, name string) (who string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, tellAfter)
+	ctx, cancel := context.WithTimeout(ctx, reportWaitAfter)
 	defer cancel()
 	switch l, err := c.GetLease(ctx, name); {
 	case isForbidden(err):

@@ -32,7 +32,7 @@ func TestAWaiterThatMayNotReadIsNotToldOfAnOutage(t *testing.T) {
 		defer c.Close()
 		var said strings.Builder
 		stop := TellWaiting(t.Context(), &said, c, "job", client.Forever)
-		time.Sleep(3 * tellAfter)
+		time.Sleep(3 * reportWaitAfter)
 		if stop(); !strings.Contains(said.String(), "waiting for lease job") {
 			t.Errorf("it says %q", &said)
 		}

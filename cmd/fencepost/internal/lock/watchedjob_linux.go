@@ -58,11 +58,15 @@ func (j *watchedJob) signalGroup(s unix.Signal) bool {
 	return unix.PidfdSendSignal(j.group, s, nil, pidfdSignalProcessGroup) == nil
 }
 
-// noteChildren remembers the children of all the command's threads, which become orphans the moment that lock dies.
-// That is for those without the mark, such as the child of su, which resets all limits.
-func (j *watchedJob) noteChildren() {
+// rememberChildren adds the command's children to j.known. When lock dies, the kernel kills the command, and its
+// children become orphans. Without this list, the watcher could miss those that lack the job's mark, such as the
+// child of su, which resets all limits.
+func (j *watchedJob) rememberChildren() {
 	now, ok := readActivity(j.command.pid)
-	if ok && now == j.activity { // listChildren reads a file for each thread
+	// listChildren reads a file for each thread, so skip it if the command's activity is unchanged. But never skip it
+	// for a job without a mark, because the watcher then depends on the list. That happens on gVisor, a container
+	// sandbox, which also samples the CPU time too rarely to show every fork.
+	if j.mark != 0 && ok && now == j.activity {
 		return
 	}
 	j.activity = now
@@ -119,11 +123,14 @@ func (j *watchedJob) kill() {
 	}
 }
 
-// find returns the job's processes among all. The oldest come first, so that no script goes on to its next step.
-// groupLasts says that the command's process group still exists.
+// find returns those processes in all that belong to the job. It starts with the known and the marked ones, and adds
+// their relatives: their children, the members of sessions that the job has created, and the command's process group.
+// That group is added only if its id can't have been reused: if the caller passes groupExists, or if one of the job's
+// processes is in it.
 //
-// It leaves out the watcher of a nested lock, which has to kill that lock's job.
-func (j *watchedJob) find(all []processInfo, isMarked func(pid int) bool, groupLasts bool) []processInfo {
+// The result is sorted oldest first. So a script is killed before its child, and can't go on to its next step. It
+// leaves out the watcher of a nested lock, which has to kill that lock's job.
+func (j *watchedJob) find(all []processInfo, isMarked func(pid int) bool, groupExists bool) []processInfo {
 	candidates := slices.DeleteFunc(slices.Clone(all), func(p processInfo) bool {
 		return p.started < j.command.started || p.name == watcherName
 	})
@@ -134,7 +141,7 @@ func (j *watchedJob) find(all []processInfo, isMarked func(pid int) bool, groupL
 		found = append(found, p)
 		pids[p.pid] = true
 		sessions[p.session] = p.session != j.session && p.session > 0 // a dying process shows -1
-		groupLasts = groupLasts || p.group == j.command.pid
+		groupExists = groupExists || p.group == j.command.pid
 	}
 	for _, p := range candidates {
 		if j.known[p.processID] || isMarked(p.pid) {
@@ -144,7 +151,7 @@ func (j *watchedJob) find(all []processInfo, isMarked func(pid int) bool, groupL
 	for before := -1; len(found) > before; {
 		before = len(found)
 		for _, p := range candidates {
-			related := pids[p.parent] || sessions[p.session] || groupLasts && p.group == j.command.pid
+			related := pids[p.parent] || sessions[p.session] || groupExists && p.group == j.command.pid
 			if related && !pids[p.pid] {
 				add(p)
 			}

@@ -78,26 +78,27 @@ func (w *watcher) launch(pid int, tree *processTree) error {
 	if err != nil {
 		return err
 	}
-	theirs, err := w.connect()
+	watcherEnd, err := w.connect()
 	if err != nil {
 		return err
 	}
-	defer unix.Close(theirs)
+	defer unix.Close(watcherEnd)
 	closeAllOnExec()
 	args := watchedJob{command: command.processID, session: session, mark: w.mark}.args()
-	err = w.spawn(args, theirs)
+	err = w.spawn(args, watcherEnd)
 	// The recipes reload our oldest child. Among children of the same age, pgrep takes the lowest pid.
 	if err == nil && w.id.started == command.started && w.id.pid < pid {
 		w.kill()
 		<-time.After(startTick)
-		err = w.spawn(args, theirs)
+		err = w.spawn(args, watcherEnd)
 	}
 	tree.watcher = w.id
 	return err
 }
 
-// connect makes the link and the timer, and keeps the timer up to date. It returns the watcher's end of the link.
-func (w *watcher) connect() (theirs int, err error) {
+// connect creates the link and the timer, and starts a goroutine that keeps the timer up to date. It returns the
+// watcher's end of the link.
+func (w *watcher) connect() (watcherEnd int, err error) {
 	w.timer, err = unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC) // this clock runs while the machine sleeps
 	if err != nil {
 		return 0, os.NewSyscallError("timerfd_create", err)
@@ -154,7 +155,7 @@ func (w *watcher) followLease(ctx context.Context) {
 		case <-again:
 		case <-w.lease.Lost():
 			if time.Until(w.lease.Deadline()) > 0 { // the cluster has ended it, so the job has its time after TERM
-				w.arm(2 * toldGrace)
+				w.arm(2 * clusterLossKillDelay)
 			}
 			return
 		case <-ctx.Done():

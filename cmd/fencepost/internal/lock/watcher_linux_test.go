@@ -74,7 +74,7 @@ func TestTheWatcherLeavesTheTimeAfterTermAtAForcedRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer unix.Close(theirs)
-		wantDue(t, w, 2*toldGrace, func() { close(lease.lost) })
+		wantDue(t, w, 2*clusterLossKillDelay, func() { close(lease.lost) })
 	})
 }
 
@@ -182,13 +182,13 @@ func TestWaitingForTheJobsEndListsAllProcessesOnlyIfItMust(t *testing.T) {
 			listed = true
 			return []processInfo{{processID: processID{pid: orphan}, parent: self}}
 		}
-		if got := tree.hasJobBesideWatcher(); got != tt.want || listed != tt.listed {
+		if got := tree.jobHasProcesses(); got != tt.want || listed != tt.listed {
 			t.Errorf("%s: got %t, and listed: %t; want %t and %t", name, got, listed, tt.want, tt.listed)
 		}
 	}
 }
 
-func TestTheWatcherDoesNotListTheThreadsOfAnIdleCommand(t *testing.T) {
+func TestTheWatcherListsTheThreadsOfAnIdleCommandOnlyWithoutAMark(t *testing.T) {
 	cmd := exec.Command("sleep", "600")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -196,11 +196,19 @@ func TestTheWatcherDoesNotListTheThreadsOfAnIdleCommand(t *testing.T) {
 	defer cmd.Wait()
 	defer cmd.Process.Kill()
 	command, _ := readProcess(cmd.Process.Pid)
-	job := watchedJob{command: command.processID, known: map[processID]bool{}}
-
-	poll.Eventually(t, "a look leaves the last listing as it is", func() bool {
+	job := watchedJob{command: command.processID, mark: 1, known: map[processID]bool{}}
+	lists := func() bool {
 		job.children = []int{1}
-		job.noteChildren()
-		return len(job.children) == 1
-	})
+		job.rememberChildren()
+		return len(job.children) == 0
+	}
+
+	poll.Eventually(t, "a look leaves the last listing as it is", func() bool { return !lists() })
+
+	job.mark = 0
+	for look := range 100 {
+		if !lists() {
+			t.Fatalf("without a mark, look %d has not listed the children", look)
+		}
+	}
 }

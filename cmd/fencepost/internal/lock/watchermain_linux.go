@@ -15,9 +15,9 @@ const (
 	// These are its descriptors.
 	watcherLink  = 0
 	watcherTimer = 1
-	// The watcher notes the command's children often at first, and then once in maxNoteInterval.
-	firstNoteInterval = 10 * time.Millisecond
-	maxNoteInterval   = time.Second
+	// The interval at which the watcher lists the command's children grows from firstScanInterval to maxScanInterval.
+	firstScanInterval = 10 * time.Millisecond
+	maxScanInterval   = time.Second
 )
 
 // args returns the command line of the job's watcher.
@@ -51,8 +51,8 @@ func RunWatcher() {
 // awaitEnd returns nil once lock has died, or its timer has expired.
 func awaitEnd(job *watchedJob) error {
 	events := []unix.PollFd{{Fd: watcherLink, Events: unix.POLLIN}, {Fd: watcherTimer, Events: unix.POLLIN}}
-	for interval := firstNoteInterval; ; interval = min(interval*3/2, maxNoteInterval) {
-		job.noteChildren()
+	for interval := firstScanInterval; ; interval = min(interval*3/2, maxScanInterval) {
+		job.rememberChildren()
 		ready, err := unix.Poll(events, int(interval.Milliseconds()))
 		if ready > 0 {
 			return nil

@@ -21,13 +21,13 @@ type Writer struct {
 	to      io.Writer
 	json    atomic.Bool
 	lines   chan logLine
-	left    atomic.Int64              // lines left out since the last one taken
+	dropped atomic.Int64              // lines dropped since the last one that was queued
 	writing atomic.Pointer[time.Time] // when the write that is in progress began; nil: there is none
 }
 
 // logLine is a line, or, with a channel, the end of those to wait for.
 type logLine struct {
-	left    int64 // lines left out just before it
+	dropped int64 // lines dropped just before this item
 	text    []byte
 	reached chan struct{}
 }
@@ -44,29 +44,29 @@ func (w *Writer) SetJSON(json bool) { w.json.Store(json) }
 
 // Write takes one line. It may be called from any goroutine.
 func (w *Writer) Write(line []byte) (int, error) {
-	left := w.left.Swap(0)
+	dropped := w.dropped.Swap(0) // this line carries the count of the lines dropped before it
 	select {
-	case w.lines <- logLine{left: left, text: append([]byte(nil), line...)}:
+	case w.lines <- logLine{dropped: dropped, text: append([]byte(nil), line...)}:
 	default:
-		w.left.Add(left + 1)
+		w.dropped.Add(dropped + 1) // the queue is full: put the count back, and add this line
 	}
 	return len(line), nil
 }
 
 func (w *Writer) run() {
 	for l := range w.lines {
-		if l.left > 0 {
-			w.pass(w.leftOut(l.left))
+		if l.dropped > 0 {
+			w.writeOut(w.droppedNotice(l.dropped))
 		}
 		if l.reached != nil {
 			close(l.reached)
 		} else {
-			w.pass(l.text)
+			w.writeOut(l.text)
 		}
 	}
 }
 
-func (w *Writer) leftOut(count int64) []byte {
+func (w *Writer) droppedNotice(count int64) []byte {
 	text := fmt.Sprintf("%d lines of this log are left out: nobody read it", count)
 	if w.json.Load() {
 		text = fmt.Sprintf(`{"@level":"warn","@message":%q}`, text)
@@ -74,7 +74,7 @@ func (w *Writer) leftOut(count int64) []byte {
 	return []byte(text + "\n")
 }
 
-func (w *Writer) pass(text []byte) {
+func (w *Writer) writeOut(text []byte) {
 	began := time.Now()
 	w.writing.Store(&began)
 	_, _ = w.to.Write(text) // there is nowhere to tell it
@@ -83,25 +83,26 @@ func (w *Writer) pass(text []byte) {
 
 // CatchUp waits a moment for what was written. It returns at once if the reader has already stalled for that long.
 func (w *Writer) CatchUp() {
-	patience := logCatchUp
+	timeout := logCatchUp
 	if began := w.writing.Load(); began != nil {
-		patience -= time.Since(*began)
+		timeout -= time.Since(*began)
 	}
-	if patience > 0 {
-		w.await(patience)
+	if timeout > 0 {
+		w.await(timeout)
 	}
 }
 
 // Flush waits longer for what was written. It is for a process that has done its work.
 func (w *Writer) Flush() { w.await(logFlush) }
 
-func (w *Writer) await(patience time.Duration) {
-	late := time.After(patience)
-	end := logLine{left: w.left.Swap(0), reached: make(chan struct{})}
+// await queues a marker, and waits until all lines before it are written, or the timeout has passed.
+func (w *Writer) await(timeout time.Duration) {
+	late := time.After(timeout)
+	end := logLine{dropped: w.dropped.Swap(0), reached: make(chan struct{})}
 	select {
 	case w.lines <- end:
 	case <-late:
-		w.left.Add(end.left)
+		w.dropped.Add(end.dropped) // the marker was not queued, so put its count back
 		return
 	}
 	select {
@@ -110,15 +111,16 @@ func (w *Writer) await(patience time.Duration) {
 	}
 }
 
-// Before returns a writer for other output, which lets w catch up before each write.
-func (w *Writer) Before(other io.Writer) io.Writer { return follower{w, other} }
+// Before returns a writer that writes to other, but first waits briefly for w's queued lines. So if both go to the same
+// terminal, w's earlier lines appear before the other output.
+func (w *Writer) Before(other io.Writer) io.Writer { return orderedWriter{w, other} }
 
-type follower struct {
+type orderedWriter struct {
 	first *Writer
 	to    io.Writer
 }
 
-func (f follower) Write(p []byte) (int, error) {
+func (f orderedWriter) Write(p []byte) (int, error) {
 	f.first.CatchUp()
 	return f.to.Write(p)
 }

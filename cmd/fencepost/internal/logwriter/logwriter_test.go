@@ -35,7 +35,7 @@ func TestALogThatNobodyReads(t *testing.T) {
 		}
 		read <- all.String()
 	}()
-	for w.left.Load() > 0 {
+	for w.dropped.Load() > 0 {
 		w.Flush() // until there is room
 	}
 	for len(w.lines) > 0 {

@@ -13,11 +13,14 @@ import (
 	"fencepost/cmd/fencepost/internal/stream"
 )
 
-// overridden lists --auth-token if --auth-token-file has a value, and the reverse. They are one
-// setting, so a source that has either hides both in the sources after it.
-func overridden(flags *pflag.FlagSet) map[string]bool {
-	has := func(name string) bool { f := flags.Lookup(name); return f != nil && f.Value.String() != "" }
-	return map[string]bool{"auth-token": has("auth-token-file"), "auth-token-file": has("auth-token")}
+// This file reads and validates the values of --auth-token and --auth-token-file. "Token" here means an auth token.
+
+// overriddenFlags returns the flags that must not be set any more, because an alternative already has a value.
+// --auth-token and --auth-token-file count as one setting. So if the command line gives one of them, neither the
+// environment nor the configuration file may add the other. Nor may the file, if the environment gives one.
+func overriddenFlags(flags *pflag.FlagSet) map[string]bool {
+	hasValue := func(name string) bool { f := flags.Lookup(name); return f != nil && f.Value.String() != "" }
+	return map[string]bool{"auth-token": hasValue("auth-token-file"), "auth-token-file": hasValue("auth-token")}
 }
 
 func trimToken(s string) string { return strings.TrimSpace(strings.TrimPrefix(s, "\ufeff")) }

@@ -29,8 +29,9 @@ type Sources map[string]string
 func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnings []string, err error) {
 	s = Sources{}
 	review := &flagReview{FlagSet: cmd.Flags(), cmd: cmd, command: strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")}
-	review.globalFlags()
-	review.emptyVariables()
+	// These two checks must see only the flags of the command line, so they come first.
+	review.checkGlobalFlags()
+	review.checkEmptyVariables()
 	if err := s.fromEnvironment(cmd.Flags()); err != nil {
 		return nil, nil, err
 	}
@@ -45,11 +46,11 @@ func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnin
 		for _, w := range yamlindent.Warnings(raw) {
 			review.warnings = append(review.warnings, fmt.Sprintf("%s: %v", stream.InputName(path), w))
 		}
-		review.note("config", hasMoreDocuments(raw), "has several YAML documents: all but the first are ignored")
+		review.warnIf("config", hasMoreDocuments(raw), "has several YAML documents: all but the first are ignored")
 	}
-	review.values()
-	review.names(args)
-	review.misspeltVariables(cmd)
+	review.checkValues()
+	review.checkNames(args)
+	review.checkMisspeltVariables(cmd)
 	return s, review.warnings, nil
 }
 
@@ -89,7 +90,7 @@ func Variable(flag string) string {
 // on the command line, and --force takes no token.
 func (s Sources) fromEnvironment(flags *pflag.FlagSet) error {
 	var errs []error
-	ignored := overridden(flags)
+	ignored := overriddenFlags(flags) // --auth-token if --auth-token-file has a value, and the reverse
 	ignored["lease"], ignored["token"] = flags.Changed("token"), flags.Changed("force")
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := os.Getenv(Variable(f.Name))
@@ -117,22 +118,24 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 	if len(doc.Content) == 0 {
 		return nil // empty
 	}
-	config := review.text("config")
-	pathsFromConfig, err := takePathsKey(doc.Content[0], config)
+	configPath := review.text("config")
+	// The top-level key paths-from-config says that relative paths start at the file's directory, and not at the
+	// working directory. It is no flag, so takePathsKey removes it.
+	pathsFromConfig, err := takePathsKey(doc.Content[0], configPath)
 	if err != nil {
 		return err
 	}
 	values := make(map[string]*yaml.Node)
-	if err := section(doc.Content[0], cmd.Root(), cmd, values); err != nil {
+	if err := readSection(doc.Content[0], cmd.Root(), cmd, values); err != nil {
 		return err
 	}
-	ignored := overridden(cmd.Flags())
+	ignored := overriddenFlags(cmd.Flags())
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		f, n := cmd.Flags().Lookup(name), values[name]
 		if f == nil || f.Changed || ignored[name] {
 			continue
 		}
-		source := fmt.Sprintf("%s: line %d: %s", stream.InputName(config), n.Line, name)
+		source := fmt.Sprintf("%s: line %d: %s", stream.InputName(configPath), n.Line, name)
 		if n.Kind == yaml.AliasNode {
 			n = n.Alias
 		}
@@ -142,12 +145,13 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 		}
 		if pathsFromConfig && isPath(f) && n.Kind == yaml.ScalarNode {
 			n = new(*n) // an alias may share it
-			if n.Value, err = flagFromConfig(f, config, n.Value); err != nil {
+			if n.Value, err = resolveFlagPath(f, configPath, n.Value); err != nil {
 				return err
 			}
 		}
 		if isPath(f) {
-			review.besideConfig(config, source, n.Value)
+			// Warn if the path is missing in the working directory, but exists beside the configuration file.
+			review.warnIfBesideConfig(configPath, source, n.Value)
 		}
 		s[name] = source
 		if err := setFromFile(cmd.Flags(), f, n); err != nil {
@@ -190,48 +194,54 @@ func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
 	return err
 }
 
-// section reads the part of the file that belongs to command at. Values of
-// commands further down the way replace those from further up.
-func section(n *yaml.Node, at, target *cobra.Command, values map[string]*yaml.Node) error {
+// readSection checks n, which is the section of the command owner, and stores the settings of owner's flags in
+// values. It then descends into the sections of owner's subcommands.
+//
+// target is the subcommand that is being run, such as 'kv put'. The section on the way to target (first "kv", then
+// "put") is read last, so that its values replace those from n. The other sections are only checked.
+func readSection(n *yaml.Node, owner, target *cobra.Command, values map[string]*yaml.Node) error {
 	if n.Kind == yaml.ScalarNode && n.Tag == "!!null" {
 		return nil
 	}
 	if n.Kind != yaml.MappingNode {
-		return fmt.Errorf("line %d: %s must be a mapping", n.Line, at.CommandPath())
+		return fmt.Errorf("line %d: %s must be a mapping", n.Line, owner.CommandPath())
 	}
 	seen := make(map[string]bool)
-	var below *yaml.Node
-	var next *cobra.Command
+	var nextSection *yaml.Node
+	var nextCommand *cobra.Command
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
 		if seen[key.Value] {
 			return fmt.Errorf("line %d: %q stands twice", key.Line, key.Value)
 		}
 		seen[key.Value] = true
-		if j := slices.IndexFunc(at.Commands(), func(c *cobra.Command) bool { return c.Name() == key.Value }); j >= 0 {
-			sub := at.Commands()[j]
-			if onTheWay(sub, target) {
-				below, next = value, sub
+		// The key names either a subcommand, whose section follows, or a flag.
+		if j := slices.IndexFunc(owner.Commands(), func(c *cobra.Command) bool { return c.Name() == key.Value }); j >= 0 {
+			sub := owner.Commands()[j]
+			if leadsTo(sub, target) {
+				nextSection, nextCommand = value, sub
 				continue
 			}
-			if err := section(value, sub, target, make(map[string]*yaml.Node)); err != nil {
+			if err := readSection(value, sub, target, make(map[string]*yaml.Node)); err != nil {
 				return err
 			}
 			continue
 		}
-		f := at.LocalFlags().Lookup(key.Value)
+		f := owner.LocalFlags().Lookup(key.Value)
 		if f == nil || !settable(f) || f.Name == "config" {
-			return fmt.Errorf("line %d: unknown key %q: it is neither a flag nor a command of %q%s", key.Line, key.Value, at.CommandPath(), suggestKey(at, key.Value))
+			// suggestKey returns ": did you mean …?", or "".
+			return fmt.Errorf("line %d: unknown key %q: it is neither a flag nor a command of %q%s", key.Line, key.Value, owner.CommandPath(), suggestKey(owner, key.Value))
 		}
 		values[key.Value] = value
 	}
-	if below != nil {
-		return section(below, next, target, values)
+	if nextSection != nil {
+		return readSection(nextSection, nextCommand, target, values)
 	}
 	return nil
 }
 
-func onTheWay(c, target *cobra.Command) bool {
+// leadsTo reports whether c is target or one of its ancestors.
+func leadsTo(c, target *cobra.Command) bool {
 	for ; target != nil; target = target.Parent() {
 		if target == c {
 			return true

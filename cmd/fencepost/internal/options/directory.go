@@ -12,11 +12,11 @@ import (
 	"fencepost/cmd/fencepost/internal/stream"
 )
 
-// A relative path means something else in each directory. The functions here tell a user who runs
-// a command in the wrong one.
+// A relative path depends on the working directory. This file has the advice and the warnings for a user who runs a
+// command in the wrong directory.
 
-// missingHere says whether a path is relative, and leads to nothing.
-func missingHere(path string) bool {
+// isMissingRelative reports whether path is a relative path that can't be found from the working directory.
+func isMissingRelative(path string) bool {
 	if path == "" || path == stream.Stdio || filepath.IsAbs(path) {
 		return false
 	}
@@ -44,7 +44,7 @@ func DirectoryAdvice(cmd *cobra.Command, err error) string {
 		paths = append(paths, cmd.Flags().Args()...)
 	}
 	for _, path := range paths {
-		if missingHere(path) && strings.Contains(err.Error(), path) {
+		if isMissingRelative(path) && strings.Contains(err.Error(), path) {
 			// It does not repeat the path, which may be a token that was given to the wrong flag.
 			return "That path starts in the working directory, " + workingDirectory() + ". Change to the right directory, or give the whole path."
 		}
@@ -52,19 +52,21 @@ func DirectoryAdvice(cmd *cobra.Command, err error) string {
 	return ""
 }
 
-// besideConfig warns about a path in the file config that is missing here, but exists beside that file.
-func (r *flagReview) besideConfig(config, source, path string) {
-	if config == stream.Stdio || !missingHere(path) {
+// warnIfBesideConfig warns if a relative path in the configuration file does not exist in the working directory, but
+// does exist in that file's directory. source describes the line that has the path.
+func (r *flagReview) warnIfBesideConfig(configPath, source, path string) {
+	if configPath == stream.Stdio || !isMissingRelative(path) {
 		return
 	}
-	beside := filepath.Join(filepath.Dir(config), path)
+	beside := filepath.Join(filepath.Dir(configPath), path)
 	if _, err := os.Stat(beside); err == nil {
 		r.warnings = append(r.warnings, fmt.Sprintf("%s starts at the working directory, %s. If you mean %s, put '%s: true' at the top of the file", source, workingDirectory(), beside, pathsKey))
 	}
 }
 
-// newDataHere warns before a node starts without data only because it was started in another directory than before.
-func (r *flagReview) newDataHere() {
+// warnIfDataDirMissing warns if --data-dir is relative and does not exist. The node would start without its data,
+// perhaps only because it was started in a different directory than before.
+func (r *flagReview) warnIfDataDirMissing() {
 	dir := r.text("data-dir")
-	r.note("data-dir", missingHere(dir), "%s does not exist in the working directory, %s, so the node starts without data. If it has run before, stop it and give the whole path", dir, workingDirectory())
+	r.warnIf("data-dir", isMissingRelative(dir), "%s does not exist in the working directory, %s, so the node starts without data. If it has run before, stop it and give the whole path", dir, workingDirectory())
 }

@@ -30,15 +30,16 @@ func ServerInputs(flags *pflag.FlagSet) (inputs []*pflag.Flag) {
 	return inputs
 }
 
-// takePathsKey removes pathsKey from the top of the file config, and returns its value.
-func takePathsKey(top *yaml.Node, config string) (bool, error) {
+// takePathsKey removes pathsKey from top, the top-level mapping of the configuration file, and returns its value. It
+// returns false if the key is absent.
+func takePathsKey(top *yaml.Node, configPath string) (bool, error) {
 	for i := 0; top.Kind == yaml.MappingNode && i+1 < len(top.Content); i += 2 {
 		if key, value := top.Content[i], top.Content[i+1]; key.Value == pathsKey {
 			top.Content = slices.Delete(top.Content, i, i+2)
 			on, err := strconv.ParseBool(plainBool(value.Value))
 			if err != nil {
 				err = errors.New("must be true or false")
-			} else if on && config == stream.Stdio {
+			} else if on && configPath == stream.Stdio {
 				err = errors.New("needs a file, not standard input: name it with --config")
 			}
 			if err != nil {
@@ -50,28 +51,35 @@ func takePathsKey(top *yaml.Node, config string) (bool, error) {
 	return false, nil
 }
 
-// flagFromConfig returns what a flag's path means with paths-from-config.
-func flagFromConfig(f *pflag.Flag, config, path string) (string, error) {
-	beside, err := fromConfig(config, path)
+// resolveFlagPath returns the path to use for flag f, which a configuration file with paths-from-config sets to path.
+// Normally, path is taken as relative to the configuration file's directory.
+//
+// A flag with the trait WorkingDirectoryFirst differs: it uses the file beside the configuration file only if that
+// exists, and path is a relative path that is missing in the working directory. Otherwise it keeps path as it is.
+func resolveFlagPath(f *pflag.Flag, configPath, path string) (string, error) {
+	beside, err := resolveAgainstConfig(configPath, path)
 	if !Has(f, WorkingDirectoryFirst) {
 		return beside, err
 	}
-	if _, err := os.Stat(beside); err == nil && missingHere(path) {
+	if _, err := os.Stat(beside); err == nil && isMissingRelative(path) {
 		return beside, nil
 	}
 	return path, nil // which may also be a word, such as ssh's "none"
 }
 
-// fromConfig makes a path absolute that is relative to the file config. If config is a symbolic
-// link, a file beside the link wins: Kubernetes replaces the directory that its links point to.
-func fromConfig(config, path string) (string, error) {
+// resolveAgainstConfig makes path absolute, taking it as relative to the directory of the configuration file.
+//
+// If the configuration file is a symbolic link, path is first looked for beside the link, and only if it is missing
+// there, beside the link's target. The link's directory is preferred because of Kubernetes. It mounts files as links
+// into a directory that it replaces at each update, so a path into that directory would stop working.
+func resolveAgainstConfig(configPath, path string) (string, error) {
 	if path == "" || filepath.IsAbs(path) {
 		return path, nil
 	}
-	dir, _ := filepath.Split(config) // Dir would cancel a ".." against a link
+	dir, _ := filepath.Split(configPath) // not filepath.Dir, which would wrongly simplify ".." after a symbolic link
 	if _, err := os.Lstat(dir + path); err != nil {
-		if info, err := os.Lstat(config); err == nil && info.Mode()&os.ModeSymlink != 0 {
-			if target, err := filepath.EvalSymlinks(config); err == nil {
+		if info, err := os.Lstat(configPath); err == nil && info.Mode()&os.ModeSymlink != 0 {
+			if target, err := filepath.EvalSymlinks(configPath); err == nil {
 				dir, _ = filepath.Split(target)
 			}
 		}
@@ -79,6 +87,6 @@ func fromConfig(config, path string) (string, error) {
 	if filepath.IsAbs(dir) {
 		return dir + path, nil
 	}
-	working, err := os.Getwd()
-	return working + string(filepath.Separator) + dir + path, err
+	workingDir, err := os.Getwd()
+	return workingDir + string(filepath.Separator) + dir + path, err
 }

@@ -28,6 +28,11 @@ func AcceptSpellings(cmd *cobra.Command) {
 		if Has(f, AuthToken) {
 			clean = trimToken
 		}
+		// A flag that takes one of a few fixed words accepts them in any letter case. The two wrappers nest, so clean
+		// runs first, and then lowerWords.
+		if Has(f, FixedWords) || Choices(f) != nil {
+			f.Value = cleaned{f.Value, lowerWords}
+		}
 		f.Value = (cleaned{f.Value, clean})
 		if f.DefValue == "[]" {
 			f.DefValue = "" // the help does not show it then
@@ -50,6 +55,15 @@ func (c cleaned) Set(s string) error {
 		s = clean
 	}
 	return c.Value.Set(s)
+}
+
+// lowerWords converts a word, or a list of words, to lower case. It leaves any other text unchanged: that may be a
+// misplaced auth token, which error messages recognize and mask only in its original case.
+func lowerWords(s string) string {
+	if regexp.MustCompile(`^[A-Za-z,"-]+$`).MatchString(s) {
+		return strings.ToLower(s)
+	}
+	return s
 }
 
 // withoutLineEnd removes trailing line breaks, unless a file has exactly that name: a node must

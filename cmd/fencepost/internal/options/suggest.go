@@ -10,8 +10,8 @@ import (
 // maxSuggestions is how many names still help. More mean that the word resembles none in particular.
 const maxSuggestions = 3
 
-// SuggestFlag returns what to add to the error about an unknown flag, such as ": did you mean --ttl?", or "".
-func SuggestFlag(cmd *cobra.Command, word string) string {
+// suggestFlag returns what to add to the error about an unknown flag, such as ": did you mean --ttl?", or "".
+func suggestFlag(cmd *cobra.Command, word string) string {
 	return suggest(word, flagNames(cmd.Flags()), "--")
 }
 
@@ -43,13 +43,15 @@ func suggest(word string, names []string, dashes string) string {
 			speller.AddCommand(&cobra.Command{Use: name, Run: func(*cobra.Command, []string) {}})
 		}
 	}
-	var like []string
-	for letters := 0; len(like) == 0 && letters <= min(2, len(word)/3); letters++ {
-		speller.SuggestionsMinimumDistance = letters
-		like = speller.SuggestionsFor(word)
+	var similar []string
+	// Try 0 edits, then 1, then 2, and stop at the first distance that finds a name. Allow only one edit for every
+	// three letters of word. At any distance, cobra also returns the names that begin with word.
+	for distance := 0; len(similar) == 0 && distance <= min(2, len(word)/3); distance++ {
+		speller.SuggestionsMinimumDistance = distance // despite its name, the greatest distance that cobra accepts
+		similar = speller.SuggestionsFor(word)
 	}
-	if len(like) == 0 || len(like) > maxSuggestions {
+	if len(similar) == 0 || len(similar) > maxSuggestions {
 		return ""
 	}
-	return ": did you mean " + dashes + strings.Join(like, " or "+dashes) + "?"
+	return ": did you mean " + dashes + strings.Join(similar, " or "+dashes) + "?"
 }

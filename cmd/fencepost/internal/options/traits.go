@@ -30,7 +30,9 @@ const (
 	Connection Trait = "connection" // only clients use it
 	TLS        Trait = "tls"        // clients and the server use it
 
-	AuthToken     Trait = "auth-token"     // white space around it is removed
+	AuthToken Trait = "auth-token" // white space around it is removed
+	// FixedWords marks a flag that takes one of a few words. Letter case is ignored, as it is after DeclareChoices.
+	FixedWords    Trait = "fixed-words"
 	LeaseName     Trait = "lease-name"     // the shell completes it, and an odd one gets a warning
 	ListenAddress Trait = "listen-address" // init copies it to a new node only if that can listen on it
 	Milliseconds  Trait = "milliseconds"   // a duration that the API rounds up

@@ -39,9 +39,10 @@ func HintOnRefusal(f *pflag.FlagSet, name, hint string) {
 	f.Lookup(name).Value.(*Limited[time.Duration]).hint = ". " + hint
 }
 
-func addFlag(f *pflag.FlagSet, v pflag.Value, zero bool, name, usage string) {
+// addFlag adds a flag with the value v. If hideDefault is true, the help shows no default for it.
+func addFlag(f *pflag.FlagSet, v pflag.Value, hideDefault bool, name, usage string) {
 	flag := f.VarPF(v, name, "", usage)
-	if zero {
+	if hideDefault {
 		flag.DefValue = "" // the help does not show it then
 	}
 }
@@ -50,7 +51,7 @@ func addFlag(f *pflag.FlagSet, v pflag.Value, zero bool, name, usage string) {
 type Limited[T int | uint64 | time.Duration] struct {
 	to          *T
 	Least, Most T
-	what        string
+	syntax      string // describes the expected syntax in the error for an invalid value
 	parse       func(string) (T, error)
 	hint        string // follows the error for a bad value
 }
@@ -61,7 +62,7 @@ func (l *Limited[T]) Set(s string) error {
 	}
 	v, err := l.parse(strings.TrimRight(s, "\r\n"))
 	if err != nil || v < l.Least || v > l.Most {
-		return fmt.Errorf("must be %s, from %v to %v%s", l.what, l.Least, l.Most, l.hint)
+		return fmt.Errorf("must be %s, from %v to %v%s", l.syntax, l.Least, l.Most, l.hint)
 	}
 	*l.to = v
 	return nil

@@ -17,6 +17,7 @@ import (
 	"fencepost/cmd/fencepost/internal/lock"
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/endpointlist"
 )
 
 // A setting that is not used as given gets a warning, not an error: a command line that
@@ -30,9 +31,9 @@ type flagReview struct {
 	warnings []string
 }
 
-// note warns about a flag that was set, if when is true.
-func (r *flagReview) note(flag string, when bool, format string, args ...any) {
-	if when && r.Changed(flag) {
+// warnIf adds a warning that begins with the flag's name, if condition is true and the flag was set.
+func (r *flagReview) warnIf(flag string, condition bool, format string, args ...any) {
+	if condition && r.Changed(flag) {
 		r.warnings = append(r.warnings, "--"+flag+" "+fmt.Sprintf(format, args...))
 	}
 }
@@ -64,97 +65,105 @@ func (r *flagReview) ignores(f *pflag.Flag) bool {
 	return !r.isClient() && (Has(f, Connection) || Has(f, TLS) && !r.is(UsesTLS) || f.Name == "timeout" && !r.is(UsesTimeout))
 }
 
-// globalFlags looks at the command line alone: all commands share the environment and the file.
-func (r *flagReview) globalFlags() {
+// checkGlobalFlags warns about global flags that the command does not use. It must run before the environment and the
+// configuration file are applied: all commands share those, so an unused setting there is normal.
+func (r *flagReview) checkGlobalFlags() {
 	const unused = "is ignored: '%s' does not use it"
 	r.Visit(func(f *pflag.Flag) {
-		r.note(f.Name, r.ignores(f) && !r.is(ObviouslyLocal), unused, r.command)
+		// An ObviouslyLocal command gets no such warning, because shell aliases pass these flags to every command.
+		r.warnIf(f.Name, r.ignores(f) && !r.is(ObviouslyLocal), unused, r.command)
 	})
-	r.note("output", r.text("output") == "json" && r.is(NoJSON), unused, r.command)
+	r.warnIf("output", r.text("output") == "json" && r.is(NoJSON), unused, r.command)
 }
 
-// values looks at the settings from all sources.
-func (r *flagReview) values() {
+// checkValues warns about values that are empty, get rounded or capped, or have no effect. It runs after all sources
+// have been applied.
+func (r *flagReview) checkValues() {
 	r.Visit(func(f *pflag.Flag) { // often a shell variable that was not set
 		empty := f.Value.String() == "" || f.Value.Type() == "stringSlice" && f.Value.String() == "[]"
-		r.note(f.Name, empty && f.DefValue == "" && !Has(f, HandlesEmpty), "is empty, and counts as left out")
+		r.warnIf(f.Name, empty && f.DefValue == "" && !Has(f, HandlesEmpty), "is empty, and counts as left out")
 	})
 	r.Visit(func(f *pflag.Flag) {
 		d := r.duration(f.Name)
-		r.note(f.Name, Has(f, Milliseconds) && d%time.Millisecond != 0 && d <= MaxSpan, "%s is not a whole number of milliseconds: using %s", d, d.Truncate(time.Millisecond)+time.Millisecond)
+		r.warnIf(f.Name, Has(f, Milliseconds) && d%time.Millisecond != 0 && d <= MaxSpan, "%s is not a whole number of milliseconds: using %s", d, d.Truncate(time.Millisecond)+time.Millisecond)
 	})
-	if r.isClient() {
-		r.clearText()
-	}
 	switch r.command {
 	case "server":
-		r.serverValues()
-		r.newDataHere()
-		r.dataOwner(r.text("data-dir"))
+		r.checkServerValues()
+		r.warnIfDataDirMissing()
+		r.checkDataOwner(r.text("data-dir"))
 	case "dev":
-		r.dataOwner(filepath.Join(r.text("data-dir"), "n1"))
+		r.checkDataOwner(filepath.Join(r.text("data-dir"), "n1")) // the directory of dev's first node
 	case "recover":
 		for _, name := range []string{"raft.db", "snapshots", "node.json"} {
 			target, err := os.Readlink(filepath.Join(r.text("data-dir"), name))
-			r.note("data-dir", err == nil, "has a link from %s to %s: the recovered data takes the place of the link, and its target is no longer used", name, target)
+			r.warnIf("data-dir", err == nil, "has a link from %s to %s: the recovered data takes the place of the link, and its target is no longer used", name, target)
 		}
 	case "auth add", "auth remove", "auth rotate", "auth rotate-secret", "auth grant", "auth revoke":
 		if info, err := os.Stat(r.text("auth-file")); err == nil && info.Mode().IsRegular() && datadir.StatOf(info).Links > 1 {
 			r.warnings = append(r.warnings, "--auth-file has other hard links, which keep the old content: a node that reads one of them still accepts the old tokens")
 		}
 	case "lock":
-		asked, most := r.duration("kill-after"), r.duration("ttl")/lock.LossParts
-		r.note("kill-after", asked > most, "%s is more than a fifth of --ttl: using %s if the lease runs out", asked, most)
+		// If renewals fail, lock sends TERM at most a fifth of the TTL (LossParts is 5) before it must send KILL.
+		requested, limit := r.duration("kill-after"), r.duration("ttl")/lock.LossParts
+		r.warnIf("kill-after", requested > limit, "%s is more than a fifth of --ttl: using %s if the lease runs out", requested, limit)
 	case "kv move":
-		r.note("to-token", r.text("open") == "true", "is ignored with --open")
-		r.note("from", r.text("force") == "true", "is ignored with --force: the key is taken from whichever lease has it")
+		r.warnIf("to-token", r.text("open") == "true", "is ignored with --open")
+		r.warnIf("from", r.text("force") == "true", "is ignored with --force: the key is taken from whichever lease has it")
 	case "debug log":
-		r.note("to", r.number("to") == 0, "0 counts as left out: printing up to the last entry")
+		r.warnIf("to", r.number("to") == 0, "0 counts as left out: printing up to the last entry")
 	case "watch":
-		r.note("from", r.number("from") == 0, "0 counts as left out: watching from now on. The first index is 1")
+		r.warnIf("from", r.number("from") == 0, "0 counts as left out: watching from now on. The first index is 1")
 		kinds, _ := r.GetStringSlice("kind")
-		r.note("renewals", r.text("renewals") == "true" && len(kinds) > 0 && !slices.Contains(kinds, wire.WatchLease), "is ignored: --kind does not include lease")
+		r.warnIf("renewals", r.text("renewals") == "true" && len(kinds) > 0 && !slices.Contains(kinds, wire.WatchLease), "is ignored: --kind does not include lease")
 	}
 }
 
-// clearText warns once of endpoints without TLS, if other settings show that TLS is wanted.
-// The client logs this, too, but a command may make several clients or none, and does not print that record.
-func (r *flagReview) clearText() {
-	if !strings.Contains(strings.ToLower(r.text("endpoints")), "https://") {
+// ClearTextWarnings returns a warning if some endpoints use plain HTTP although the user evidently wants TLS, because
+// a TLS flag is set or another endpoint uses https. Each endpoint must already have its scheme.
+//
+// The Go client logs a similar warning. But the subcommands don't print that log record, and may create several
+// clients or none.
+func ClearTextWarnings(cmd *cobra.Command, endpoints []string) []string {
+	r := &flagReview{FlagSet: cmd.Flags(), cmd: cmd}
+	if !r.isClient() {
+		return nil
+	}
+	// No endpoint uses TLS. Warn if a TLS flag is set nevertheless, and name --tls-ca, or else --tls-cert.
+	if !slices.ContainsFunc(endpoints, endpointlist.UsesTLS) {
 		flag := "tls-ca"
 		if r.text(flag) == "" {
 			flag = "tls-cert"
 		}
-		r.note(flag, r.text(flag) != "", "is ignored, and the connection is not encrypted: no endpoint begins with https://")
-		return
+		r.warnIf(flag, r.text(flag) != "", "is ignored, and the connection is not encrypted: no endpoint begins with https://")
+		return r.warnings
 	}
-	endpoints, _ := r.GetStringSlice("endpoints")
-	if plain := withoutTLS(strings.Join(endpoints, ",")); len(plain) > 0 {
-		r.warnings = append(r.warnings, "endpoint "+strings.Join(plain, ", ")+
-			" does not use TLS, so requests and any auth token travel in clear text; write it with https://")
+	// Some endpoints use TLS. Warn about those that don't.
+	if plain := withoutTLS(endpoints); len(plain) > 0 {
+		return []string{"endpoint " + strings.Join(plain, ", ") +
+			" does not use TLS, so requests and any auth token travel in clear text; write it with https://"}
 	}
+	return nil
 }
 
-// withoutTLS returns the endpoints of a list that use plain HTTP.
-func withoutTLS(list string) (plain []string) {
-	if strings.ContainsAny(list, "@?#") { // it may have a secret, and the client refuses it
+// withoutTLS returns the endpoints that use plain HTTP.
+func withoutTLS(endpoints []string) (plain []string) {
+	// A URL with these characters may contain a secret, which a warning must not print. The client refuses it anyway.
+	if strings.ContainsAny(strings.Join(endpoints, ","), "@?#") {
 		return nil
 	}
-	for endpoint := range strings.SplitSeq(list, ",") {
-		endpoint = strings.TrimSpace(endpoint)
-		if endpoint != "" && !strings.Contains(endpoint, "://") {
-			endpoint = "http://" + endpoint
-		}
-		if strings.HasPrefix(strings.ToLower(endpoint), "http://") && !slices.Contains(plain, endpoint) {
+	for _, endpoint := range endpoints {
+		if strings.HasPrefix(endpoint, "http://") && !slices.Contains(plain, endpoint) {
 			plain = append(plain, endpoint)
 		}
 	}
 	return plain
 }
 
-// emptyVariables warns about a condition or guard whose variable is set, but empty: perhaps the
-// command failed that should have printed its value.
-func (r *flagReview) emptyVariables() {
+// checkEmptyVariables warns if the environment variable of a safety check (a flag with the trait Check) is set but
+// empty. The command that should have produced its value may have failed. FENCEPOST_LEASE gets no warning if --token
+// was given, because fromEnvironment then ignores it anyway.
+func (r *flagReview) checkEmptyVariables() {
 	r.VisitAll(func(f *pflag.Flag) {
 		value, set := os.LookupEnv(Variable(f.Name))
 		if set && value == "" && !r.ignores(f) && Has(f, Check) && !f.Changed && (f.Name != "lease" || !r.Changed("token")) {
@@ -163,8 +172,10 @@ func (r *flagReview) emptyVariables() {
 	})
 }
 
-// names warns about names and prefixes that are taken literally, but probably not meant so.
-func (r *flagReview) names(args []string) {
+// checkNames warns about names and prefixes, in flags and in the first argument, that are taken literally but were
+// probably not meant that way. access.ReviewName and access.ReviewPrefix return such a warning as an error, or nil.
+// An example is a name in an unusual Unicode form, which looks like another name but is not the same.
+func (r *flagReview) checkNames(args []string) {
 	warn := func(what string, err error) {
 		if err != nil {
 			r.warnings = append(r.warnings, what+" "+err.Error())
@@ -185,35 +196,36 @@ func (r *flagReview) names(args []string) {
 	}
 }
 
-func (r *flagReview) serverValues() {
+// checkServerValues warns about flags of 'fencepost server' that a limit or another setting overrides.
+func (r *flagReview) checkServerValues() {
 	trailing := r.number("trailing-entries")
-	r.note("trailing-entries", trailing < cluster.MinTrailingEntries, "%d is below the minimum: using %d", trailing, cluster.MinTrailingEntries)
+	r.warnIf("trailing-entries", trailing < cluster.MinTrailingEntries, "%d is below the minimum: using %d", trailing, cluster.MinTrailingEntries)
 	queue, waiters := r.number("max-queue"), r.number("max-waiters")
-	r.note("max-queue", queue > waiters, "%d is above --max-waiters: using %d", queue, waiters)
+	r.warnIf("max-queue", queue > waiters, "%d is above --max-waiters: using %d", queue, waiters)
 	peers, _ := r.GetStringSlice("peers")
-	r.note("expect", r.number("expect") < uint64(len(peers)), "%d is below the number of --peers: a new cluster waits for all %d", r.number("expect"), len(peers))
+	r.warnIf("expect", r.number("expect") < uint64(len(peers)), "%d is below the number of --peers: a new cluster waits for all %d", r.number("expect"), len(peers))
 	limit := os.Getenv("GOMEMLIMIT")
-	r.note("memory-limit", limit != "" && limit != r.text("memory-limit"), "%s is ignored because GOMEMLIMIT is set: using %s", r.text("memory-limit"), limit)
-	r.note("insecure-no-auth", r.text("insecure-no-auth") == "true" && r.text("auth-file") != "", "is ignored: clients have to authenticate, as --auth-file says")
+	r.warnIf("memory-limit", limit != "" && limit != r.text("memory-limit"), "%s is ignored because GOMEMLIMIT is set: using %s", r.text("memory-limit"), limit)
+	r.warnIf("insecure-no-auth", r.text("insecure-no-auth") == "true" && r.text("auth-file") != "", "is ignored: clients have to authenticate, as --auth-file says")
 }
 
-// dataOwner warns root before it runs another user's node.
-func (r *flagReview) dataOwner(dir string) {
+// checkDataOwner warns if root is about to run a node whose data in dir belongs to another user.
+func (r *flagReview) checkDataOwner(dir string) {
 	info, err := os.Stat(filepath.Join(dir, "node.json"))
 	if err != nil {
 		info, err = os.Stat(dir)
 	}
 	if err == nil {
 		owner := datadir.StatOf(info)
-		r.note("data-dir", os.Geteuid() == 0 && owner.UID != 0,
+		r.warnIf("data-dir", os.Geteuid() == 0 && owner.UID != 0,
 			"belongs to user %d, but new files in it will be root's. Before that user starts the node again, run: chown -R %[1]d:%d %s",
 			owner.UID, owner.GID, display.Quoted(r.text("data-dir")))
 	}
 }
 
-// misspeltVariables warns about variables that are almost those of cmd's flags. Other
-// unknown ones are normal: Kubernetes sets FENCEPOST_SERVICE_HOST, for example.
-func (r *flagReview) misspeltVariables(cmd *cobra.Command) {
+// checkMisspeltVariables warns about FENCEPOST_* variables that set no flag, but closely resemble the variable of one
+// of cmd's flags. Other unknown variables are normal: Kubernetes sets FENCEPOST_SERVICE_HOST, for example.
+func (r *flagReview) checkMisspeltVariables(cmd *cobra.Command) {
 	const shortest = len("FENCEPOST_") + 6 // all shorter names are similar
 	// Cobra offers its spelling suggestions only for commands.
 	names := &cobra.Command{SuggestionsMinimumDistance: 2}
@@ -225,8 +237,8 @@ func (r *flagReview) misspeltVariables(cmd *cobra.Command) {
 		if !strings.HasPrefix(name, "FENCEPOST_") || len(name) < shortest || value == "" || setsAFlag(cmd.Root(), name) {
 			continue
 		}
-		if like := names.SuggestionsFor(name); len(like) > 0 {
-			r.warnings = append(r.warnings, fmt.Sprintf("%s is ignored: did you mean %s?", name, like[0]))
+		if similar := names.SuggestionsFor(name); len(similar) > 0 {
+			r.warnings = append(r.warnings, fmt.Sprintf("%s is ignored: did you mean %s?", name, similar[0]))
 		}
 	}
 }

@@ -33,14 +33,16 @@ func prefixLists(p *access.Principal) map[access.Action]*[]string {
 	return map[access.Action]*[]string{access.Read: &p.Read, access.Acquire: &p.Acquire, access.Write: &p.Write, access.Watch: &p.Watch}
 }
 
-func switches(p *access.Principal) map[access.Action]*bool {
+// boolFields returns pointers to p's fields for the actions that have no prefix.
+func boolFields(p *access.Principal) map[access.Action]*bool {
 	return map[access.Action]*bool{access.Admin: &p.Admin, access.Backup: &p.Backup}
 }
 
 // permissionsOf lists each permission once.
 func permissionsOf(p *access.Principal) (all []permission) {
 	for _, a := range access.Actions() {
-		if on := switches(p)[a]; on != nil {
+		// An action is either a switch (admin, backup), or has a list of prefixes.
+		if on := boolFields(p)[a]; on != nil {
 			if *on {
 				all = append(all, permission{action: a})
 			}
@@ -58,11 +60,12 @@ func permissionsOf(p *access.Principal) (all []permission) {
 // Any says whether a principal has any permission.
 func Any(p *access.Principal) bool { return len(permissionsOf(p)) > 0 }
 
-func (p permission) set(of *access.Principal, on bool) {
-	switch list := prefixLists(of)[p.action]; {
+// set adds p to principal if granted is true, and else removes p from it.
+func (p permission) set(principal *access.Principal, granted bool) {
+	switch list := prefixLists(principal)[p.action]; {
 	case list == nil:
-		*switches(of)[p.action] = on
-	case on:
+		*boolFields(principal)[p.action] = granted
+	case granted:
 		*list = append(*list, p.prefix)
 	default:
 		*list = slices.DeleteFunc(*list, func(prefix string) bool { return prefix == p.prefix })
@@ -72,37 +75,41 @@ func (p permission) set(of *access.Principal, on bool) {
 // flagsOf joins the permissions of a principal that match.
 func flagsOf(p *access.Principal, match func(permission) bool) string {
 	var flags []string
-	for _, one := range permissionsOf(p) {
-		if match(one) {
-			flags = append(flags, one.String())
+	for _, perm := range permissionsOf(p) {
+		if match(perm) {
+			flags = append(flags, perm.String())
 		}
 	}
 	return strings.Join(flags, " ")
 }
 
-// Grant adds the permissions of more to a principal.
-func Grant(name string, to, more *access.Principal) (warnings []string) {
-	for _, p := range permissionsOf(more) {
-		if slices.Contains(permissionsOf(to), p) {
+// Grant adds the permissions in added to principal, and returns a warning for each that it already had. name is the
+// principal's name, for the warnings.
+func Grant(name string, principal, added *access.Principal) (warnings []string) {
+	for _, p := range permissionsOf(added) {
+		if slices.Contains(permissionsOf(principal), p) {
 			warnings = append(warnings, fmt.Sprintf("%s has %s already", name, p))
 		} else {
-			p.set(to, true)
+			p.set(principal, true)
 		}
 	}
 	return warnings
 }
 
-// Revoke takes exactly the permissions of less from a principal, and warns of what is still allowed. After
-// an error, the principal must not be saved.
-func Revoke(name string, from, less *access.Principal) (warnings []string, err error) {
+// Revoke removes the permissions in revoked from principal. Each must match a granted permission exactly: Revoke does
+// not narrow a wider prefix. The warnings say what the remaining permissions still allow under the revoked prefixes.
+// After an error, the caller must not save the principal.
+func Revoke(name string, principal, revoked *access.Principal) (warnings []string, err error) {
 	var errs []error
-	for _, p := range permissionsOf(less) {
-		if slices.Contains(permissionsOf(from), p) {
+	// First check that each permission was granted exactly so. If not, the error names what the principal has
+	// instead: a wider permission, or else others for the same action.
+	for _, p := range permissionsOf(revoked) {
+		if slices.Contains(permissionsOf(principal), p) {
 			continue
 		}
-		if wider := flagsOf(from, func(has permission) bool { return has.covers(p) }); wider != "" {
+		if wider := flagsOf(principal, func(granted permission) bool { return granted.covers(p) }); wider != "" {
 			errs = append(errs, fmt.Errorf("%s has %s only as a part of %s: grant what it still needs, and revoke that", name, p, wider))
-		} else if others := flagsOf(from, func(has permission) bool { return has.action == p.action }); others != "" {
+		} else if others := flagsOf(principal, func(granted permission) bool { return granted.action == p.action }); others != "" {
 			errs = append(errs, fmt.Errorf("%s was not granted %s, but %s", name, p, others))
 		} else {
 			errs = append(errs, fmt.Errorf("%s was not granted %s", name, p))
@@ -111,13 +118,14 @@ func Revoke(name string, from, less *access.Principal) (warnings []string, err e
 	if len(errs) > 0 {
 		return nil, fmt.Errorf("nothing was changed: %w", errors.Join(errs...))
 	}
-	for _, p := range permissionsOf(less) {
-		p.set(from, false)
+	for _, p := range permissionsOf(revoked) {
+		p.set(principal, false)
 	}
-	for _, p := range permissionsOf(less) {
-		if wider := flagsOf(from, func(has permission) bool { return has.covers(p) }); wider != "" {
+	// Warn about what remains: a wider permission that still covers p, or else narrower ones within p.
+	for _, p := range permissionsOf(revoked) {
+		if wider := flagsOf(principal, func(granted permission) bool { return granted.covers(p) }); wider != "" {
 			warnings = append(warnings, fmt.Sprintf("%s is still allowed, because %s has %s", p, name, wider))
-		} else if narrower := flagsOf(from, p.covers); narrower != "" {
+		} else if narrower := flagsOf(principal, p.covers); narrower != "" {
 			warnings = append(warnings, fmt.Sprintf("%s keeps %s", name, narrower))
 		}
 	}

@@ -13,17 +13,19 @@ import (
 func List(p *access.Policy) (documents []map[string]any, rows [][]string) {
 	documents = []map[string]any{} // never null
 	rows = [][]string{{"NAME", "WITH", "READ", "ACQUIRE", "WRITE", "WATCH", "ADMIN", "BACKUP"}}
-	backups := false
+	anyBackup := false
 	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
-		one := p.Principals[name]
-		backups = backups || one.Backup
-		documents = append(documents, Document(name, one))
+		principal := p.Principals[name]
+		anyBackup = anyBackup || principal.Backup
+		documents = append(documents, Document(name, principal))
 		rows = append(rows, []string{
-			name, credentials(one), prefixes(one.Read), prefixes(one.Acquire), prefixes(one.Write), prefixes(one.Watch),
-			yesOrDash(one.Admin), yesOrDash(p.Allows(name, access.Backup, "")),
+			name, credentials(principal), prefixes(principal.Read), prefixes(principal.Acquire), prefixes(principal.Write), prefixes(principal.Watch),
+			yesOrDash(principal.Admin), yesOrDash(p.Allows(name, access.Backup, "")),
 		})
 	}
-	for i := 0; i < len(rows) && !backups; i++ { // scripts that read the last column get ADMIN, unless the file uses this permission
+	// If no principal was granted the permission backup, cut the last column, BACKUP, from every row. ADMIN is then
+	// the last column, where scripts may expect it.
+	for i := 0; i < len(rows) && !anyBackup; i++ {
 		rows[i] = rows[i][:len(rows[i])-1]
 	}
 	return documents, rows
@@ -45,15 +47,16 @@ func credentials(p *access.Principal) string {
 		all = append(all, "certificate "+p.Certificate)
 	}
 	if p.TokenHash != "" {
-		all = append(all, "token"+until(p.TokenExpires))
+		all = append(all, "token"+expirySuffix(p.TokenExpires))
 	}
 	if p.OldTokenHash != "" {
-		all = append(all, "old token"+until(p.OldTokenExpires))
+		all = append(all, "old token"+expirySuffix(p.OldTokenExpires))
 	}
 	return strings.Join(all, ", ")
 }
 
-func until(expires time.Time) string {
+// expirySuffix returns the text that follows "token" in the table, or "" if the auth token never expires.
+func expirySuffix(expires time.Time) string {
 	switch {
 	case expires.IsZero():
 		return ""

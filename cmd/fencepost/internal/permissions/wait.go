@@ -17,44 +17,48 @@ const waitPoll = 200 * time.Millisecond
 
 // Wait returns the number of members as soon as all of them use the permissions with this digest.
 func Wait(ctx context.Context, c *client.Client, digest string) (members int, err error) {
-	var why error
+	var lastErr error
 	for poll := time.Tick(waitPoll); ; {
 		s, err := c.Cluster(ctx)
 		if err == nil {
-			if err = lacking(s, digest); err == nil {
+			if err = checkMembers(s, digest); err == nil {
 				return len(s.Nodes), nil
 			}
 			err = exit.With(exit.Unavailable, err)
 		}
-		if why == nil || ctx.Err() == nil { // even 401 may pass: the token may be one of this file
-			why = err
+		// Keep polling after any error, even a 401: the user's auth token may be in the file that the nodes have yet
+		// to load. Remember this poll's error, unless ctx has cut the poll short and an earlier error, which says
+		// more, is already stored.
+		if lastErr == nil || ctx.Err() == nil {
+			lastErr = err
 		}
 		select {
 		case <-poll:
 		case <-ctx.Done():
-			return 0, why
+			return 0, lastErr
 		}
 	}
 }
 
-// lacking names the members that are not known to use these permissions.
-func lacking(s *wire.Cluster, digest string) error {
+// checkMembers returns nil if every member uses the permissions with this digest. Otherwise its error names the
+// members that are not known to use them.
+func checkMembers(s *wire.Cluster, digest string) error {
 	if s.Removed || s.Leader == "" {
 		return errors.New("the node that answered knows no leader, so its list of members may be outdated")
 	}
-	var all []string
+	var problems []string
 	for _, n := range s.Nodes {
 		switch {
 		case slices.ContainsFunc(s.RejectedFiles, func(f wire.RejectedFile) bool { return f.Node == n.Name && f.Use == "permissions" }):
-			all = append(all, n.Name+" has rejected its file ('fencepost cluster status' says why)")
+			problems = append(problems, n.Name+" has rejected its file ('fencepost cluster status' says why)")
 		case n.Permissions == "":
-			all = append(all, n.Name+" does not answer, or has no --auth-file")
+			problems = append(problems, n.Name+" does not answer, or has no --auth-file")
 		case n.Permissions != digest:
-			all = append(all, n.Name+" has "+n.Permissions)
+			problems = append(problems, n.Name+" has "+n.Permissions)
 		}
 	}
-	if len(all) == 0 {
+	if len(problems) == 0 {
 		return nil
 	}
-	return fmt.Errorf("not all nodes use the permissions %s: %s", digest, strings.Join(all, "; "))
+	return fmt.Errorf("not all nodes use the permissions %s: %s", digest, strings.Join(problems, "; "))
 }

@@ -15,8 +15,8 @@ import (
 // evictionTime is what a takeover may need after its timeout, to end the former holder's sessions.
 const evictionTime = 10 * time.Second
 
-// leastWait is how long a former holder's transaction may still take once the takeover is overdue.
-const leastWait = 250 * time.Millisecond
+// minTakeoverWait is the time that a former holder's transaction still gets after the takeover timeout has passed.
+const minTakeoverWait = 250 * time.Millisecond
 
 // A Fence is the login and the resources that a lease guards in one database.
 type Fence struct {
@@ -84,17 +84,19 @@ func (f *Fence) raiseTables(ctx context.Context, conn *pgconn.PgConn, token uint
 	if err != nil {
 		return fmt.Errorf("reading the takeover timeout: %w", err)
 	}
-	// One transaction for all resources could deadlock with a former holder that takes them in another order.
-	overdue := time.Now().Add(takeover)
-	patience := takeover + evictionTime + f.timeout
+	// Each resource gets its own transaction. A single transaction could deadlock with a former holder that locks the
+	// resources in another order.
+	takeoverDeadline := time.Now().Add(takeover)
+	queryTimeout := takeover + evictionTime + f.timeout
 	for _, r := range f.resources {
 		guard := func(lockTimeout time.Duration) error {
-			_, err := queryRow(ctx, conn, patience, "SELECT fencepost.guard($1, $2, $3, true) FROM set_config('lock_timeout', $4, true)",
+			_, err := queryRow(ctx, conn, queryTimeout, "SELECT fencepost.guard($1, $2, $3, true) FROM set_config('lock_timeout', $4, true)",
 				r.name, f.lease, strconv.FormatUint(token, 10), strconv.FormatInt(lockTimeout.Milliseconds(), 10))
 			return err
 		}
-		// All resources share one takeover timeout: the guard ends a former holder after half of lock_timeout.
-		err := guard(2 * max(time.Until(overdue), leastWait))
+		// The SQL guard waits for a former holder for half of lock_timeout, and uses the second half to terminate its
+		// session. So pass twice the time that is left of the takeover timeout, which all resources share.
+		err := guard(2 * max(time.Until(takeoverDeadline), minTakeoverWait))
 		if sqlState(err) == lockNotAvailable {
 			err = guard(0) // the other half was too short
 		}

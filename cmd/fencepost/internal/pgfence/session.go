@@ -31,7 +31,7 @@ func (f *Fence) inSession(ctx context.Context, work func(context.Context, *pgcon
 			err = work(ctx, conn)
 			conn.Close(ctx)
 		}
-		transient := wasEnded(err) || sqlState(err) == tooManyConnections
+		transient := wasTerminated(err) || sqlState(err) == tooManyConnections
 		if !transient || attempt == maxAttempts {
 			return err
 		}
@@ -43,8 +43,9 @@ func (f *Fence) inSession(ctx context.Context, work func(context.Context, *pgcon
 	}
 }
 
-// wasEnded reports whether the server has closed the connection. Its last message can get lost.
-func wasEnded(err error) bool {
+// wasTerminated reports whether the server has terminated the session. A closed connection counts too, because the
+// server's last error message can get lost.
+func wasTerminated(err error) bool {
 	if state := sqlState(err); state != "" {
 		return state == adminShutdown
 	}
@@ -66,7 +67,8 @@ func (f *Fence) connect(ctx context.Context) (*pgconn.PgConn, error) {
 			break
 		}
 	}
-	if i := slices.IndexFunc(failures, wasEnded); i >= 0 {
+	// Return a terminated session's error alone, so that inSession recognizes it and retries.
+	if i := slices.IndexFunc(failures, wasTerminated); i >= 0 {
 		return nil, failures[i]
 	}
 	return nil, errors.Join(failures...)

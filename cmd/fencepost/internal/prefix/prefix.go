@@ -40,14 +40,14 @@ func (r Report) String() string {
 	if r.DryRun {
 		verb = "would delete"
 	}
-	text := fmt.Sprintf("%s %s with prefix %q, %s of values, as of index %d", verb, keys(r.Count), r.Prefix, display.Bytes(r.Bytes), r.AsOf)
+	text := fmt.Sprintf("%s %s with prefix %q, %s of values, as of index %d", verb, countKeys(r.Count), r.Prefix, display.Bytes(r.Bytes), r.AsOf)
 	if r.Kept > 0 {
-		text += fmt.Sprintf("\nkept %s written since then", keys(r.Kept))
+		text += fmt.Sprintf("\nkept %s written since then", countKeys(r.Kept))
 	}
 	return text
 }
 
-func keys(count uint64) string {
+func countKeys(count uint64) string {
 	if count == 1 {
 		return "1 key"
 	}
@@ -69,7 +69,7 @@ func (d Deletion) Collect(ctx context.Context) (Report, error) {
 func (d Deletion) List(ctx context.Context, w io.Writer) (Report, error) {
 	header := true
 	return d.run(ctx, true, func(keys []wire.MatchedKey) error {
-		err := table(w, keys, header)
+		err := printKeys(w, keys, header)
 		header = header && len(keys) == 0
 		return err
 	})
@@ -83,7 +83,7 @@ func (d Deletion) Preview(ctx context.Context, w io.Writer) (Report, error) {
 		return nil
 	})
 	if err == nil {
-		err = table(w, first, true)
+		err = printKeys(w, first, true) // true: with the header
 	}
 	if err == nil && r.Count > previewKeys {
 		_, err = fmt.Fprintf(w, "and %d more\n", r.Count-previewKeys)
@@ -91,7 +91,8 @@ func (d Deletion) Preview(ctx context.Context, w io.Writer) (Report, error) {
 	return r, err
 }
 
-func table(w io.Writer, keys []wire.MatchedKey, header bool) error {
+// printKeys prints keys as a table, with a header row if header is true. A key without an owner is shown as "(open)".
+func printKeys(w io.Writer, keys []wire.MatchedKey, header bool) error {
 	var rows [][]string
 	if header && len(keys) > 0 {
 		rows = append(rows, []string{"KEY", "VERSION", "BYTES", "LEASE"})
@@ -111,23 +112,26 @@ func (d Deletion) Delete(ctx context.Context) (Report, error) {
 	if err == nil || r.Count == 0 && !unknown {
 		return r, err
 	}
-	done := keys(r.Count)
+	deleted := countKeys(r.Count)
 	if unknown {
-		done = "at least " + done
+		deleted = "at least " + deleted
 	}
-	// Not wrapped: the advice on that error would be about the last step alone.
-	return r, exit.With(exit.Unknown, fmt.Errorf("stopped after deleting %s: %v\nTo finish, and keep the keys written since, repeat the command with:\n  --as-of %d", done, err, r.AsOf))
+	// err is deliberately not wrapped. Package exit would derive advice from it, such as that nothing was changed,
+	// which would be true only of the last step.
+	return r, exit.With(exit.Unknown, fmt.Errorf("stopped after deleting %s: %v\nTo finish, and keep the keys written since, repeat the command with:\n  --as-of %d", deleted, err, r.AsOf))
 }
 
-func (d Deletion) run(ctx context.Context, dryRun bool, see func([]wire.MatchedKey) error) (Report, error) {
+// run performs the deletion or dry run, and calls visit with the keys of each step. It fails if a step takes longer
+// than d.Timeout.
+func (d Deletion) run(ctx context.Context, dryRun bool, visit func([]wire.MatchedKey) error) (Report, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stalled := time.AfterFunc(d.Timeout, func() { cancel(context.DeadlineExceeded) })
-	defer stalled.Stop()
+	stepTimer := time.AfterFunc(d.Timeout, func() { cancel(context.DeadlineExceeded) })
+	defer stepTimer.Stop()
 	sum, err := d.Client.DeletePrefix(ctx, d.Prefix, client.DeletePrefixOptions{DryRun: dryRun, AsOf: d.AsOf, Progress: func(step *wire.DeletedPrefix) error {
-		stalled.Stop() // a slow reader of the output is not a silent node
-		defer stalled.Reset(d.Timeout)
-		return see(step.Keys)
+		stepTimer.Stop() // don't count the time in visit, which may wait for a slow reader of the output
+		defer stepTimer.Reset(d.Timeout)
+		return visit(step.Keys)
 	}})
 	return Report{Prefix: d.Prefix, DeletedPrefix: sum, Complete: err == nil}, err
 }

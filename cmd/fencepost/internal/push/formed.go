@@ -22,10 +22,12 @@ func (p *push) clusterExists() bool {
 
 // hasFormed reports whether these nodes have ever had a cluster. The directory may be a copy that has never seen it.
 func (p *push) hasFormed() bool {
-	showsIt := func(n *node) bool {
+	// Evidence is a member's data in a directory that the unit does not use (otherDataDir), or the join-only line that
+	// a push adds (the "formed mark"), on the machine or in the folder.
+	hasEvidence := func(n *node) bool {
 		return n.machine.otherDataDir != "" || setup.HasFormedMark(n.has(configFile)) || setup.HasFormedMark(n.Files[configFile])
 	}
-	return p.export.Cluster() != "" || p.clusterExists() || slices.ContainsFunc(p.reached(), showsIt)
+	return p.export.Cluster() != "" || p.clusterExists() || slices.ContainsFunc(p.reached(), hasEvidence)
 }
 
 // refusalToStart keeps --start from forming an empty cluster in place of the one that the directory has had.
@@ -116,7 +118,10 @@ func (n *node) predatesJoinOnly() bool {
 // awaitCluster waits until running nodes have formed their cluster. systemd may have started them
 // before this push could, since it keeps restarting a node that join-only stops.
 func (p *push) awaitCluster(ctx context.Context) {
-	cannotForm := func(n *node) bool { return !n.running || n.failure != nil || n.pending != nil || n.unitFailure != nil }
+	cannotForm := func(n *node) bool {
+		// The node is stopped, the push has abandoned it, it may not be using its files, or its start has failed.
+		return !n.running || n.failure != nil || n.unconfirmed != nil || n.unitFailure != nil
+	}
 	repeatUntil(ctx, p.Wait, func() bool {
 		if p.clusterExists() || slices.ContainsFunc(p.nodes, cannotForm) {
 			return true
@@ -147,7 +152,7 @@ func (p *push) protectNewCluster(ctx context.Context) error {
 		return err
 	}
 	inParallel(p.changeable(), func(n *node) {
-		if files := n.differing(map[string][]byte{configFile: n.Files[configFile]}); len(files) > 0 {
+		if files := n.filesToInstall(map[string][]byte{configFile: n.Files[configFile]}); len(files) > 0 {
 			p.installAndAwait(ctx, n, files)
 		}
 	})

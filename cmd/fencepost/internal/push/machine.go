@@ -24,18 +24,19 @@ import (
 // has another socket, it has been restarted.
 const restartFile = ".push-restart"
 
-// isOwnNote reports whether a file is one that pushes keep on a machine for each other.
-func isOwnNote(name string) bool { return name == restartFile || name == unprotectedFile }
+// isBookkeepingFile reports whether a file is one that a push leaves for later pushes, rather than one from the folder.
+// unprotectedFile records the checksum and time that the configuration had before a push added join-only.
+func isBookkeepingFile(name string) bool { return name == restartFile || name == unprotectedFile }
 
 // A machine is what a push has found on a node's host.
 type machine struct {
-	place     string // equal if two sessions are in the same directory of the same machine
-	directory string
-	ownerID   string
-	addresses []string // empty: unknown
-	files     map[string]file
-	data      datadir.Identity // of the data directory; zero: there is none
-	service   service
+	directoryID string // equal for two nodes only if they have the same directory on the same machine
+	directory   string
+	ownerID     string
+	addresses   []string // empty: unknown
+	files       map[string]file
+	data        datadir.Identity // of the data directory; zero: there is none
+	service     service
 
 	otherDataDir string // has a member's data from a start by hand, and is not the unit's
 	otherID      string // that member's
@@ -87,7 +88,7 @@ func (n *node) enter(dir, owner string) error {
 	}
 	found := fields(lines)
 	directory, err := base64.StdEncoding.DecodeString(found["directory"])
-	n.machine = machine{place: found["place"], directory: string(directory), ownerID: found["uid"], addresses: strings.Fields(found["addresses"])}
+	n.machine = machine{directoryID: found["place"], directory: string(directory), ownerID: found["uid"], addresses: strings.Fields(found["addresses"])}
 	return err
 }
 
@@ -138,14 +139,15 @@ func (n *node) readIdentity(dataDir string) (id datadir.Identity, err error) {
 
 // clockSkew is by how much the machine's clock is at least ahead. A slow answer makes it smaller, never larger.
 func (n *node) clockSkew() (time.Duration, error) {
-	asked := time.Now()
+	askedAt := time.Now()
 	lines, err := n.session.call("clock")
-	answered := time.Now()
+	answeredAt := time.Now()
 	if err != nil {
 		return 0, err
 	}
-	there, err := parseTime(fields(lines)["clock"])
-	return max(0, there.Sub(answered)) + min(0, there.Sub(asked)), err
+	remoteTime, err := parseTime(fields(lines)["clock"])
+	// The first term counts if the machine's time is after the answer, and the second if it is before the request.
+	return max(0, remoteTime.Sub(answeredAt)) + min(0, remoteTime.Sub(askedAt)), err
 }
 
 func parseTime(text string) (time.Time, error) {
@@ -159,11 +161,11 @@ func parseTime(text string) (time.Time, error) {
 }
 
 func (n *node) describe(names []string, skew time.Duration) (map[string]file, error) {
-	understood := []string{configFile, permissionsFile, "api.crt", "api-ca.crt", "raft.crt", "raft-ca.crt", restartFile, unprotectedFile, "node.json"}
+	needContent := []string{configFile, permissionsFile, "api.crt", "api-ca.crt", "raft.crt", "raft-ca.crt", restartFile, unprotectedFile, "node.json"}
 	var commands []string
 	for i, name := range names {
 		content := ""
-		if slices.Contains(understood, path.Base(name)) {
+		if slices.Contains(needContent, path.Base(name)) {
 			content = "content"
 		}
 		commands = append(commands, command("describe", strconv.Itoa(i), name, content))
@@ -249,11 +251,11 @@ func (n *node) install(files map[string][]byte, keep []string) error {
 	return err
 }
 
-// noteInstalled records that the machine has these files now.
-func (n *node) noteInstalled(files map[string][]byte) {
+// recordInstalled updates n.machine.files and n.installed after files were installed.
+func (n *node) recordInstalled(files map[string][]byte) {
 	for name, content := range files {
 		n.machine.files[name] = file{checksum: setup.Checksum(content), content: content, ownerID: n.machine.ownerID, mode: modeOf(name), written: time.Now()}
-		if !isOwnNote(name) && !slices.Contains(n.installed, name) {
+		if !isBookkeepingFile(name) && !slices.Contains(n.installed, name) {
 			n.installed = append(n.installed, name)
 		}
 	}

@@ -34,7 +34,7 @@ func (n *node) observe(ctx context.Context) {
 		return
 	}
 	n.status = nil
-	n.pending = nil
+	n.unconfirmed = nil
 	n.running = n.machine.service.running()
 	if n.isNew() {
 		return
@@ -42,12 +42,12 @@ func (n *node) observe(ctx context.Context) {
 	status, served, err := n.askStatus(ctx)
 	if err != nil {
 		if n.running {
-			n.pending = fmt.Errorf("runs, but its API at %s does not say what it uses: %w", n.API(), err)
+			n.unconfirmed = fmt.Errorf("runs, but its API at %s does not say what it uses: %w", n.API(), err)
 		}
 		return
 	}
 	n.status, n.running = status, true // a node in a container may answer without a socket on its host
-	n.pending = n.compare(status, served)
+	n.unconfirmed = n.compare(status, served)
 }
 
 // compare says what the node uses in place of the files on its machine; nil: nothing.
@@ -77,7 +77,7 @@ func (n *node) compare(status *cluster.PeerStatus, served *x509.Certificate) err
 		case i >= 0 && status.Condition.Files[i].Digest == certs.Digest(cert.content, bundle.content):
 		case i < 0 || status.Condition.Files[i].Digest != "":
 			return fmt.Errorf("uses another %s.crt or %[1]s-ca.crt: %s", name, advice)
-		case n.asked.Sub(cert.written) < reloadTime || n.asked.Sub(bundle.written) < reloadTime:
+		case n.askedAt.Sub(cert.written) < reloadTime || n.askedAt.Sub(bundle.written) < reloadTime:
 			// A node of version 0.2.0 has no digest. It only says whether it has rejected what is on disk.
 			return errors.New("has not had the time to reload its certificates")
 		}
@@ -88,7 +88,7 @@ func (n *node) compare(status *cluster.PeerStatus, served *x509.Certificate) err
 // askStatus asks as the other nodes do, with the node secret. An admin's auth token would not do: the
 // push may be about to replace it.
 func (n *node) askStatus(ctx context.Context) (*cluster.PeerStatus, *x509.Certificate, error) {
-	n.asked = time.Now()
+	n.askedAt = time.Now()
 	err := errors.New("its permissions file is not valid")
 	for _, secret := range secretsIn(n.has(permissionsFile)) {
 		policy := access.Policy{NodeSecret: secret}

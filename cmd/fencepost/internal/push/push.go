@@ -51,9 +51,11 @@ type node struct {
 	failure  error // why the push has given up on it
 
 	running bool
-	asked   time.Time           // when status was asked for
+	askedAt time.Time           // when the node's status was last requested
 	status  *cluster.PeerStatus // nil: it has not answered
-	pending error               // why it is not known to use the files on its machine
+	// unconfirmed is the reason why a running node is not known to use the files on its machine. It is nil if the
+	// node uses them, or is stopped.
+	unconfirmed error
 
 	liftedConfig []byte // installed in place of the folder's until a new cluster has formed; usually nil
 
@@ -187,7 +189,8 @@ func (p *push) lock() error {
 	slices.SortFunc(nodes, func(a, b *node) int { return strings.Compare(a.Name, b.Name) })
 	seconds := strconv.FormatFloat(min(p.Wait, callLimit/2).Seconds(), 'f', 3, 64)
 	for i, n := range nodes {
-		if j := slices.IndexFunc(nodes[:i], func(o *node) bool { return o.machine.place == n.machine.place }); j >= 0 {
+		// Refuse if an earlier node has the same directory on the same machine.
+		if j := slices.IndexFunc(nodes[:i], func(o *node) bool { return o.machine.directoryID == n.machine.directoryID }); j >= 0 {
 			return fmt.Errorf("no machine was changed: ssh leads to the same machine for %s and %s, and one directory can't have both folders", nodes[j].Name, n.Name)
 		}
 		if _, err := n.session.call(command("lock", seconds)); err != nil {
@@ -206,8 +209,8 @@ func (p *push) installInRounds(ctx context.Context) error {
 		}
 		if p.DryRun {
 			for n, files := range changes {
-				n.noteInstalled(files)
-				n.pending = nil
+				n.recordInstalled(files)
+				n.unconfirmed = nil
 			}
 			continue
 		}
@@ -216,7 +219,9 @@ func (p *push) installInRounds(ctx context.Context) error {
 			return err
 		}
 		inParallel(p.reached(), func(n *node) {
-			if changes[n] != nil || round == 0 && n.selected && n.pending != nil {
+			// The first round also waits for selected nodes that get no files, but don't yet use those that they
+			// have.
+			if changes[n] != nil || round == 0 && n.selected && n.unconfirmed != nil {
 				p.installAndAwait(ctx, n, changes[n])
 			}
 		})
@@ -229,9 +234,10 @@ func (p *push) installInRounds(ctx context.Context) error {
 
 // planRound returns the files to install now, for the nodes that get any.
 func (p *push) planRound(clientsFirst bool) map[*node]map[string][]byte {
-	s := &survey{unknown: p.strangers(), clientsFirst: clientsFirst}
+	// The survey sorts the members into two groups: those whose files in use are confirmed, and the unknown rest.
+	s := &survey{unknown: p.membersWithoutFolder(), clientsFirst: clientsFirst}
 	for _, n := range p.nodes {
-		if n.failure != nil || n.pending != nil {
+		if n.failure != nil || n.unconfirmed != nil {
 			s.unknown = append(s.unknown, n.Name)
 		} else if !n.isNew() {
 			s.confirmed = append(s.confirmed, n)
@@ -244,15 +250,19 @@ func (p *push) planRound(clientsFirst bool) map[*node]map[string][]byte {
 			next.files[configFile] = n.liftedConfig
 		}
 		n.held = slices.Compact(slices.Sorted(slices.Values(next.held)))
-		if files := n.differing(next.files); len(files) > 0 {
+		if files := n.filesToInstall(next.files); len(files) > 0 {
 			changes[n] = files
 		}
 	}
 	return changes
 }
 
-// differing returns those files that the machine lacks, or has with a wrong owner or mode.
-func (n *node) differing(files map[string][]byte) map[string][]byte {
+// filesToInstall returns those of files that are missing on the machine, or have another content, owner or mode there.
+// If the configuration is among them, it may add two bookkeeping files for later pushes:
+//   - restartFile says that the running node needs a restart. It holds the ID of the node's listening socket, which a
+//     restart changes.
+//   - unprotectedFile holds the checksum and time that the configuration had before join-only was added.
+func (n *node) filesToInstall(files map[string][]byte) map[string][]byte {
 	changed := map[string][]byte{}
 	for name, content := range files {
 		f := n.machine.files[name]
@@ -263,7 +273,7 @@ func (n *node) differing(files map[string][]byte) map[string][]byte {
 	if config, changes := changed[configFile]; changes && n.running && !sameSettings(n.has(configFile), config) {
 		changed[restartFile] = []byte(n.machine.service.socket + "\n")
 	}
-	if note := n.noteOfProtection(changed[configFile]); note != nil {
+	if note := n.formerConfigNote(changed[configFile]); note != nil {
 		changed[unprotectedFile] = note
 	}
 	return changed
@@ -275,11 +285,11 @@ func (p *push) installAndAwait(ctx context.Context, n *node, files map[string][]
 		if n.failure = n.install(files, keep); n.failure != nil {
 			return
 		}
-		n.noteInstalled(files)
+		n.recordInstalled(files)
 	}
 	repeatUntil(ctx, p.Wait, func() bool {
 		n.observe(ctx)
-		return n.failure != nil || n.pending == nil
+		return n.failure != nil || n.unconfirmed == nil
 	})
 }
 
@@ -287,7 +297,7 @@ func (p *push) installAndAwait(ctx context.Context, n *node, files map[string][]
 func (p *push) rememberIntermediate(changes map[*node]map[string][]byte, until time.Time) error {
 	for n, files := range changes {
 		for name, content := range files {
-			if isOwnNote(name) || slices.Equal(content, n.Files[name]) {
+			if isBookkeepingFile(name) || slices.Equal(content, n.Files[name]) {
 				continue
 			}
 			if err := p.export.Remember(n.Name, name, content, until); err != nil {
@@ -308,8 +318,8 @@ func (p *push) latestStatus() (latest *cluster.PeerStatus) {
 	return latest
 }
 
-// strangers names the members of the cluster that the directory has no folder for.
-func (p *push) strangers() (names []string) {
+// membersWithoutFolder returns the names of the cluster's members that have no folder in the cluster directory.
+func (p *push) membersWithoutFolder() (names []string) {
 	if latest := p.latestStatus(); latest != nil {
 		for _, id := range latest.Members {
 			name := id[:max(0, strings.LastIndex(id, "-"))] // an id is the name and a random suffix

@@ -37,7 +37,7 @@ func (p *push) report() *Report {
 		r.Nodes = append(r.Nodes, p.reportOn(n))
 	}
 	if len(p.Nodes) == 0 {
-		for _, name := range p.strangers() {
+		for _, name := range p.membersWithoutFolder() {
 			r.Nodes = append(r.Nodes, NodeReport{Name: name, State: "unknown", Installed: []string{}, Notes: []string{
 				"is a member, but has no folder here: finish with 'fencepost cluster remove', or use the copy of the directory that has it",
 			}})
@@ -63,7 +63,9 @@ func (p *push) reportOn(n *node) NodeReport {
 		r.Notes = append(r.Notes, n.failure.Error())
 		return r
 	}
-	for _, err := range []error{n.pending, n.unitFailure} {
+	// Note why the node may not be using its files (unconfirmed), why its start or restart has failed (unitFailure),
+	// and which files a rotation holds back (held).
+	for _, err := range []error{n.unconfirmed, n.unitFailure} {
 		if err != nil {
 			r.Notes = append(r.Notes, err.Error())
 		}

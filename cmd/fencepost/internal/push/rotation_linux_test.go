@@ -88,7 +88,7 @@ func TestNoPushSeparatesTwoNodes(t *testing.T) {
 		p := &push{}
 		for _, folder := range versions[0] {
 			n := &node{Folder: folder, selected: true, machine: machine{files: map[string]file{}}}
-			n.noteInstalled(folder.Files)
+			n.recordInstalled(folder.Files)
 			p.nodes = append(p.nodes, n)
 		}
 		for _, folders := range versions[1:] {
@@ -105,7 +105,7 @@ func TestNoPushSeparatesTwoNodes(t *testing.T) {
 		}
 		installSome(t, p, 3*maxRounds)
 		for _, n := range p.nodes {
-			if left := n.differing(n.Files); len(left) > 0 {
+			if left := n.filesToInstall(n.Files); len(left) > 0 {
 				t.Fatalf("%s lacks %d files in the end: %v", n.Name, len(left), n.held)
 			}
 		}
@@ -127,7 +127,7 @@ func installSome(t *testing.T, p *push, limit int) {
 				return
 			}
 			limit--
-			n.noteInstalled(changes[n])
+			n.recordInstalled(changes[n])
 			for _, other := range p.nodes {
 				if err := canTalk(n, other); err != nil {
 					t.Fatal(err)

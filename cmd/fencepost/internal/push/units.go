@@ -55,7 +55,7 @@ func (p *push) restartNodes(ctx context.Context) {
 	if !p.Restart {
 		return
 	}
-	var stopped error
+	var abortReason error // once it is set, no further node is restarted
 	for _, n := range p.changeable() {
 		switch {
 		case !n.needsRestart():
@@ -63,17 +63,17 @@ func (p *push) restartNodes(ctx context.Context) {
 		case !n.machine.service.hasUnit:
 			n.unitFailure = fmt.Errorf("was not restarted: the machine has no fencepost.service for %s", n.machine.directory)
 			continue
-		case stopped == nil:
+		case abortReason == nil:
 			notReady := p.awaitOthers(ctx, n)
-			stopped = cmp.Or(p.checkRestartable(ctx), notReady)
+			abortReason = cmp.Or(p.checkRestartable(ctx), notReady)
 		}
-		if stopped != nil {
-			n.unitFailure = fmt.Errorf("was not restarted: %w", stopped)
+		if abortReason != nil {
+			n.unitFailure = fmt.Errorf("was not restarted: %w", abortReason)
 			continue
 		}
 		p.control(ctx, n, "restarted", true, "restart")
 		if cmp.Or(n.failure, n.unitFailure) != nil {
-			stopped = fmt.Errorf("%s is not ready after its restart", n.Name)
+			abortReason = fmt.Errorf("%s is not ready after its restart", n.Name)
 		}
 	}
 }
@@ -129,13 +129,13 @@ func (p *push) control(ctx context.Context, n *node, action string, awaitReady b
 			// An empty node exits if its peers are slow to start, and systemd then tries again.
 			return n.hasData() || !slices.ContainsFunc(p.nodes, (*node).hasData)
 		}
-		if n.failure == nil && n.pending == nil && awaitReady {
+		if n.failure == nil && n.unconfirmed == nil && awaitReady {
 			if err := n.ready(ctx); err != nil {
 				n.unitFailure = fmt.Errorf("is not ready: %w", err)
 			} else {
 				n.observe(ctx) // for the id of a cluster that has just formed
 			}
 		}
-		return n.failure != nil || n.pending == nil && n.unitFailure == nil
+		return n.failure != nil || n.unconfirmed == nil && n.unitFailure == nil
 	})
 }

@@ -20,8 +20,9 @@ type formerConfig struct {
 	Protected string    `json:"protected"` // the checksum with join-only
 }
 
-// noteOfProtection returns the unprotectedFile to install with a configuration; nil: that changes more than join-only, or nothing.
-func (n *node) noteOfProtection(config []byte) []byte {
+// formerConfigNote returns the content of unprotectedFile to install along with config, the new configuration. A note
+// is needed only if config is exactly the machine's configuration with join-only added. Otherwise the result is nil.
+func (n *node) formerConfigNote(config []byte) []byte {
 	old := n.machine.files[configFile]
 	protected, err := setup.WithJoinOnly(old.content)
 	if err != nil || !bytes.Equal(config, protected) || bytes.Equal(config, old.content) {

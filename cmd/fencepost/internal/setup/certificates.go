@@ -12,6 +12,8 @@ import (
 	"path"
 	"slices"
 	"time"
+
+	"fencepost/internal/keyfile"
 )
 
 const (
@@ -86,7 +88,7 @@ func (p *plan) certify(n Node, t *trust) (time.Time, error) {
 	}
 	var key crypto.Signer
 	if cert != nil && cert.CheckSignatureFrom(t.issuer) != nil {
-		if !p.issuedByUs(cert, t.use) {
+		if !p.issuedByTrustedCA(cert, t.use) {
 			return time.Time{}, fmt.Errorf("%s.crt is not from a trusted CA in %s: repeat 'fencepost init ca use' if that was interrupted, or else move the file and its key away", p.path(file), p.path(caFolder))
 		}
 		// Certificates are public, so a new CA would not shut out whoever has an old key.
@@ -96,7 +98,9 @@ func (p *plan) certify(n Node, t *trust) (time.Time, error) {
 	} else {
 		key, err = p.keyOrNew(file + ".key")
 	}
-	if err == nil && (p.renew || cert == nil || !belongTogether(cert, key) || !p.hasRightNames(cert, n)) {
+	// Issue a certificate if a renewal was requested, there is none, it is for another private key, or it lacks the
+	// right host names.
+	if err == nil && (p.renew || cert == nil || !keyMatches(cert, key) || !p.hasRightNames(cert, n)) {
 		p.warnOfLostNames(cert, n)
 		cert, err = p.issue(file+".crt", n, key, t)
 	}
@@ -106,8 +110,8 @@ func (p *plan) certify(n Node, t *trust) (time.Time, error) {
 	return cert.NotAfter, nil
 }
 
-// issuedByUs says whether a certificate is from a trusted CA.
-func (p *plan) issuedByUs(cert *x509.Certificate, use string) bool {
+// issuedByTrustedCA reports whether one of the port's trusted CAs has signed cert.
+func (p *plan) issuedByTrustedCA(cert *x509.Certificate, use string) bool {
 	return slices.ContainsFunc(p.Trusted, func(number int) bool {
 		ca, _ := p.readCertificate(caFile(use, number) + ".crt") // loadTrust has reported errors
 		return ca != nil && cert.CheckSignatureFrom(ca) == nil
@@ -124,7 +128,7 @@ func (p *plan) issue(file string, n Node, key crypto.Signer, t *trust) (_ *x509.
 	switch {
 	case t.key == nil:
 		return nil, fmt.Errorf("%s.key is missing: put it back. If it is lost, replace the CA: see 'fencepost init ca --help'", p.path(ca))
-	case !belongTogether(t.issuer, t.key):
+	case !keyMatches(t.issuer, t.key):
 		return nil, fmt.Errorf("%s.key is not the key of %[1]s.crt: put the right one back", p.path(ca))
 	case p.now.After(t.issuer.NotAfter):
 		return nil, fmt.Errorf("%s.crt has expired: replace the CA, see 'fencepost init ca --help'", p.path(ca))
@@ -158,7 +162,8 @@ func certificatePEM(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-func belongTogether(cert *x509.Certificate, key crypto.Signer) bool {
+// keyMatches reports whether key is the private key of cert.
+func keyMatches(cert *x509.Certificate, key crypto.Signer) bool {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	return ok && public.Equal(cert.PublicKey)
 }
@@ -208,6 +213,9 @@ func readPEM[T any](p *plan, file string, parse func([]byte) (T, error)) (v T, e
 		return v, fmt.Errorf("%s is damaged, it has no PEM block: restore it, or move it away", p.path(file))
 	}
 	if v, err = parse(block.Bytes); err != nil {
+		if err := keyfile.CheckUnencrypted(text); err != nil {
+			return v, fmt.Errorf("%s: %w", p.path(file), err)
+		}
 		return v, fmt.Errorf("%s is damaged: restore it, or move it away: %w", p.path(file), err)
 	}
 	return v, nil

@@ -24,10 +24,10 @@ const (
 
 // changes are steps that each change one file atomically. Names are relative to dir, with slashes.
 type changes struct {
-	dir   string
-	now   time.Time
-	steps []step
-	attic string // this command's folder in retiredFolder
+	dir        string
+	now        time.Time
+	steps      []step
+	retireInto string // the subfolder of retiredFolder for the files that this subcommand retires; chosen at first use
 }
 
 type step struct {
@@ -73,10 +73,11 @@ func (c *changes) retire(name string) {
 	if _, err := os.Lstat(c.path(name)); errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	if c.attic == "" {
-		c.attic = path.Join(retiredFolder, c.now.UTC().Format("20060102-150405-")+rand.Text()[:6])
+	if c.retireInto == "" {
+		// The subfolder's name is the time and a random suffix, such as 20250131-120000-K3XQ7A.
+		c.retireInto = path.Join(retiredFolder, c.now.UTC().Format("20060102-150405-")+rand.Text()[:6])
 	}
-	from, to := c.path(name), c.path(path.Join(c.attic, name))
+	from, to := c.path(name), c.path(path.Join(c.retireInto, name))
 	c.steps = append(c.steps, step{name, nil, func() error {
 		if err := makeFolder(filepath.Dir(to)); err != nil {
 			return err

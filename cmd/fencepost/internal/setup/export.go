@@ -73,7 +73,7 @@ func (e *Export) read() error {
 			p.warn("%s is empty, so it is left out: delete it, or fill it with 'fencepost auth rotate'", p.path(path.Join(n.folder(), backupTokenFile)))
 			delete(files, backupTokenFile)
 		}
-		e.Folders = append(e.Folders, Folder{n, p.afterSteps(n, files)})
+		e.Folders = append(e.Folders, Folder{n, p.filesAfterSteps(n, files)})
 	}
 	e.Warnings = p.report.Warnings
 	return nil
@@ -116,8 +116,8 @@ func (e *Export) saveHistory() error {
 // error, it returns the files that it could read.
 func (p *plan) readFolder(n Node) (map[string][]byte, error) {
 	files := map[string][]byte{}
-	entries, failed := os.ReadDir(p.path(n.folder()))
-	if errors.Is(failed, fs.ErrNotExist) {
+	entries, errs := os.ReadDir(p.path(n.folder()))
+	if errors.Is(errs, fs.ErrNotExist) {
 		return files, nil
 	}
 	for _, entry := range entries {
@@ -137,13 +137,14 @@ func (p *plan) readFolder(n Node) (map[string][]byte, error) {
 				files[name] = content
 			}
 		}
-		failed = errors.Join(failed, err)
+		errs = errors.Join(errs, err)
 	}
-	return files, failed
+	return files, errs
 }
 
-// afterSteps is what a node's folder will have after the planned steps.
-func (p *plan) afterSteps(n Node, before map[string][]byte) map[string][]byte {
+// filesAfterSteps returns the files that a node's folder will have after the planned writes. before is what it has
+// now.
+func (p *plan) filesAfterSteps(n Node, before map[string][]byte) map[string][]byte {
 	files := maps.Clone(before)
 	for _, s := range p.steps {
 		if path.Dir(s.name) == n.folder() && s.content != nil {

@@ -85,7 +85,7 @@ func (p *plan) recordHistory() error {
 	maps.DeleteFunc(p.history.Nodes, func(name string, _ map[string]versions) bool { return indexOf(p.Nodes, name) < 0 })
 	for _, n := range p.Nodes {
 		before, _ := p.readFolder(n) // a stray file that can't be read concerns only a push, which reports it
-		for _, files := range []map[string][]byte{before, p.afterSteps(n, before)} {
+		for _, files := range []map[string][]byte{before, p.filesAfterSteps(n, before)} {
 			for name, content := range files {
 				p.history.of(n.Name, name).setCurrent(content, p.now)
 			}

@@ -17,9 +17,10 @@ func isCluster(dir string) bool {
 	return bytes.Contains(text, []byte("\nissuing_ca:"))
 }
 
-// nearby finds the cluster that a command without --dir means: the working directory, DefaultPath
-// in it, or the cluster in one of whose own folders the command runs. "": there is none.
-func nearby() string {
+// nearbyCluster returns the cluster directory for a subcommand without --dir, or "" if there is none. It tries the
+// working directory, and then DefaultPath. If the working directory is inside one of a cluster directory's standard
+// subfolders, such as nodes/, it returns that cluster directory.
+func nearbyCluster() string {
 	for _, dir := range []string{".", DefaultPath} {
 		if isCluster(dir) {
 			return absolute(dir)
@@ -64,7 +65,7 @@ func (d Directory) path() string {
 	if d.Path != "" {
 		return absolute(d.Path)
 	}
-	if dir := nearby(); dir != "" {
+	if dir := nearbyCluster(); dir != "" {
 		return dir
 	}
 	return absolute(DefaultPath)
@@ -84,7 +85,7 @@ func DefaultPermissions(config string) (string, error) {
 	if _, err := os.Lstat(permissionsFile); err == nil {
 		return permissionsFile, nil
 	}
-	if dir := nearby(); dir != "" {
+	if dir := nearbyCluster(); dir != "" {
 		return filepath.Join(dir, permissionsFile), nil
 	}
 	if dir := clusterOf(config); dir != "" {
@@ -97,7 +98,7 @@ func DefaultPermissions(config string) (string, error) {
 // initCommand is a command line for the cluster in dir, which works in the working directory.
 func initCommand(dir, args string) string {
 	command := strings.TrimSpace("fencepost init " + args)
-	if dir == nearby() {
+	if dir == nearbyCluster() {
 		return command
 	}
 	return command + " --dir " + display.Quoted(dir)

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	defaultPort = 7001
-	raftAbove   = 100 // the default Raft port is this much above the API's
-	maxNodes    = 15  // room for replacing all nodes of any sensible cluster at once
+	defaultPort    = 7001
+	raftPortOffset = 100 // the default Raft port is the API port plus this
+	maxNodes       = 15  // room for replacing all nodes of any sensible cluster at once
 )
 
 // A Node is a name, and where others reach it.
@@ -62,22 +62,25 @@ func words(args []string) []string {
 // the known node with its address, or a new one.
 func parseNodes(args []string, known []Node) ([]Node, error) {
 	var nodes []Node
-	var plain []string // could be the name of a node as well as that of a host
+	// A bare word such as "db1" could be a host, or a node's name whose address was forgotten. Bare words count as
+	// hosts only if there are at least two, and no other words: "db1 db2 db3" is accepted, but neither "db1" nor
+	// "n1=10.0.0.1 n2" is.
+	var ambiguous []string
 	for _, word := range words(args) {
 		n, err := parseNode(word)
 		if err != nil {
 			return nil, fmt.Errorf("node %q: %w", word, err)
 		}
 		if !strings.ContainsAny(word, "=.:") && !n.isLoopback() {
-			plain = append(plain, word)
+			ambiguous = append(ambiguous, word)
 		}
 		nodes = append(nodes, n)
 	}
 	switch {
 	case len(nodes) == 0:
 		return nil, errors.New("no node is given: write NAME=ADDRESS for each, such as n1=10.0.0.1")
-	case len(plain) > 0 && (len(nodes) == 1 || len(plain) < len(nodes)):
-		return nil, fmt.Errorf("%q has no address: write %[1]s=ADDRESS, or %[1]s=%[1]s if that is its host name", plain[0])
+	case len(ambiguous) > 0 && (len(nodes) == 1 || len(ambiguous) < len(nodes)):
+		return nil, fmt.Errorf("%q has no address: write %[1]s=ADDRESS, or %[1]s=%[1]s if that is its host name", ambiguous[0])
 	}
 	for i, n := range nodes {
 		if n.Name == "" {
@@ -143,15 +146,15 @@ func splitAddress(address string) (host string, ports []string, err error) {
 	if m := regexp.MustCompile(`^\[([^\]]*)\](:.*)?$`).FindStringSubmatch(address); m != nil {
 		return m[1], strings.Split(m[2], ":")[1:], nil
 	}
-	_, notIP := netip.ParseAddr(address)
+	_, ipErr := netip.ParseAddr(address) // nil if the whole address is an IP address, without ports
 	if m := regexp.MustCompile(`^(.*:.*):([1-9]\d{3,4})$`).FindStringSubmatch(address); m != nil {
-		if _, err := netip.ParseAddr(m[1]); err == nil && notIP == nil {
+		if _, err := netip.ParseAddr(m[1]); err == nil && ipErr == nil {
 			return "", nil, fmt.Errorf("%s could be a port or part of the address: write [%s]:%[1]s or [%[3]s]", m[2], m[1], address)
 		}
 	}
 	parts := strings.Split(address, ":")
 	switch {
-	case notIP == nil:
+	case ipErr == nil:
 		return address, nil, nil
 	case len(parts) > 3 || strings.Contains(address, "::") || strings.ContainsAny(address, "[]"):
 		return "", nil, errors.New("write HOST, HOST:PORT or HOST:PORT:RAFT-PORT, with an IPv6 address in brackets: [fd00::1]:7001")
@@ -193,15 +196,15 @@ func parsePorts(ports []string) (api, raft int, err error) {
 	}
 	switch {
 	case len(numbers) == 0:
-		return defaultPort, defaultPort + raftAbove, nil
+		return defaultPort, defaultPort + raftPortOffset, nil
 	case len(numbers) == 2:
 		return numbers[0], numbers[1], nil
 	case len(numbers) > 2:
 		return 0, 0, errors.New("a node has two ports at most: HOST:PORT:RAFT-PORT")
-	case numbers[0]+raftAbove > 65535:
-		return 0, 0, fmt.Errorf("there is no port %d above %d for Raft: write HOST:PORT:RAFT-PORT", raftAbove, numbers[0])
+	case numbers[0]+raftPortOffset > 65535:
+		return 0, 0, fmt.Errorf("there is no port %d above %d for Raft: write HOST:PORT:RAFT-PORT", raftPortOffset, numbers[0])
 	}
-	return numbers[0], numbers[0] + raftAbove, nil
+	return numbers[0], numbers[0] + raftPortOffset, nil
 }
 
 // checkNodes says why these nodes can't be a cluster.
@@ -209,7 +212,7 @@ func checkNodes(nodes []Node) error {
 	if len(nodes) == 0 || len(nodes) > maxNodes {
 		return fmt.Errorf("a cluster needs 1 to %d nodes, and this one would have %d", maxNodes, len(nodes))
 	}
-	users := map[string]string{}
+	nameByAddress := map[string]string{}
 	for i, n := range nodes {
 		if err := checkName(n.Name); err != nil {
 			return fmt.Errorf("node %s: %w", n, err)
@@ -218,10 +221,10 @@ func checkNodes(nodes []Node) error {
 			return fmt.Errorf("%s is given twice: each node needs its own name and address", n.Name)
 		}
 		for _, address := range []string{n.API(), n.Raft()} {
-			if other, used := users[address]; used {
+			if other, used := nameByAddress[address]; used {
 				return fmt.Errorf("%s would be used twice, by %s and by %s: choose other ports, as HOST:PORT:RAFT-PORT", address, other, n.Name)
 			}
-			users[address] = n.Name
+			nameByAddress[address] = n.Name
 		}
 		if n.isLoopback() && slices.ContainsFunc(nodes, func(o Node) bool { return o.ip().IsValid() && !o.isLoopback() }) {
 			return fmt.Errorf("other machines can't reach %s at the loopback address %s: give its address in the network", n.Name, n.Host)

@@ -118,13 +118,14 @@ func PermissionsChanged(file string) (next string, err error) {
 		}
 		return "", nil
 	}
-	if err := handOut(dir); err != nil {
+	if err := updatePermissionCopies(dir); err != nil {
 		return "", fmt.Errorf("the nodes' folders still have the old permissions: %w", err)
 	}
 	return fmt.Sprintf("Updated the folders in %s. Install them on their machines: %s", display.Quoted(filepath.Join(dir, nodesFolder)), initCommand(dir, "push")), nil
 }
 
-func handOut(dir string) error {
+// updatePermissionCopies copies the original permissions of the cluster directory dir into each node's folder.
+func updatePermissionCopies(dir string) error {
 	p, unlock, err := open(dir)
 	if err != nil {
 		return err

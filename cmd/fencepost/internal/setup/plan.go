@@ -51,12 +51,13 @@ func (p *plan) prepare(change func(*plan) error) error {
 		return err
 	}
 	for _, n := range p.Nodes {
-		apiEnd, errAPI := p.certify(n, api)
-		raftEnd, errRaft := p.certify(n, raft)
+		// certify plans the node's TLS files for one port. configureBackup and configureNode plan its YAML files.
+		apiExpiry, errAPI := p.certify(n, api)
+		raftExpiry, errRaft := p.certify(n, raft)
 		if err := errors.Join(errAPI, errRaft, p.configureBackup(n), p.configureNode(n)); err != nil {
 			return err
 		}
-		p.reportNode(n, slices.MinFunc([]time.Time{apiEnd, raftEnd}, time.Time.Compare))
+		p.reportNode(n, slices.MinFunc([]time.Time{apiExpiry, raftExpiry}, time.Time.Compare))
 	}
 	p.retireDroppedCAs()
 	err = errors.Join(p.write(path.Join(adminFolder, api.bundleFile()), api.bundle, publicFile), p.configureAdmin())
@@ -79,15 +80,15 @@ func (p *plan) create(nodes []Node) error {
 	if len(nodes) != 3 && len(nodes) != 5 {
 		p.warn("a cluster should have 3 or 5 nodes, and this one has %d: it survives %d failures", len(nodes), (len(nodes)-1)/2)
 	}
-	err := p.mustBeFree(path.Join(adminFolder, configFile))
+	err := p.mustNotExist(path.Join(adminFolder, configFile))
 	for _, n := range nodes {
-		err = errors.Join(err, p.mustBeFree(n.folder()))
+		err = errors.Join(err, p.mustNotExist(n.folder()))
 	}
 	return err
 }
 
-// mustBeFree keeps init from changing files that it did not write.
-func (p *plan) mustBeFree(name string) error {
+// mustNotExist returns an error if a file or folder exists. It keeps init from changing files that it did not write.
+func (p *plan) mustNotExist(name string) error {
 	_, err := os.Lstat(p.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -105,7 +106,7 @@ func (p *plan) add(args []string) error {
 	for _, n := range nodes {
 		switch i := indexOf(p.Nodes, n.Name); {
 		case i < 0:
-			if err := p.mustBeFree(n.folder()); err != nil {
+			if err := p.mustNotExist(n.folder()); err != nil {
 				return err
 			}
 			p.Nodes = append(p.Nodes, n)

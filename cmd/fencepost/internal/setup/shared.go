@@ -76,7 +76,7 @@ func (in inheritance) merge(own *settings, others []settings) (err error) {
 		case slices.ContainsFunc(values, func(v settings) bool { return !sameValue(v.Node, first) }):
 			in.warn("the other nodes differ in %s, so it is not carried over: check %s", key, in.path(in.file))
 		case sameValue(own.get(key), first):
-		case in.has(key, options.ListenAddress) && isOfOneMachine(first.Value):
+		case in.has(key, options.ListenAddress) && isMachineSpecific(first.Value):
 			in.warn("each node needs its own %s, so it is not carried over: check %s", key, in.path(in.file))
 		default:
 			own.set(key, first)
@@ -109,8 +109,8 @@ func (in inheritance) has(key string, t options.Trait) bool {
 	return in.program != nil && options.AnyHas(in.program, key, t)
 }
 
-// isOfOneMachine reports whether another machine can't listen on an address.
-func isOfOneMachine(value string) bool {
+// isMachineSpecific reports whether a listen address names one machine, so that another machine can't listen on it.
+func isMachineSpecific(value string) bool {
 	host, _, _ := net.SplitHostPort(value)
 	n := Node{Host: host}
 	return host != "" && !n.isLoopback() && !n.ip().IsUnspecified()

@@ -30,8 +30,9 @@ func Print(w io.Writer, s *wire.Cluster) error {
 		fmt.Fprintf(w, "OTHER PERMISSIONS: the --auth-file of %s differs from the leader's: copy the right one to all nodes\n\n", others)
 	}
 	rows := [][]string{{"NODE", "ROLE", "STATE", "BEHIND", "LAST CONTACT", "HTTP", "RAFT", "VERSION"}}
-	guarded := slices.ContainsFunc(s.Nodes, func(n wire.Node) bool { return n.Permissions != "" })
-	if guarded {
+	// n.Permissions is a digest of the node's permissions file, or "" if it has none or that is unknown.
+	hasPermissions := slices.ContainsFunc(s.Nodes, func(n wire.Node) bool { return n.Permissions != "" })
+	if hasPermissions {
 		rows[0] = append(rows[0], "PERMISSIONS")
 	}
 	for _, n := range s.Nodes {
@@ -39,11 +40,11 @@ func Print(w io.Writer, s *wire.Cluster) error {
 		if n.AppliedIndex > 0 {
 			behind = entriesBehind(max(s.Index, n.AppliedIndex) - n.AppliedIndex)
 		}
-		if !n.Leader && answers(n) {
+		if !n.Leader && responds(n) {
 			contact = display.Millis(n.LastContactMS) + " ago"
 		}
 		row := []string{n.Name, n.Role, nodeState(n), behind, contact, n.HTTPAddr, n.RaftAddr, n.Version}
-		if guarded {
+		if hasPermissions {
 			row = append(row, cmp.Or(n.Permissions, "-"))
 		}
 		rows = append(rows, row)
@@ -93,7 +94,7 @@ func otherPermissions(s *wire.Cluster) string {
 	var names []string
 	i := slices.IndexFunc(s.Nodes, func(n wire.Node) bool { return n.Leader })
 	for _, n := range s.Nodes {
-		if i >= 0 && n.Permissions != s.Nodes[i].Permissions && answers(n) {
+		if i >= 0 && n.Permissions != s.Nodes[i].Permissions && responds(n) {
 			names = append(names, n.Name)
 		}
 	}
@@ -116,14 +117,14 @@ func nodeState(n wire.Node) string {
 		return "leader, UNHEALTHY"
 	case n.Healthy:
 		return "ok"
-	case answers(n): // but it is out of touch, has not caught up, or should not lead
+	case responds(n): // it answers, but has lost contact with the leader, has not caught up, or should not lead
 		return "NOT READY"
 	}
 	return "DOWN"
 }
 
-// answers says whether anything was heard of the node itself.
-func answers(n wire.Node) bool { return n.Healthy || n.AppliedIndex > 0 || n.LastContactMS > 0 }
+// responds reports whether the status has any sign of life from the node.
+func responds(n wire.Node) bool { return n.Healthy || n.AppliedIndex > 0 || n.LastContactMS > 0 }
 
 // Health says how many more nodes may fail, and whether there is a majority.
 func Health(s *wire.Cluster) (text string, quorum bool) {
@@ -136,7 +137,7 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 	if len(s.Nodes) == 0 {
 		return "STARTING: this node has no cluster yet; look again in a moment", false
 	}
-	var voters, up, answer int
+	var voters, up, responding int // all voters, the healthy ones, and those with any sign of life
 	var down []string
 	for _, n := range s.Nodes {
 		if n.Role == wire.RoleVoter {
@@ -144,8 +145,8 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 			if n.Healthy {
 				up++
 			}
-			if answers(n) {
-				answer++
+			if responds(n) {
+				responding++
 			}
 		}
 		if !n.Healthy {
@@ -156,12 +157,14 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 	quorum = voters > 0 && spare >= 0
 	text = fmt.Sprintf("OK: %d of %d voters are up", up, voters)
 	switch {
-	case !quorum && s.Leader == "" && answer > voters/2 && len(s.Problems) > 0:
-		text = fmt.Sprintf("NO LEADER: %d of %d voters answer, but elect none", answer, voters)
-	case !quorum && s.Leader == "" && answer > voters/2:
-		text = fmt.Sprintf("NO LEADER: %d of %d voters answer. Look again in a moment: an election takes about a second", answer, voters)
+	// In the first two cases, a majority answers but has no leader. If a problem is reported, it may explain that.
+	// Otherwise an election is probably in progress.
+	case !quorum && s.Leader == "" && responding > voters/2 && len(s.Problems) > 0:
+		text = fmt.Sprintf("NO LEADER: %d of %d voters answer, but elect none", responding, voters)
+	case !quorum && s.Leader == "" && responding > voters/2:
+		text = fmt.Sprintf("NO LEADER: %d of %d voters answer. Look again in a moment: an election takes about a second", responding, voters)
 	case !quorum:
-		text = fmt.Sprintf("NO QUORUM: %d of %d voters are ready, %d answer", up, voters, answer)
+		text = fmt.Sprintf("NO QUORUM: %d of %d voters are ready, %d answer", up, voters, responding)
 	case len(down) > 0:
 		text = fmt.Sprintf("DEGRADED: %d of %d voters are up, not %s", up, voters, strings.Join(down, ", "))
 	case needsAttention(s):

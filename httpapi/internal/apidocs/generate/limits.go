@@ -8,6 +8,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/httpapi/internal/admission"
+	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/internal/multiplex"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/internal/terraform"
@@ -32,11 +33,12 @@ func limitsReference(src *source) (string, error) {
 }
 
 func listRequestLimits(p *markdown.Page, l service.Limits) {
-	p.Text("## Requests\n\nThese are fixed. A request beyond them gets [`invalid_request` or `too_large`](http-api.md#error-codes).")
+	p.Text("## Requests\n\nThese are fixed. A request beyond them gets [`invalid_request` or `too_large`](http-api.md#error-codes). " +
+		"A refusal repeats only the beginning of overlong input, and marks the cut.")
 	p.Table("what", "limit", "note")
 	p.Row("longest TTL", showMS(l.MaxTTLMS), "renew to hold a lease for longer")
 	p.Row("shortest TTL", showMS(l.MinTTLMS), "the default is "+showMS(l.DefaultTTLMS))
-	p.Row("wait of one request", showMS(l.MaxWaitMS), "clients wait longer by retrying with the same Idempotency-Key")
+	p.Row("wait of one request", showMS(l.MaxWaitMS), "to [wait longer](../guide/http.md#wait-for-a-lease), retry with the same Idempotency-Key before the wait ends")
 	p.Row("grace period", showMS(l.MaxGraceMS), "")
 	p.Row("slots of a lease", showCount(fsm.MaxSlots), "a change takes time in proportion to the holders")
 	p.Row("name of a lease or key", showBytes(l.NameBytes), "see the [rules for names](http-api.md#conventions)")
@@ -46,11 +48,13 @@ func listRequestLimits(p *markdown.Page, l service.Limits) {
 	p.Row("stored Content-Type", showBytes(service.MaxContentType), "")
 	p.Row("Idempotency-Key", showBytes(wire.MaxIdempotencyKey), "visible ASCII")
 	p.Row("JSON body", showBytes(l.DocumentBytes), showBytes(l.BatchBytes)+" for a transaction or a batch of renewals")
+	p.Row("nesting of JSON", showCount(document.MaxDepth)+" levels", "of objects and arrays")
 	p.Row("operations in a transaction", showCount(l.TxnOps), "")
 	p.Row("renewals in a batch", showCount(l.BatchRenewals), "")
 	p.Row("keys in one step of a deletion by prefix", showCount(fsm.MaxDeletionLimit), "clients take as many steps as they need")
 	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values")
 	p.Row("Terraform state", showBytes(terraform.StateBytes), "as uploaded, which fits an encrypted state of 32 MiB; without a Content-Length, a larger one is buffered up to the limit before it is refused")
+	p.Row("Terraform lock", showBytes(l.MetadataBytes), "the whole body of a LOCK or UNLOCK")
 	p.Row("earlier Terraform states of a name", showCount(terraform.StateRuns-1), "and "+showBytes(terraform.EarlierBytes)+" together, compressed; the oldest are dropped")
 	p.Row("token, version or index", showCount(uint64(wire.MaxNumber)), "exact in every JSON parser")
 }

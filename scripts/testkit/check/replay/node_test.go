@@ -38,8 +38,8 @@ func newNode() *node {
 	return n
 }
 
-func (n *node) Acquire(ctx context.Context, received time.Time, a *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
-	r, err := n.Node.Acquire(ctx, received, a)
+func (n *node) Acquire(ctx context.Context, received time.Time, a *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
+	r, err := n.Node.Acquire(ctx, received, a, options)
 	if err == nil {
 		return r, nil
 	}

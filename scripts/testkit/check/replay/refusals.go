@@ -48,6 +48,7 @@ func problemsDiffer(got, want *wire.Problem) string {
 		{"reason", got.Reason == want.Reason},
 		{"field", got.Field == want.Field},
 		{"holder", sameText(got.Holder, want.Holder)},
+		{"holder_token", got.HolderToken == want.HolderToken},
 		{"token", got.Token == want.Token},
 		{"last_token", same(got.LastToken, want.LastToken)},
 		{"expires_in_ms", same(got.ExpiresInMS, want.ExpiresInMS)},
@@ -80,7 +81,7 @@ func refusal(o *fsmpb.Outcome, of call) *wire.Problem {
 		if o.GraceMs > 0 {
 			p.GraceMS = &o.GraceMs
 		} else if o.Token > 0 {
-			p.Holder, p.Token, p.ExpiresInMS = &o.Holder, o.Token, &o.ExpiresInMs
+			p.Holder, p.HolderToken, p.ExpiresInMS = &o.Holder, o.Token, &o.ExpiresInMs
 		}
 	case fsmpb.Code_CODE_SLOTS_DIFFER:
 		p.Slots = o.Slots

@@ -112,6 +112,13 @@ def prepare_state(case):
         case.query.update(lock)
 
 
+def prepare_deletion_of_state(case):
+    """A deletion without all=true or earlier=true is refused."""
+    prepare_state(case)
+    if is_sampled() and "all" not in case.query and "earlier" not in case.query:
+        case.query["all"] = "true"
+
+
 def prepare_file(case):
     if is_sampled():
         case.path_parameters["file"] = "style.css"
@@ -138,7 +145,7 @@ PREPARE = {
     "getKey": prepare_read_of_key,
     "getState": prepare_state,
     "putState": prepare_state,
-    "deleteState": prepare_state,
+    "deleteState": prepare_deletion_of_state,
     "webPagePart": prepare_file,
 }
 

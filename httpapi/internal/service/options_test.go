@@ -1,7 +1,6 @@
 package service
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"time"
@@ -11,36 +10,13 @@ import (
 	"fencepost/scripts/testkit/bubble"
 )
 
-// embeddingNode is how another program changes one method of a node.
-type embeddingNode struct {
-	*cluster.Node
-	acquires int
-}
+func TestOptionsReachANode(t *testing.T) { bubble.Test(t, checkOptions) }
 
-func (n *embeddingNode) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
-	n.acquires++
-	return n.Node.Acquire(ctx, received, c)
-}
-
-func TestOptionsReachANode(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) { checkOptions(t, startNode(t)) })
-}
-
-func TestOptionsReachANodeThroughATypeThatEmbedsIt(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		node := &embeddingNode{Node: startNode(t)}
-		checkOptions(t, node)
-		if node.acquires == 0 {
-			t.Error("its own Acquire was bypassed")
-		}
-	})
-}
-
-func checkOptions(t *testing.T, node Node) {
+func checkOptions(t *testing.T) {
 	s, as, _ := newService(t)
-	s.node = node
+	s.node = startNode(t)
 	acquire := func(name, key string, o cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], *fsmpb.Cancel, error) {
-		q := Acquire{Attempt: Attempt{Received: time.Now(), AtLeader: true, Key: Key{text: key}}, Name: name, AcquireRequest: s.limits.AcquireDefaults()}
+		q := Acquire{Attempt: Attempt{Received: time.Now(), AtLeader: true, Key: IdempotencyKey{text: key}}, Name: name, AcquireRequest: s.limits.AcquireDefaults()}
 		q.Holder, q.WaitMS = key, 60_000
 		c, _, err := s.acquireCommand(as("alice"), &q)
 		if err != nil {
@@ -56,11 +32,11 @@ func checkOptions(t *testing.T, node Node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := s.leaseNode().Withdraw(t.Context(), cancel); err != nil || r.Outcome.Cancelled {
+	if r, err := s.node.Withdraw(t.Context(), cancel); err != nil || r.Outcome.Cancelled {
 		t.Errorf("withdrawing a delivered lease: got %v, %v, want it spared", r.Outcome, err)
 	}
 	renewals := []*fsmpb.Renewal{{Name: "jobs/a", Token: held.Outcome.Token, Principal: "alice"}}
-	if _, err := s.leaseNode().RenewWith(t.Context(), renewals, cluster.RenewOptions{Queued: count}); err != nil || queued != 1 {
+	if _, err := s.node.Renew(t.Context(), renewals, cluster.RenewOptions{Queued: count}); err != nil || queued != 1 {
 		t.Errorf("a renewal: got %v and %d calls of Queued, want 1", err, queued)
 	}
 	if r, _, err := acquire("jobs/a", "second", cluster.AcquireOptions{Queued: count, Forwarded: true}); err != nil || queued != 2 || r.Claim == 0 {
