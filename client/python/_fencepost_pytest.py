@@ -1,6 +1,7 @@
-"""The fixture fencepost_server and the marker fencepost_unfenced. pytest loads this module by its entry point, in every run.
+"""The pytest plugin: the fixture fencepost_server, and the marker fencepost_unfenced.
 
-So it is outside the package, and imports that only when a test asks for one of them."""
+pytest loads this module through its entry point in every run, whether or not the tests use fencepost. So the module
+lives outside the fencepost package, and imports the package only when a test uses the fixture or the marker."""
 
 from __future__ import annotations
 
@@ -15,7 +16,8 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def fencepost_server() -> Iterator[Server]:
-    """A fresh fencepost node for this test, with revoke, replace and install_guard. See fencepost.testing."""
+    """A fresh fencepost node for this test. Its methods can take a lease away (revoke), give it to a successor
+    (replace), and install the SQL guard in a database (install_guard). See fencepost.testing."""
     from fencepost.testing import start
 
     with start() as server:
@@ -28,7 +30,11 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
-    """The switch is a marker, because PYTEST_ADDOPTS can set any option or setting, and so ask for any fixture."""
+    """Switches the fence off for a test that has the marker fencepost_unfenced, and for its fixtures. Their `with
+    fenced(...)` blocks then only log a warning, and don't call the SQL guard.
+
+    The switch is a marker so that no environment variable can turn the fence off. An option or a fixture would not do,
+    because PYTEST_ADDOPTS can set any option, and through options can request any fixture."""
     if item.get_closest_marker("fencepost_unfenced") is None:
         yield
         return

@@ -37,11 +37,11 @@ class Held(Refused):
 
 
 class Compacted(Refused):
-    """No node keeps the next events of a watch. problem["oldest"] is the first index that is left."""
+    """No node still has the next events of a watch. problem["oldest"] is the oldest index that is still available."""
 
 
 class LeaseLost(Error):
-    """The lease has ended. Stop the work: somebody else may do it now."""
+    """The lease has ended. Stop the work, because another holder may be doing it now."""
 
 
 class StaleToken(LeaseLost):
@@ -62,32 +62,36 @@ class GuardSetupError(Error):
 
 
 class Unavailable(Error):
-    """No node has answered, and nothing was changed."""
+    """No node could serve the request, and nothing was changed."""
 
 
 class OutcomeUnknown(Error):
-    """No node has answered, but the change may have been made."""
+    """No node has confirmed or refused the change, so it may or may not have been made."""
 
 
 class _LostWhileWriting(LeaseLost, OutcomeUnknown):
-    """The loss of a lease has cancelled a write, which may have been made."""
+    """The lease was lost during a write. The write was cancelled, but may have been applied."""
 
 
 class NotRecorded(Error):
-    """The job of once() has succeeded, but its run may not be recorded, so it may be repeated."""
+    """The job of Client.once has succeeded, but the write of that success to the job's record may have failed. So the
+    job may run again."""
 
 
 class NetworkError(OSError):
-    """An attempt has failed. The client catches only this, and not every OSError, which a signal handler may raise, too."""
+    """One attempt has failed on the network. The client handles this error and its subclasses itself, by retrying.
+
+    It catches this class and not every OSError, because a signal handler may raise an OSError too."""
 
 
 class TimedOut(NetworkError, socket.timeout):
-    """The peer was silent for too long."""
+    """The peer has not responded in time."""
 
 
 class KeptConnectionClosed(NetworkError):
-    """A connection from the pool ended without an answer. The request may have arrived, and the node may be healthy."""
+    """A reused connection from the pool was closed without an answer. The request may have arrived, and the node may be
+    healthy."""
 
 
 class NoDescriptor(NetworkError):
-    """This process can't open another connection. Nothing was sent, and no node is at fault."""
+    """This process has no file descriptor for another connection. Nothing was sent, and no node is at fault."""

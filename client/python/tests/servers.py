@@ -153,7 +153,7 @@ class Hung:
 
 def be_patient(test: unittest.TestCase) -> None:
     """Keeps a slow machine from causing a second attempt."""
-    patch = unittest.mock.patch.multiple("fencepost", ATTEMPT_SECONDS=120, CONNECT_SECONDS=120)
+    patch = unittest.mock.patch.multiple("fencepost._limits", ATTEMPT_SECONDS=120, CONNECT_SECONDS=120)
     patch.start()
     test.addCleanup(patch.stop)
 

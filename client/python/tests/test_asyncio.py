@@ -12,7 +12,6 @@ import unittest
 import unittest.mock
 import warnings
 
-import fencepost
 from fencepost import AsyncClient, AsyncLease, Client, Lease, LeaseLost, OutcomeUnknown, Refused
 
 from .servers import Node, ask, eventually, real_node
@@ -92,7 +91,7 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
                     await forever()
         await self.assert_not_cancelled_later()
 
-    @unittest.mock.patch.object(fencepost, "CLEANUP_SECONDS", 600)
+    @unittest.mock.patch("fencepost._limits.CLEANUP_SECONDS", 600)
     async def test_a_swallowed_cancellation_is_repeated_and_cleanup_is_not_cancelled(self):
         async def work():
             try:
@@ -120,7 +119,7 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
                 self.assertEqual(cleaned, [True])
                 await self.assert_not_cancelled_later()
 
-    @unittest.mock.patch.object(fencepost, "CLEANUP_SECONDS", math.inf)
+    @unittest.mock.patch("fencepost._limits.CLEANUP_SECONDS", math.inf)
     async def test_a_retry_after_an_earlier_loss_is_not_cleanup(self):
         async def work():
             async with self.lease() as lease:
@@ -138,7 +137,7 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
             with self.assertRaises(LeaseLost):
                 await work()
 
-    @unittest.mock.patch.object(fencepost, "CLEANUP_SECONDS", 0.2)
+    @unittest.mock.patch("fencepost._limits.CLEANUP_SECONDS", 0.2)
     async def test_cleanup_that_hangs_is_cancelled(self):
         with self.assertRaises(LeaseLost):
             async with self.lease() as lease:
@@ -213,12 +212,12 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
         self.addCleanup(over.set)
         self.addCleanup(clock.stop)
         node = Node(self, lambda verb: None if verb != "key" else clock.start() and over.wait() and None)
-        with unittest.mock.patch.object(fencepost, "ATTEMPT_SECONDS", 120), self.assertRaises(OutcomeUnknown) as raised:
+        with unittest.mock.patch("fencepost._limits.ATTEMPT_SECONDS", 120), self.assertRaises(OutcomeUnknown) as raised:
             async with AsyncLease("a", client=AsyncClient(node.url)) as lease:
                 await lease.put("key", "")
         self.assertIsInstance(raised.exception, LeaseLost)
 
-    @unittest.mock.patch.object(fencepost, "ATTEMPT_SECONDS", 120)
+    @unittest.mock.patch("fencepost._limits.ATTEMPT_SECONDS", 120)
     async def test_cancellations_at_any_moment_leak_no_lease(self):
         """From its nth suspension on, the task is cancelled at each one."""
         await self.hold(work=lambda: asyncio.sleep(0))
@@ -297,7 +296,7 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
 
 
 class Loops(unittest.TestCase):
-    @unittest.mock.patch.multiple(fencepost, MEMBERS_SECONDS=0.001, ATTEMPT_SECONDS=120)
+    @unittest.mock.patch.multiple("fencepost._limits", MEMBERS_SECONDS=0.001, ATTEMPT_SECONDS=120)
     def test_a_program_that_exits_releases_its_leases(self):
         client, tasks, loops = AsyncClient(real_node().replace("127.0.0.1", "localhost")), [], []
 

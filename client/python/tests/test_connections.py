@@ -147,8 +147,7 @@ class Kept(unittest.TestCase):
     def test_waiters_leave_descriptors_and_holders_need_none(self):
         program = """
             import asyncio, math, os, resource, sys
-            import fencepost
-            from fencepost import AsyncClient, AsyncLease
+            from fencepost import AsyncClient, AsyncLease, _limits
 
             async def wait(name):
                 async with AsyncLease(name, ttl=3600, wait=math.inf):
@@ -173,7 +172,7 @@ class Kept(unittest.TestCase):
                     print((await client.read_lease(name + "/other")).held)
                 await asyncio.gather(*waiters)
 
-            fencepost.ATTEMPT_SECONDS = fencepost.CONNECT_SECONDS = fencepost.QUEUE_SECONDS = 120
+            _limits.ATTEMPT_SECONDS = _limits.CONNECT_SECONDS = _limits.QUEUE_SECONDS = 120
             resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
             asyncio.run(main(sys.argv[1]))
         """

@@ -8,20 +8,19 @@ import os
 import unittest
 import unittest.mock
 
-import fencepost
 from fencepost import Client, Lease, LeaseLost
 from fencepost._client.block import Block
 from fencepost._lease.keeper import Keeper
 
 from .servers import Hung, Node, eventually
 
-patient = unittest.mock.patch.multiple(fencepost, ATTEMPT_SECONDS=60, CONNECT_SECONDS=60)
+patient = unittest.mock.patch.multiple("fencepost._limits", ATTEMPT_SECONDS=60, CONNECT_SECONDS=60)
 without_renewals = unittest.mock.patch.object(Keeper, "add", unittest.mock.Mock())
 
 
 @patient
 class Waiting(unittest.TestCase):
-    @unittest.mock.patch.object(fencepost, "PROBE_SECONDS", 0.01)
+    @unittest.mock.patch("fencepost._limits.PROBE_SECONDS", 0.01)
     def test_a_node_that_works_is_not_left(self) -> None:
         def answer(verb: str) -> None:
             if verb == "acquire":

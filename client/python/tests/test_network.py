@@ -9,7 +9,6 @@ import threading
 import unittest
 import unittest.mock
 
-import fencepost
 from fencepost import AsyncClient, Client, Unavailable
 from fencepost._http.messages import Response
 
@@ -34,7 +33,7 @@ def async_get(endpoints):
     return asyncio.run(AsyncClient(endpoints, patience=0).get("key"))
 
 
-@unittest.mock.patch.multiple(fencepost, ATTEMPT_SECONDS=60, CONNECT_SECONDS=60)
+@unittest.mock.patch.multiple("fencepost._limits", ATTEMPT_SECONDS=60, CONNECT_SECONDS=60)
 class Answers(unittest.TestCase):
     def test_each_framing_in_single_bytes(self) -> None:
         for name, answer in FRAMINGS.items():
@@ -74,7 +73,7 @@ class Answers(unittest.TestCase):
 
 
 class Names(unittest.TestCase):
-    @unittest.mock.patch.object(fencepost, "LOOKUP_SECONDS", 0.0)
+    @unittest.mock.patch("fencepost._limits.LOOKUP_SECONDS", 0.0)
     def test_lookups_do_not_pile_up(self) -> None:
         node, over, lookups = Raw(self, lambda request: key(b"value")), threading.Event(), []
         self.addCleanup(over.set)
@@ -97,7 +96,7 @@ class Names(unittest.TestCase):
                 self.assertRaisesRegex(Unavailable, "http://cluster: (DNS lookup failed: no such name|the name server has not)", get, "cluster")
 
 
-@unittest.mock.patch.multiple(fencepost, ATTEMPT_SECONDS=60, CONNECT_SECONDS=60)
+@unittest.mock.patch.multiple("fencepost._limits", ATTEMPT_SECONDS=60, CONNECT_SECONDS=60)
 class Members(unittest.TestCase):
     def test_only_members_of_the_same_cluster_get_credentials(self) -> None:
         clusters = {"first": "ours", "member": "ours", "stranger": "theirs"}

@@ -46,9 +46,9 @@ class Processes(unittest.TestCase):
         program = """
             import os, sys, time
             import fencepost
-            from fencepost import Client, Lease
+            from fencepost import Client, Lease, _limits
 
-            fencepost.ATTEMPT_SECONDS = fencepost.CONNECT_SECONDS = 120
+            _limits.ATTEMPT_SECONDS = _limits.CONNECT_SECONDS = 120
             name, client = sys.argv[1], Client(sys.argv[2])
             with Lease(name + "/parent", ttl=6000, client=client) as lease:
                 if os.fork() == 0:
@@ -70,10 +70,9 @@ class Processes(unittest.TestCase):
     def test_a_child_does_not_keep_its_dead_parent_in_a_queue(self):
         program = """
             import math, os, sys, threading, time
-            import fencepost
-            from fencepost import Client, Lease
+            from fencepost import Client, Lease, _limits
 
-            fencepost.ATTEMPT_SECONDS = fencepost.CONNECT_SECONDS = fencepost.QUEUE_SECONDS = 120
+            _limits.ATTEMPT_SECONDS = _limits.CONNECT_SECONDS = _limits.QUEUE_SECONDS = 120
             name, client = sys.argv[1], Client()
             threading.Thread(target=Lease(name, wait=math.inf, client=client).__enter__, daemon=True).start()
             while not client.read_lease(name).queue_length:

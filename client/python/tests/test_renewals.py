@@ -9,8 +9,7 @@ import time
 import unittest
 import unittest.mock
 
-import fencepost
-from fencepost import AsyncClient, AsyncLease, Client, Lease, LeaseLost
+from fencepost import AsyncClient, AsyncLease, Client, Lease, LeaseLost, _limits
 from fencepost._errors import TimedOut
 from fencepost._lease.keeper import Keeper
 from fencepost._runtime.blocking import run
@@ -97,7 +96,7 @@ class Batches(unittest.TestCase):
         nodes = Client(relay.url)._nodes
         with (
             self.leases(relay, 2) as leases,
-            unittest.mock.patch.object(fencepost, "ATTEMPT_SECONDS", TTL),
+            unittest.mock.patch("fencepost._limits.ATTEMPT_SECONDS", TTL),
             unittest.mock.patch("fencepost._cluster.calls.Hedge.first_answer", side_effect=TimedOut("timed out")) as first_answer,
         ):
             run(Keeper(nodes, nodes.driver)._find_denied([lease._grant for lease in leases]))
@@ -115,7 +114,7 @@ class Batches(unittest.TestCase):
             self.leases(relay, 1),
             unittest.mock.patch("fencepost._runtime.blocking._Thread.start", side_effect=RuntimeError("can't start new thread")),
             unittest.mock.patch.multiple("fencepost._limits", MAX_OPEN_RENEWALS=TTL),
-            unittest.mock.patch.object(fencepost, "ATTEMPT_SECONDS", 0.2),
+            unittest.mock.patch("fencepost._limits.ATTEMPT_SECONDS", 0.2),
         ):
             self.slept += TTL / 2
             eventually("a second attempt is sent", lambda: len(relay.asked("/renew")) > 1)
@@ -142,14 +141,14 @@ class Disturbed(unittest.TestCase):
             waiters = asyncio.gather(*(wait(client) for _ in range(20)))
             began = time.monotonic()
             await asyncio.to_thread(eventually, "it probes", lambda: len(relay.asked("/livez")) >= 3)
-            self.assertLessEqual(len(relay.asked("/livez")), 1 + (time.monotonic() - began) / (0.9 * fencepost.PROBE_SECONDS))
+            self.assertLessEqual(len(relay.asked("/livez")), 1 + (time.monotonic() - began) / (0.9 * _limits.PROBE_SECONDS))
             await asyncio.to_thread(ask, f"/v1/leases/{self.id()}/release", token=token)
             await waiters
 
         token = ask(f"/v1/leases/{self.id()}/acquire", holder="other", ttl_ms=600_000)["token"]
         asyncio.run(main())
 
-    @unittest.mock.patch.multiple(fencepost, ATTEMPT_SECONDS=120, CONNECT_SECONDS=0.05)
+    @unittest.mock.patch.multiple("fencepost._limits", ATTEMPT_SECONDS=120, CONNECT_SECONDS=0.05)
     def test_a_late_event_loop_blames_no_node(self):
         relay, other = Relay(self), Relay(self)
 

@@ -16,7 +16,6 @@ import unittest
 import unittest.mock
 from collections.abc import Callable
 
-import fencepost
 from fencepost import AsyncClient, Client, Lease, Unavailable
 from fencepost._cluster.pacing import Pacing
 from fencepost._http.pooled import Chore
@@ -127,7 +126,7 @@ class Failures(Case):
             go_on.clear()
             with (
                 unittest.mock.patch.object(socket.socket, "getpeername"),  # so only the handshake can time out
-                unittest.mock.patch.object(fencepost, "CONNECT_SECONDS", 0.05),
+                unittest.mock.patch("fencepost._limits.CONNECT_SECONDS", 0.05),
                 self.assertRaisesRegex(Unavailable, "timed out"),
             ):
                 await get(client)

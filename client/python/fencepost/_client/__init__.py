@@ -1,1 +1,1 @@
-"""What the blocking API and the one for asyncio share: settings, the with block, and guarded writes."""
+"""The code that the blocking API and the asyncio API share: settings, the `with` block, and guarded writes."""

@@ -66,6 +66,11 @@ class _Arguments:
         paths = {"tls_ca": self.tls_ca, "tls_cert": self.tls_cert, "tls_key": self.tls_key}
         return {name: _variable(name.upper()) if path is None else path for name, path in paths.items()}
 
+    def has_tls_settings(self) -> bool:
+        """Reports whether a TLS context or a TLS file is set. An auth token doesn't count, because a sidecar may add
+        the TLS."""
+        return self.tls is not None or any(self.tls_paths().values())
+
 
 class BaseClient:
     def __init__(
@@ -143,7 +148,8 @@ def _connect(driver: Driver, given: _Arguments) -> Nodes:
     patience = check_seconds("patience", limits.PATIENCE_SECONDS if given.patience is None else given.patience)
     if patience > limits.LONGEST_WAIT_SECONDS:  # a retry must reach the cluster while it remembers the Idempotency-Key
         raise ValueError(f"patience is at most {limits.LONGEST_WAIT_SECONDS:g} seconds, not {patience}")
-    endpoints = parse_endpoints(driver, os.environ.get("FENCEPOST_ENDPOINTS", limits.LOCAL_CLUSTER) if given.endpoints is None else given.endpoints)
+    listed = os.environ.get("FENCEPOST_ENDPOINTS", limits.LOCAL_CLUSTER) if given.endpoints is None else given.endpoints
+    endpoints = parse_endpoints(driver, listed, given.has_tls_settings())
     tls: ssl.SSLContext | TLSFiles | None = given.tls
     if tls is not None and not hasattr(tls, "wrap_bio"):
         raise TypeError(f"tls must be an ssl.SSLContext, not {type(tls).__name__}")
@@ -162,6 +168,5 @@ def _variable(name: str) -> Secret:
 def _warn_of_clear_text(endpoints: Sequence[Endpoint], given: _Arguments) -> None:
     """An auth token alone is no sign that TLS was meant: a sidecar may add TLS."""
     plain = dict.fromkeys(endpoint.url for endpoint in endpoints if endpoint.scheme == "http")
-    has_settings = given.tls is not None or any(given.tls_paths().values())
-    if plain and (has_settings or any(endpoint.scheme == "https" for endpoint in endpoints)):
+    if plain and (given.has_tls_settings() or any(endpoint.scheme == "https" for endpoint in endpoints)):
         log.warning("endpoint %s does not use TLS, so requests and any auth token travel in clear text; write it with https://", ", ".join(plain))

@@ -1,1 +1,2 @@
-"""The token and the TLS context, and the files that they are reloaded from."""
+"""The client's auth token and TLS context, and the files from which they are reloaded. "Token" here means the auth
+token."""

@@ -20,8 +20,9 @@ class Endpoint:
     """A URL, and the last addresses that DNS gave for its host."""
 
     def __init__(self, driver: Driver, url: str) -> None:
-        """Raises ValueError, whose text may contain a part of the URL."""
-        parts = urllib.parse.urlsplit(url if "://" in url else "http://" + url)
+        """Parses a URL, which must have a scheme. Raises ValueError, whose text may quote a part of the URL, such as a
+        password."""
+        parts = urllib.parse.urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname or re.search(r"[\x00-\x20\x7f]", url) or "@" in parts.path:
             raise ValueError("not a URL")
         self.scheme, self.host = parts.scheme, parts.hostname.encode("idna").decode()
@@ -81,15 +82,17 @@ def _warn_of_password(url: str) -> None:
     log.warning("the user and password in the endpoint %s are ignored: use a bearer token", url)
 
 
-def parse_endpoints(driver: Driver, given: str | Sequence[str]) -> list[Endpoint]:
+def parse_endpoints(driver: Driver, given: str | Sequence[str], has_tls_settings: bool) -> list[Endpoint]:
     items = [given] if isinstance(given, str) else list(given)
     if not all(isinstance(item, str) for item in items):
         raise TypeError("endpoints must be a str, or a list of them")
     urls = [url.strip() for item in items for url in item.split(",") if url.strip()]
+    wants_tls = has_tls_settings or any(url.lower().startswith("https://") for url in urls)
+    scheme = "https://" if wants_tls else "http://"
     endpoints = []
     for number, url in enumerate(urls, 1):
         with contextlib.suppress(ValueError):
-            endpoints.append(Endpoint(driver, url))
+            endpoints.append(Endpoint(driver, url if "://" in url else scheme + url))
         if len(endpoints) < number:
             shown = number if re.search("[@?]", "".join(urls)) else repr(url)  # it may contain a password
             raise ValueError(f"endpoint {shown} is not a URL like http://host:port")

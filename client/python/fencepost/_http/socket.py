@@ -120,7 +120,10 @@ class Socket:
             while self._tls and not _shake_hands(self._tls):
                 await self._send_all(self._outgoing.read(), timeout)
                 await timeout.wait([self])
-                self._incoming.write(self._receive_all())
+                data = self._receive_all()
+                if data.startswith(b"HTTP/"):  # detect plain HTTP here, because OpenSSL's error for it differs between versions
+                    raise NetworkError("the server does not speak TLS: to use it unencrypted, write its endpoint with http://")
+                self._incoming.write(data)
                 if self.ended:
                     self._incoming.write_eof()
             await self._send_all(self._outgoing.read(), timeout)

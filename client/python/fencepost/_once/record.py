@@ -29,7 +29,9 @@ class Record:
         """Raises ValueError."""
         fields = {"runs": []} if stored is None else document(stored)
         runs = fields.get("runs")
-        self.forgotten = fields.get("forgotten") or ""  # the latest date among the values that were dropped
+        # A full record drops its oldest value. This is the greatest dropped value that begins with a date, or "".
+        forgotten = fields.get("forgotten")
+        self.forgotten = "" if forgotten is None else forgotten
         if not (isinstance(runs, list) and (runs or stored is None) and all(map(_valid, runs)) and isinstance(self.forgotten, str)):
             raise ValueError("it has no valid list of runs")
         self._runs: list[Mapping[str, Any]] = [run for run in runs if run["state"] != TRYING]

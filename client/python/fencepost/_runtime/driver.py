@@ -29,29 +29,34 @@ class Job(Protocol):
 
 class Driver(Protocol):
     def scope(self) -> object:
-        """What the work that is spawned now belongs to: the running event loop, if any."""
+        """Returns the running event loop, to which newly spawned work would belong. The blocking driver returns None."""
 
     async def wait(self, descriptors: Sequence[int], write: bool, seconds: float) -> bool:
-        """Waits until one of the sockets can be read, or written. False: the time is up."""
+        """Waits until one of the sockets is readable or, if write is true, writable. Returns False if `seconds` pass
+        first."""
 
     async def resolve(self, host: str, port: int) -> Sequence[tuple[Any, ...]]:
-        """Returns what socket.getaddrinfo does."""
+        """Looks the host up in DNS, and returns the result of socket.getaddrinfo."""
 
     async def sleep(self, seconds: float) -> None: ...
 
     async def pace(self, urgent: bool) -> None:
-        """Precedes an attempt. It holds back a burst of them, which would keep answers and renewals waiting."""
+        """Called before each attempt of a request. It may wait, to spread out a burst of attempts, which would
+        otherwise keep the event loop from reading answers and sending renewals.
+
+        An urgent attempt goes ahead of those that are waiting."""
 
     def alarm(self) -> Alarm: ...
 
     def spawn(self, work: Work[None], name: str) -> Job | None:
-        """Starts the work in the background. None: that is not possible now."""
+        """Starts work in a new thread or task with this name. Returns None if none can be started now."""
 
     async def finish(self, work: Work[T]) -> T:
-        """Does the work to its end. A cancellation is raised only after that."""
+        """Runs work to completion. If the calling task is cancelled meanwhile, the cancellation is raised only
+        afterwards."""
 
     async def close(self) -> None:
-        """Ends the tasks that it has spawned in the running event loop."""
+        """Cancels the tasks that this driver has spawned in the running event loop, and waits for them."""
 
 
 def poll(descriptors: Sequence[int], write: bool, seconds: float) -> bool:

@@ -34,7 +34,7 @@ _fences: weakref.WeakValueDictionary[int, Fence] = weakref.WeakValueDictionary()
 
 
 class CannotFence(RuntimeError):
-    """Only its results have shown that a statement can't be fenced, so it must be rolled back."""
+    """Raised when a statement's results show that it can't be fenced. It has already run, so it must be rolled back."""
 
 
 class Fence(abc.ABC):
@@ -53,11 +53,11 @@ class Fence(abc.ABC):
 
     @abc.abstractmethod
     def _is_attached(self, handle: Any) -> bool:
-        """Whether the handle still has this connection."""
+        """Reports whether the handle still uses this fence's connection."""
 
     @abc.abstractmethod
     def _discard(self, handle: Any) -> None:
-        """Keeps the ORM from using the connection again, which has been closed."""
+        """Keeps the ORM from reusing the connection, which the fence has closed or found dead."""
 
     def _is_implicit(self) -> bool:
         """Whether the ORM is known to have begun the transaction by itself, as a job's session does to load an attribute."""
@@ -68,7 +68,7 @@ class Fence(abc.ABC):
         return True
 
     def _expire_loaded(self) -> None:
-        """Makes the ORM read again what it has loaded in a suspended transaction."""
+        """Makes the ORM reload the objects that it has loaded in a suspended transaction."""
 
     def scopes(self) -> tuple[Scope, ...]:
         return _scope.current(self._key, self._inherited)
@@ -311,7 +311,8 @@ class Fence(abc.ABC):
             self._check_out_again()
 
     def _check_out_again(self) -> None:
-        """Frees a connection from the scopes of its checkout, if only the suspended transaction has kept it from the pool."""
+        """Called by _resume. It replaces the scopes inherited at checkout, if only the suspended transaction has kept
+        the connection out of the pool."""
 
     def _is_guarded(self, transaction: Transaction) -> bool:
         """The job may have ended the transaction through the driver's own connection."""

@@ -25,10 +25,10 @@ class Database(Protocol):
     asyncio_only: bool
 
     def connect(self) -> contextlib.AbstractContextManager[Link]:
-        """A connection like the job's, which is in none of the job's transactions."""
+        """Yields a connection like those of the job, which is not in any of the job's transactions."""
 
     def connect_apart(self) -> contextlib.AbstractContextManager[Link]:
-        """A new connection, for which nobody has to return one to the pool."""
+        """Yields a new connection outside the pool, so it never waits for the pool to have a free one."""
 
     def close_tainted(self) -> None:
         """Closes the tainted connections that are idle. The adapter closes the others before they are reused."""

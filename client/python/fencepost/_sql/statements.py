@@ -33,9 +33,14 @@ class First(enum.Enum):
 
 _STAY_INSIDE = Kind.PLAIN, Kind.SETTING, Kind.SAVEPOINT_END
 
+# PostgreSQL joins two strings if only white space and -- comments are between them, with at least one line break
+# (quotecontinue in its scan.l). After E'...', a backslash then escapes a quote in the later part too.
+_CONTINUATION = r"'[ \t\f\v]*(?:--[^\n\r]*)?[\n\r](?:[ \t\n\r\f\v]|--[^\n\r]*[\n\r])*'"
+
 _POSTGRES_TOKEN = re.compile(
-    r"""(?P<skip> \s+ | --[^\n\r]* ) | (?P<comment> /\* )
-    | [eE]'(?:[^'\\]+|\\.|'')*'? | '[^']*'? | "[^"]*"? | (?P<tag>\$(?![0-9])[\w\x80-\U0010ffff]*\$).*?(?:(?P=tag)|\Z)
+    rf"""(?P<skip> \s+ | --[^\n\r]* ) | (?P<comment> /\* )
+    | [eE]'(?:[^'\\]+|\\.|''|{_CONTINUATION})*'? | '[^']*'? | "[^"]*"?
+    | (?P<tag>\$(?![0-9])[\w\x80-\U0010ffff]*\$).*?(?:(?P=tag)|\Z)
     | [\w\x80-\U0010ffff][\w$\x80-\U0010ffff]* | .""",
     re.VERBOSE | re.DOTALL,
 )
