@@ -168,7 +168,7 @@ export class Acquisition {
 
   /** The call keeps waiting, because work may rightly start a task that queues behind it. */
   #warnIfOwn({ problem }: RefusedError, ownTokens: number[]): void {
-    const holderToken = problem?.code === "lease_held" ? problem.token : undefined;
+    const holderToken = problem?.code === "lease_held" ? problem.holder_token : undefined;
     const shared = (this.#request.slots ?? 1) > 1 || problem?.code === "slots_differ"; // the refusal does not name every holder
     const own = ownTokens.find((token) => shared || token === holderToken);
     if (own === undefined) return;

@@ -56,6 +56,8 @@ const WAITER_IDLE_MS = 5000;
 export const LINGER_MS = 8000;
 // With TLS 1.3, a server refuses our certificate after our side of the handshake, but before it reads the request.
 const CERTIFICATE_REFUSED = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA)/;
+// The errors of OpenSSL and BoringSSL when the server doesn't speak TLS. Only an error message depends on this pattern.
+const NOT_TLS = /wrong.version.number|packet.length.too.long/i;
 
 // There, node:http is built on fetch. It reports neither a connection nor an abort, and ignores a TLS context.
 const OLD_BUN = /^1\.[0-4]\./.test(process.versions.bun ?? "");
@@ -252,11 +254,9 @@ export class Node {
   }
 
   failure(error: unknown, sent: boolean, signal: Signal): NetworkError {
-    return new NetworkError(
-      `${this.toString()}: ${describe(signal.aborted ? signal.reason : error).trim()}`,
-      sent,
-      signal.aborted,
-    );
+    let text = describe(signal.aborted ? signal.reason : error).trim();
+    if (NOT_TLS.test(text)) text = "the server does not speak TLS: to use it unencrypted, write its endpoint with http://";
+    return new NetworkError(`${this.toString()}: ${text}`, sent, signal.aborted);
   }
 
   closeIdleConnections(): void {

@@ -1405,9 +1405,9 @@ export interface components {
             holder?: string;
             /**
              * Format: int64
-             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
+             * @description The token of the holder that prevents the grant. Never write with it.
              */
-            token?: number;
+            holder_token?: number;
             /**
              * Format: int64
              * @description When the lease ends, unless it is renewed.
@@ -1714,6 +1714,11 @@ export interface components {
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
             /** @description Who has the lease. */
             holder?: string;
+            /**
+             * Format: int64
+             * @description The token of the holder that prevents the grant. Never write with it.
+             */
+            holder_token?: number;
             /**
              * Format: int64
              * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
@@ -2920,6 +2925,8 @@ export interface components {
         above: number;
         /** @description Only names after this one. */
         after: string;
+        /** @description All states: the newest and the earlier ones. */
+        all: boolean;
         /** @description 1: the state that the newest one has replaced, and so on. */
         back: number;
         /** @description Also if the restore uses up more than half of all tokens, because of above or the leader's clock. Without it that is refused, and nothing has changed. */
@@ -2936,8 +2943,8 @@ export interface components {
         /** @description First index wanted; one that has not been reached is waited for. Without it and without Last-Event-ID: from now on. */
         from: number;
         key: string;
-        /** @description Only these events; repeated or separated by commas. refusal is a deprecated alias of refused. */
-        kind: ("lease" | "kv" | "refused" | "refusal")[];
+        /** @description Only these events; repeated or separated by commas. */
+        kind: ("lease" | "kv" | "refused")[];
         /** @description At most so many. */
         limit: number;
         /** @description The name of the lease, the node or the state. */
@@ -3229,6 +3236,8 @@ export interface operations {
                 ttl?: components["parameters"]["ttl"];
                 /** @description The ID of the lock. Terraform adds it by itself. */
                 ID?: components["parameters"]["ID"];
+                /** @description All states: the newest and the earlier ones. */
+                all?: components["parameters"]["all"];
                 /** @description Only the earlier states: the newest stays. */
                 earlier?: components["parameters"]["earlier"];
             };

@@ -28,6 +28,7 @@ export const MAX_VALUES = 200;
 export function parseRecord(value: Buffer): RunRecord | undefined {
   const record = parse<RunRecord>(value, "runs");
   if (!Array.isArray(record?.runs) || record.runs.length === 0 || !record.runs.every(valid)) return undefined;
+  if (typeof (record.forgotten ?? "") !== "string") return undefined;
   return { ...record, runs: record.runs.filter((run) => run.state !== "trying") };
 }
 

@@ -37,7 +37,7 @@ export interface Settings {
 
 // The cluster remembers an Idempotency-Key for ten minutes. A later retry would be applied again.
 const MAX_PATIENCE_MS = 9 * 60_000;
-const LOCAL_NODES = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003";
+const LOCAL_NODES = "http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003";
 
 /** Checks the options, and fills them in from the environment. No error repeats a secret. */
 export function settings(options: ClientOptions): Settings {
@@ -49,11 +49,14 @@ export function settings(options: ClientOptions): Settings {
   const { env } = process;
   const listed = [options.endpoints ?? (env.FENCEPOST_ENDPOINTS?.trim() || LOCAL_NODES)].flat().join(",");
   if (listed.includes("@")) throw new TypeError("an endpoint must not have a user or password; use a bearer token");
-  const endpoints = listed
+  // `typed` has the endpoints as the user wrote them, with or without a scheme.
+  const typed = listed
     .split(",")
     .map((text) => text.trim())
-    .filter(Boolean)
-    .map(baseUrl);
+    .filter(Boolean);
+  // The scheme of an endpoint that has none (C26).
+  const scheme = hasTlsSettings(options) || typed.some((text) => /^https:\/\//i.test(text)) ? "https://" : "http://";
+  const endpoints = typed.map((text) => baseUrl(text.includes("://") ? text : scheme + text));
   if (endpoints.length === 0) throw new TypeError("no endpoints");
 
   const secure = endpoints.some((url) => url.startsWith("https:"));
@@ -77,7 +80,8 @@ export function warnOfClearText(options: ClientOptions, { endpoints, log }: Sett
 
 function hasTlsSettings(options: ClientOptions): boolean {
   try {
-    return [options.tls, tlsPaths(options)].some((fields) => Object.values(fields ?? {}).some(Boolean));
+    const { ca, cert, key } = tlsPaths(options);
+    return [ca, cert, key].some(Boolean) || Object.values(options.tls ?? {}).some(Boolean);
   } catch {
     return true; // a getter may read a file that only exists where TLS is used
   }
@@ -111,13 +115,14 @@ function tlsSources(options: ClientOptions): Partial<Sources> {
 /** Spells an endpoint with a scheme, and without a slash at the end. */
 export function baseUrl(endpoint: string): string {
   if (/[?#]/.test(endpoint)) throw new TypeError("an endpoint must not have a query or fragment");
-  const text = endpoint.includes("://") ? endpoint : `http://${endpoint}`;
-  if (!/^https?:\/\/[^/\s]*[^/\s:](\/[^\s:]*)?$/i.test(text) || !URL.canParse(text)) {
+  // The pattern allows no white space, and no colon at the end of the host or in the path. So it also catches two URLs
+  // without a comma between them.
+  if (!/^https?:\/\/[^/\s]*[^/\s:](\/[^\s:]*)?$/i.test(endpoint) || !URL.canParse(endpoint)) {
     throw new TypeError(
       `the endpoint ${JSON.stringify(endpoint)} is not one URL like http://host:port; separate several by commas`,
     );
   }
-  const url = new URL(text);
+  const url = new URL(endpoint);
   const path = url.pathname.replace(/\/+$/, "");
   if (path === "/v1") throw new TypeError(`the endpoint ${endpoint} must not end in /v1, which the client adds`);
   return url.origin + path;

@@ -1,14 +1,15 @@
-// What a client says about an endpoint without TLS.
+// Which endpoints use TLS, and what a client says about those that don't.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Client, type ClientOptions } from "../src/index.js";
+import { settings } from "../src/settings.js";
 import { FakeNode, recorder } from "./fakenode.js";
 
 const cases: [options: ClientOptions, variable: string, named?: string][] = [
-  [{ endpoints: "a:1", tlsFiles: { ca: "missing.pem" } }, "", "http://a:1"],
-  [{ endpoints: "a:1", tls: { ca: "text" } }, "", "http://a:1"],
-  [{ endpoints: "a:1" }, "missing.pem", "http://a:1"],
-  [{ endpoints: "https://a:1,b:1,HTTP://c:1,b:1" }, "", "http://b:1, http://c:1"],
+  [{ endpoints: "http://a:1", tlsFiles: { ca: "missing.pem" } }, "", "http://a:1"],
+  [{ endpoints: "http://a:1,b:1", tls: { ca: "text" } }, "", "http://a:1"],
+  [{ endpoints: "http://a:1" }, "missing.pem", "http://a:1"],
+  [{ endpoints: "https://a:1,http://b:1,HTTP://c:1,http://b:1,d:1" }, "", "http://b:1, http://c:1"],
   [{ endpoints: "a:1", authToken: "s3cret" }, " "],
   [{ endpoints: "a:1", tlsFiles: { ca: undefined } }, "missing.pem"],
   [{ endpoints: "https://a:1", tls: { minVersion: "TLSv1.3" } }, ""],
@@ -25,7 +26,21 @@ test("a client warns once if TLS was meant", (t) => {
   }
 });
 
-test("a TLS setting that can't be read gets only the warning", () => {
+test("an endpoint without a scheme uses TLS if anything else does", (t) => {
+  const tls = { minVersion: "TLSv1.3" } as const;
+  const endpoints = (options: ClientOptions) => settings(options).endpoints.join(" ");
+  assert.equal(endpoints({ endpoints: " a:1 , [::1]:1/sub,http://b:1", tls }), "https://a:1 https://[::1]:1/sub http://b:1");
+  assert.equal(endpoints({ endpoints: ["a:1", " HTTPS://b:1"] }), "https://a:1 https://b:1");
+  assert.equal(endpoints({ endpoints: "a:1,https:1", authToken: "s3cret" }), "http://a:1 http://https:1");
+
+  const { env } = process;
+  t.after(() => (process.env = env));
+  process.env = { FENCEPOST_TLS_CA: "missing.pem" };
+  assert.throws(() => endpoints({ endpoints: "a:1" }), /missing\.pem/);
+  assert.equal(endpoints({}), "http://127.0.0.1:7001 http://127.0.0.1:7002 http://127.0.0.1:7003");
+});
+
+test("beside http://, a TLS setting that can't be read gets only the warning", () => {
   const unreadable = {
     get ca(): string {
       throw new Error("no such file");
@@ -38,7 +53,7 @@ test("a TLS setting that can't be read gets only the warning", () => {
   }
   for (const options of [{ tls: unreadable }, { tlsFiles: unreadable }, new Options()]) {
     const logger = recorder();
-    new Client(Object.assign(options, { endpoints: "a:1", logger }));
+    new Client(Object.assign(options, { endpoints: "http://a:1", logger }));
     assert.equal(logger.lines.length, 1);
   }
 });

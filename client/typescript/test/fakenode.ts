@@ -91,7 +91,7 @@ export class FakeNode {
     if (this.override(request)) return;
     if (request.verb === "acquire") {
       if (!this.busy.has(request.name)) this.grant(request);
-      else if (!body.wait_ms) refuse(response, 409, { code: "lease_held", token: 1 });
+      else if (!body.wait_ms) refuse(response, 409, { code: "lease_held", holder_token: 1 });
       return;
     }
     const results = body.leases?.map((lease) => ({ ...lease, expires_in_ms: this.#expiresInMs }));

@@ -161,9 +161,9 @@ test("endless waits that reach no node log the cause once, and an error names it
   const stop = new AbortController();
   const client = new Client({ endpoints, logger });
   const waits = ["a", "b", "c"].map((name) => client.withLease(name, { ...forever, signal: stop.signal }, () => assert.fail()));
-  const causes = () => logger.lines.filter((line) => /can't reach the cluster.*(SSL|EPROTO)/.test(line));
+  const causes = () => logger.lines.filter((line) => /can't reach the cluster.*does not speak TLS/.test(line));
   await until("the cause is logged", () => causes().length > 0);
-  await assert.rejects(new Client({ endpoints, patienceMs: 1000 }).get("k"), { name: "UnavailableError", message: /SSL|EPROTO/ });
+  await assert.rejects(new Client({ endpoints, patienceMs: 1000 }).get("k"), { name: "UnavailableError", message: /does not speak TLS/ });
   stop.abort();
   await Promise.allSettled(waits);
   assert.equal(causes().length, 1);
@@ -171,7 +171,7 @@ test("endless waits that reach no node log the cause once, and an error names it
 
 test("a secret in FENCEPOST_TOKEN reaches no warning and no error", async (t) => {
   const node = await FakeNode.start(t);
-  node.override = ({ verb, response }) => verb === "acquire" && refuse(response, 409, { code: "lease_held", token: 1 });
+  node.override = ({ verb, response }) => verb === "acquire" && refuse(response, 409, { code: "lease_held", holder_token: 1 });
   for (const secret of ["secret-31415926", "31415926535897932384"]) {
     const logger = recorder();
     Object.assign(process.env, { FENCEPOST_LEASE: "shared", FENCEPOST_TOKEN: secret });

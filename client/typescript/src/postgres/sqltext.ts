@@ -21,7 +21,13 @@ const TAKES_NO_SNAPSHOT = /^(set|reset|show|begin|start|savepoint|release|rollba
 const WORDS_THAT_DECIDE = 3;
 
 const COMMENT = String.raw`--[^\r\n]*|/\*`;
-const QUOTED = String.raw`[Ee]'(?:[^'\\]+|\\.|'')*'?|'[^']*'?|"[^"]*"?`;
+/**
+ * PostgreSQL joins two strings if only white space and -- comments are between them, with at least one line break
+ * (quotecontinue in its scan.l). After E'...', a backslash then escapes a quote in the later part too.
+ */
+const CONTINUATION = String.raw`'[ \t\f\v]*(?:--[^\n\r]*)?[\n\r](?:[ \t\n\r\f\v]|--[^\n\r]*[\n\r])*'`;
+/** E'...' with backslash escapes, an ordinary string, or a quoted name. The closing quote may be missing. */
+const QUOTED = String.raw`[Ee]'(?:[^'\\]+|\\.|''|${CONTINUATION})*'?|'[^']*'?|"[^"]*"?`;
 const DOLLAR_QUOTED = String.raw`(?<tag>\$(?:[A-Za-z_\u0080-\uffff][\w\u0080-\uffff]*)?\$).*?(?:\k<tag>|$)`;
 const WORD = String.raw`(?<word>[A-Za-z_\u0080-\uffff][\w$\u0080-\uffff]*)`;
 const TOKEN = new RegExp([COMMENT, QUOTED, DOLLAR_QUOTED, WORD, ";"].join("|"), "gs");
