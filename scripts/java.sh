@@ -27,4 +27,5 @@ fi
 
 "${maven[@]}" -Plint,benchmark verify
 "$java25" -version
-"${maven[@]}" -pl client,junit -Djvm="$java25" test
+# Of the tests with databases, which are in the package "features", only LeaderTest needs virtual threads.
+"${maven[@]}" -pl client,junit,jdbc -Dtest='fencepost/**/*Test,features/LeaderTest' -Djvm="$java25" test

@@ -93,23 +93,32 @@ public interface LeaseRequest {
     }
 
     /**
-     * Like {@link #call}, for a leader. It always waits without a limit. After a loss, an outage, a rate limit, a proxy's 404 or
-     * a new cluster, it logs the cause, and waits again. So the work can run many times, also after it has returned, but never
-     * twice at once. On a virtual thread, the interrupt for a loss closes a socket that the work is using. That socket's
-     * exception counts as the loss, also as the cause of another, but only once. If a later term fails with it again, as on a
-     * connection that the work has kept, it passes through. So does any other exception.
+     * Runs the work as the elected leader among your processes: like {@link #call}, but it always waits without a
+     * limit, and starts over after a temporary failure. Such failures are the loss of the lease, an outage, a rate
+     * limit, a 404 from a proxy that has lost its route to the cluster, and the replacement of the cluster by a new
+     * one. Any other exception is rethrown.
      *
-     * <p>To stop, close the client. The call then ends as {@link #call} does, and never waits again. An interrupt usually does
-     * the same, but only closing is sure to stop it. A {@code finally} block that fails can swallow the interrupt, and the client
-     * clears your interrupt with its own if the lease is lost at that time. The work then runs again.
+     * <p>To start over, the client logs the cause, waits for the lease again, and runs the work again. So the work can
+     * run many times, but never twice concurrently. Even work that has returned normally runs again if the lease was
+     * lost meanwhile.
+     *
+     * <p>The client reports a loss by interrupting the work. On a virtual thread, that also closes the socket that the
+     * work is using, and a connection pool may hand out the dead connection again. So the call also starts over if the
+     * interrupted work throws a connection error, or if a later run throws one within the next ten seconds. A
+     * connection error is a {@code SocketException}, or an {@code SQLException} whose SQLSTATE is missing or of class
+     * 08, or an exception that one of these has caused.
+     *
+     * <p>To stop, close the client. The call then ends as {@link #call} does, and never waits again.
+     *
+     * <p>Interrupting the thread usually stops the call too, but your interrupt can get lost, and the work then runs
+     * again. That happens if a {@code finally} block throws and so swallows the interrupt. It also happens if the lease
+     * is lost at the same time, because the client then clears your interrupt together with its own.
      *
      * <p>If this thread is already running work under the lease, this is the same as {@link #call}.
      *
      * @return what the work returns
      */
-    default <T, E extends Throwable> T lead(Work<T, E> work) throws E {
-        throw new UnsupportedOperationException(getClass().getName() + " does not support lead");
-    }
+    <T, E extends Throwable> T lead(Work<T, E> work) throws E;
 
     /** Runs a job once in each period, from a second to a year. Days begin at midnight in UTC, and weeks on Monday. */
     OnceRequest oncePer(Duration period);

@@ -21,9 +21,7 @@ public interface OnceRequest {
      * @param job 1 to 64 ASCII letters, digits, dots, underscores and hyphens; it begins with a letter or digit, and is not {@code once}
      * @throws IllegalArgumentException if the name breaks that rule
      */
-    default OnceRequest named(String job) {
-        throw new UnsupportedOperationException(getClass().getName() + " does not support named jobs");
-    }
+    OnceRequest named(String job);
 
     /**
      * Runs the job as {@link LeaseRequest#call} does, unless another run counts.

@@ -117,8 +117,8 @@ final class SqlTokens {
     private int skipPostgres(int start) {
         return switch (text.charAt(start)) {
             case '\'', '"' -> quoted(start, false);
-            case 'E', 'e' -> text.startsWith("'", start + 1) ? quoted(start + 1, true) : start;
-            case '-' -> text.startsWith("--", start) ? span(start, c -> c != '\n' && c != '\r') : start;
+            case 'E', 'e' -> text.startsWith("'", start + 1) ? escapeString(start) : start;
+            case '-' -> text.startsWith("--", start) ? lineComment(start) : start;
             case '/' -> text.startsWith("/*", start) ? nestedComment(start) : start;
             case '$' -> dollarQuoted(start);
             default -> start;
@@ -164,6 +164,38 @@ final class SqlTokens {
         return text.length();
     }
 
+    /**
+     * Returns the end of E'...' with the parts that continue it. PostgreSQL joins two strings if only white space
+     * and -- comments are between them, with at least one line break (quotecontinue in its scan.l).
+     * A backslash then escapes a quote in the later part too, although that part has no E.
+     */
+    private int escapeString(int start) {
+        int end = quoted(start + 1, true);
+        while (true) {
+            int next = spaceAndLineComments(end);
+            String gap = text.substring(end, next);
+            // The string ends here if no further part follows, or if no line break comes before that part.
+            if (!text.startsWith("'", next) || !gap.contains("\n") && !gap.contains("\r")) {
+                return end;
+            }
+            end = quoted(next, true);
+        }
+    }
+
+    /** Returns the end of the white space and -- comments that start here, or else start. */
+    private int spaceAndLineComments(int start) {
+        int at = span(start, SqlTokens::isPostgresSpace);
+        while (text.startsWith("--", at)) {
+            at = span(lineComment(at), SqlTokens::isPostgresSpace);
+        }
+        return at;
+    }
+
+    /** Returns the end of PostgreSQL's -- comment, before the line break. */
+    private int lineComment(int start) {
+        return span(start, c -> c != '\n' && c != '\r');
+    }
+
     private int nestedComment(int start) {
         int depth = 0;
         int at = start;
@@ -202,6 +234,10 @@ final class SqlTokens {
             at++;
         }
         return at;
+    }
+
+    private static boolean isPostgresSpace(int c) {
+        return " \t\n\r\f\013".indexOf(c) >= 0; // the last is the vertical tab
     }
 
     private static boolean isLetter(int c) {

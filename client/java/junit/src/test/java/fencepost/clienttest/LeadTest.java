@@ -18,6 +18,7 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.net.SocketException;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -128,6 +129,22 @@ class LeadTest extends NodeTest {
         assertLeadsAgain(lease -> lease(name + "/inner").call(LeadTest::readDuringLoss));
     }
 
+    @Test
+    void soDoesAnErrorThatReplacesTheInnerCalls() throws Exception {
+        assertLeadsAgain(lease -> {
+            assertThrows(SocketException.class, () -> lease(name + "/inner").call(LeadTest::readDuringLoss));
+            throw new SocketException("the rollback failed");
+        });
+    }
+
+    @Test
+    void soDoesTheErrorOfAnInnerCallOnAnotherThread() throws Exception {
+        assertLeadsAgain(lease -> {
+            ThreadKind.VIRTUAL.run(() -> lease(name + "/inner").call(LeadTest::readDuringLoss));
+            return 0;
+        });
+    }
+
     /** Like MySQL's driver, it gives the error of its closed socket as the cause at each later use. */
     private static final class Connection {
         private SocketException closed;
@@ -140,48 +157,29 @@ class LeadTest extends NodeTest {
         }
     }
 
-    /** Counts the terms of the work, and ends a call that would lead for ever. */
+    /** Counts the terms of the work, and ends a call that would lead for ever. Ten seconds have room for 20 terms. */
     private Work<Integer, IOException> counted(Work<Integer, IOException> work) {
         return lease -> {
-            assertTrue(terms.incrementAndGet() < 6, "lead tries again and again");
+            assertTrue(terms.incrementAndGet() < 30, "lead tries again and again");
             return work.call(lease);
         };
     }
 
     @Test
-    void theErrorOfAKeptConnectionPassesThroughTheSecondTime() throws Exception {
+    void aConnectionThatStaysDeadEndsTheCallAfterTenSeconds() throws Exception {
         Connection kept = new Connection();
+        long began = System.nanoTime();
         ThreadKind.VIRTUAL.run(() -> {
             IOException error = assertThrows(IOException.class, () -> lease().lead(counted(kept::queryDuringLoss)));
             assertSame(kept.closed, error.getCause());
         });
-        assertEquals(2, terms.get());
+        assertTrue(Duration.ofNanos(System.nanoTime() - began).toSeconds() >= 10, "lead gave up early");
         awaitFree();
-    }
-
-    @Test
-    void aTemporaryErrorInBetweenDoesNotChangeThat() throws Exception {
-        Connection kept = new Connection();
-        ThreadKind.VIRTUAL.run(() -> assertThrows(IOException.class, () -> lease().lead(counted(lease -> {
-            if (terms.get() == 2) {
-                throw new UnavailableException("unavailable", kept.closed);
-            }
-            return kept.queryDuringLoss(lease);
-        }))));
-        assertEquals(3, terms.get());
     }
 
     @Test
     void eachLossWithANewConnectionLeadsToAnotherTerm() throws Exception {
         ThreadKind.VIRTUAL.run(() -> lease().lead(counted(lease -> terms.get() <= 3 ? new Connection().queryDuringLoss(lease) : 0)));
-        assertEquals(4, terms.get());
-    }
-
-    @Test
-    void nestedCallsEachTryAgainOnceWithAKeptConnection() throws Exception {
-        Connection kept = new Connection();
-        Work<Integer, IOException> inner = counted(kept::queryDuringLoss);
-        ThreadKind.VIRTUAL.run(() -> assertThrows(IOException.class, () -> lease().lead(outer -> lease(name + "/inner").lead(inner))));
         assertEquals(4, terms.get());
     }
 

@@ -16,6 +16,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
@@ -27,7 +28,7 @@ import javax.net.ssl.SSLContext;
 public final class ClientBuilder implements Fencepost.Builder {
     /** The cluster remembers an Idempotency-Key for ten minutes. A later retry would be applied again. */
     private static final long MAX_PATIENCE_MS = 9 * 60_000;
-    private static final String LOCAL_NODES = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003";
+    private static final String LOCAL_NODES = "http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003";
 
     private final Supplier<Map<String, String>> environment;
     private final List<Hooks> hooks = new ArrayList<>();
@@ -126,18 +127,25 @@ public final class ClientBuilder implements Fencepost.Builder {
         }
     }
 
-    boolean hasTlsSettings() {
+    private boolean hasTlsSettings() {
         return sslContext != null || tlsCa != null || tlsCertificate != null
                 || Stream.of("TLS_CA", "TLS_CERT", "TLS_KEY").anyMatch(name -> variable(name).isPresent());
     }
 
-    private List<BaseUrl> urls() {
+    /**
+     * Parses the endpoints. One without a scheme means https if the client has TLS settings, or if another endpoint is
+     * https (rule C26 in docs/reference/clients.md).
+     */
+    List<BaseUrl> urls() {
         String listed = endpoints != null ? endpoints : variable("ENDPOINTS").orElse(LOCAL_NODES);
         if (listed.contains("@")) { // before the split, because a password can have a comma
             throw new IllegalArgumentException("an endpoint must not have a user or password; use a bearer token");
         }
-        List<BaseUrl> urls = Arrays.stream(listed.split(","))
-                .map(String::strip).filter(text -> !text.isEmpty()).map(BaseUrl::parse).distinct().toList();
+        // typed has the endpoints as the user wrote them, with or without a scheme.
+        List<String> typed = Arrays.stream(listed.split(",")).map(String::strip).filter(text -> !text.isEmpty()).toList();
+        boolean wantsTls = hasTlsSettings() || typed.stream().anyMatch(text -> text.toLowerCase(Locale.ROOT).startsWith("https://"));
+        String scheme = wantsTls ? "https://" : "http://";
+        List<BaseUrl> urls = typed.stream().map(text -> BaseUrl.parse(text.contains("://") ? text : scheme + text)).distinct().toList();
         if (urls.isEmpty()) {
             throw new IllegalArgumentException("no endpoints");
         }

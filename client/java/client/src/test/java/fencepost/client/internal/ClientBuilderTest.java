@@ -1,5 +1,6 @@
 package fencepost.client.internal;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -57,15 +58,26 @@ class ClientBuilderTest {
     @Test
     void tlsSettingsCountFromEachSource() throws NoSuchAlgorithmException {
         Path file = Path.of("file");
-        assertTrue(hasTlsSettings(builder(Map.of("FENCEPOST_TLS_CA", "file"))));
-        assertTrue(hasTlsSettings(builder(Map.of()).tlsCa(file)));
-        assertTrue(hasTlsSettings(builder(Map.of()).tlsCertificate(file, file)));
-        assertTrue(hasTlsSettings(builder(Map.of()).sslContext(SSLContext.getDefault())));
-        assertFalse(hasTlsSettings(builder(Map.of("FENCEPOST_TLS_CA", "")).authToken("s3cret")));
+        assertUrls("[https://a:1]", builder(Map.of("FENCEPOST_TLS_CA", "file")).endpoints("a:1"));
+        assertUrls("[https://a:1]", builder(Map.of()).tlsCa(file).endpoints("a:1"));
+        assertUrls("[https://a:1]", builder(Map.of()).tlsCertificate(file, file).endpoints("a:1"));
+        assertUrls("[https://a:1]", builder(Map.of()).sslContext(SSLContext.getDefault()).endpoints("a:1"));
+        assertUrls("[http://a:1]", builder(Map.of("FENCEPOST_TLS_CA", "")).authToken("s3cret").endpoints("a:1"));
     }
 
-    private static boolean hasTlsSettings(Fencepost.Builder builder) {
-        return ((ClientBuilder) builder).hasTlsSettings();
+    @Test
+    void anEndpointWithoutASchemeUsesTlsIfAnotherDoes() {
+        assertUrls("[https://[::1]:1, https://b:1, http://c:1]", builder(Map.of()).endpoints(" [::1]:1 , HTTPS://b:1", "http://c:1"));
+        assertUrls("[http://a:1, http://https:1]", builder(Map.of()).endpoints("a:1,https:1"));
+    }
+
+    @Test
+    void theDefaultEndpointsStayPlain() {
+        assertUrls("[http://127.0.0.1:7001, http://127.0.0.1:7002, http://127.0.0.1:7003]", builder(Map.of("FENCEPOST_TLS_CA", "file")));
+    }
+
+    private static void assertUrls(String want, Fencepost.Builder builder) {
+        assertEquals(want, ((ClientBuilder) builder).urls().toString());
     }
 
     @Test

@@ -14,7 +14,7 @@ import java.util.regex.Pattern;
  */
 public record BaseUrl(boolean secure, String host, int port, String path) {
     private static final Pattern FORM =
-            Pattern.compile("(?:(https?)://)?(?:\\[([0-9a-f:.]+)]|([\\w.-]+))(?::(\\d{1,5}))?(/[!-~&&[^:]]*)?", Pattern.CASE_INSENSITIVE);
+            Pattern.compile("(https?)://(?:\\[([0-9a-f:.]+)]|([\\w.-]+))(?::(\\d{1,5}))?(/[!-~&&[^:]]*)?", Pattern.CASE_INSENSITIVE);
     private static final Pattern IPV4 = Pattern.compile("\\d+\\.\\d+\\.\\d+\\.\\d+");
 
     /** No error repeats a secret. */

@@ -253,6 +253,11 @@ public final class Exchange implements AutoCloseable {
         if (cause.getCause() instanceof CertificateException) {
             text = "its certificate is not accepted: " + text;
         }
+        // This is the JDK's text for a peer that doesn't speak TLS. It could change, so we use it only to improve the
+        // message.
+        if (cause instanceof SSLException && text.matches("(?i).*unrecognized SSL message.*")) {
+            text = "the server does not speak TLS: to use it unencrypted, write its endpoint with http://";
+        }
         // With TLS 1.3, a server refuses our certificate after our side of the handshake, but before it reads the request.
         boolean refusedUs = cause instanceof SSLException && text.matches(".*Received fatal alert: (.*certificate.*|unknown_ca)");
         boolean unreachable = cause instanceof ConnectException || cause instanceof NoRouteToHostException;

@@ -37,6 +37,10 @@ public record Document(Map<?, ?> fields) {
         return uncommon || List.of(names).containsAll(fields.keySet());
     }
 
+    public boolean hasText(String name) {
+        return fields.get(name) instanceof String;
+    }
+
     public String text(String name) {
         return fields.get(name) instanceof String text ? text : "";
     }

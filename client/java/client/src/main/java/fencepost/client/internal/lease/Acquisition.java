@@ -187,7 +187,7 @@ final class Acquisition {
     private void warnIfOwn(Refusal refusal, List<Long> ownTokens) {
         boolean shared = options.slots > 1 || refusal.is("slots_differ"); // then the refusal does not name every holder
         for (long token : ownTokens) {
-            if (shared || token == refusal.problem().number("token")) {
+            if (shared || token == refusal.problem().number("holder_token")) {
                 cluster.log().repeated("own " + token, "this thread is waiting for a lease that it holds: " + name + " (token " + token
                         + "). If the holder waits for it, neither can go on");
                 return;

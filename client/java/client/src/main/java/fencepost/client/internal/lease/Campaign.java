@@ -11,9 +11,7 @@ import fencepost.client.Work;
 import fencepost.client.internal.cluster.Cluster;
 import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Threads;
-import java.util.Collections;
-import java.util.Set;
-import java.util.WeakHashMap;
+import fencepost.client.internal.runtime.Time;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 
@@ -26,8 +24,7 @@ final class Campaign {
 
     /** A stop during the pause ends the next acquire, before that has sent anything. */
     static <T, E extends Throwable> T run(Cluster cluster, String name, LeaseRequest request, Work<T, E> work) throws E {
-        // A driver can repeat the error of its closed socket at each use of the connection, so each error gets one retry.
-        Set<Throwable> retriedSockets = Collections.newSetFromMap(new WeakHashMap<>());
+        ClosedSockets closedSockets = new ClosedSockets();
         while (true) {
             AtomicBoolean replaced = new AtomicBoolean();
             try {
@@ -39,8 +36,13 @@ final class Campaign {
                     }
                 });
             } catch (Throwable error) {
-                boolean newlyClosed = retriedSockets.addAll(Interrupter.closedSocketsOf(error));
-                if (Threads.interrupted() || cluster.closed() || !(newlyClosed || shouldRetry(cluster, error, replaced.get()))) {
+                // The client reports a loss by interrupting the work, and on a virtual thread that also closes the
+                // work's socket. explain returns true if the error is a connection error that such an interrupt may
+                // have caused.
+                boolean closedByLoss = closedSockets.explain(error, Time.now());
+                // Stop if the thread is interrupted or the client is closed. Otherwise, start over if the loss has
+                // caused the error, or the error is temporary.
+                if (Threads.interrupted() || cluster.closed() || !(closedByLoss || shouldRetry(cluster, error, replaced.get()))) {
                     throw error;
                 }
                 cluster.log().warn("the candidate for " + name + " tries again: " + Log.describe(error));

@@ -5,14 +5,9 @@ import fencepost.client.LeaseLostException;
 import fencepost.client.Work;
 import fencepost.client.internal.runtime.Threads;
 import java.io.InterruptedIOException;
-import java.net.SocketException;
 import java.net.SocketTimeoutException;
 import java.nio.channels.ClosedByInterruptException;
-import java.util.Collections;
-import java.util.List;
 import java.util.Objects;
-import java.util.Set;
-import java.util.WeakHashMap;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Stream;
 
@@ -24,11 +19,6 @@ final class Interrupter implements Runnable {
 
     /** It is set while the thread runs work under any lease. */
     private static final ThreadLocal<Flag> FLAG = new ThreadLocal<>();
-    /**
-     * The socket errors that have ended work on a virtual thread after our interrupt, which closes a socket there.
-     * They pass through a call unchanged, so only this set tells a leader that a loss has caused them.
-     */
-    private static final Set<Throwable> CLOSED_SOCKETS = Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
     /** The interrupt flag of a thread. Nested work shares it, or one lease's interrupt would pass for the program's. */
     private static final class Flag {
@@ -59,10 +49,12 @@ final class Interrupter implements Runnable {
             keeper.interrupters().add(interrupter);
         }
         Scope scope = Scope.enter(lease, true);
+        Throwable failure = null;
         try {
             lease.check();
             return work.call(lease);
         } catch (Throwable thrown) {
+            failure = thrown;
             if (keeper.isLost()) {
                 interrupter.explain(thrown, keeper.ended());
             }
@@ -70,7 +62,12 @@ final class Interrupter implements Runnable {
         } finally {
             scope.close();
             keeper.interrupters().remove(interrupter);
-            interrupter.end();
+            boolean interrupted = interrupter.end();
+            // On a virtual thread, the interrupt may also have closed a socket of the work. Record that, so that
+            // LeaseRequest.lead can blame the resulting connection errors on the loss.
+            if (interrupted && Threads.isVirtual()) {
+                ClosedSockets.recordInterrupt(failure);
+            }
             FLAG.set(outer);
         }
     }
@@ -129,20 +126,13 @@ final class Interrupter implements Runnable {
             loss.addSuppressed(thrown);
             throw loss;
         }
-        if (interrupted && Threads.isVirtual()) {
-            causes(thrown).filter(SocketException.class::isInstance).forEach(CLOSED_SOCKETS::add);
-        }
         if (!(thrown instanceof LeaseLostException other && other.token() == loss.token()) && thrown != loss.getCause()) {
             thrown.addSuppressed(loss);
         }
     }
 
-    /** Returns the errors, among an exception and its causes, of sockets which the interrupt for any lease has closed. */
-    static List<Throwable> closedSocketsOf(Throwable thrown) {
-        return causes(thrown).filter(cause -> cause instanceof SocketException && CLOSED_SOCKETS.contains(cause)).toList();
-    }
-
-    private static Stream<Throwable> causes(Throwable thrown) {
+    /** Returns an exception and its causes. The length is limited, because causes can form a cycle. */
+    static Stream<Throwable> causes(Throwable thrown) {
         return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(MAX_CAUSES);
     }
 

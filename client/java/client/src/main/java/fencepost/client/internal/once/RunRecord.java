@@ -37,7 +37,9 @@ public record RunRecord(List<RecordedRun> runs, String forgotten) {
     public static RunRecord parse(String key, String json) {
         Document document = Document.parse(json);
         List<RecordedRun> runs = document.objects("runs").stream().map(RecordedRun::parse).toList();
-        if (runs.isEmpty() || runs.contains(null)) {
+        boolean validForgotten = !document.has("forgotten") || document.hasText("forgotten");
+        // RecordedRun.parse returns null for an invalid run.
+        if (runs.isEmpty() || runs.contains(null) || !validForgotten) {
             throw new FencepostException("key " + key + " is no record of runs, so delete it or give the job another name");
         }
         return new RunRecord(runs.stream().filter(RecordedRun::counts).toList(), document.text("forgotten"));
