@@ -2,11 +2,14 @@
 
 const tokenKey = 'fencepost-token'
 const answerBound = 10_000 // ms for an answer, or for the beginning of a stream
+const probeBound = 5000 // ms for an answer that a node gives without asking the others
+const tickMS = 500
 const silenceBound = 25_000 // ms: a live stream says something every 10 s
 const home = new URL('..', location.href).pathname.slice(0, -1) // the sub-path of a proxy, or ''
 
 let token = sessionStorage.getItem(tokenKey) ?? ''
 let node = '' // that is asked: the origin of another member, or '' for the one that this page came from
+let reads = new AbortController() // ends those that are under way
 
 let clockAheadMS = 0 // of the node, compared with this machine
 
@@ -14,8 +17,18 @@ let clockAheadMS = 0 // of the node, compared with this machine
 export const clusterNow = () => Date.now() + clockAheadMS
 
 export const askedNode = () => node
-export const askNode = origin => { node = origin }
 export const hasToken = () => token !== ''
+
+// abortReads keeps late answers, from another node or for another viewer, off the page.
+export function abortReads() {
+	reads.abort()
+	reads = new AbortController()
+}
+
+export function askNode(origin) {
+	node = origin
+	abortReads()
+}
 
 // setToken keeps the token for this tab only.
 export function setToken(t) {
@@ -31,12 +44,20 @@ export class Refusal extends Error {
 	}
 }
 
-export const path = name => name.split('/').map(encodeURIComponent).join('/')
+// isOutage says whether a request has failed for want of a node or a leader. A stale read may still work then.
+export const isOutage = e => e.name !== 'AbortError' && !(e.status < 500)
 
-async function send(target, options = {}, at = node) {
-	const stop = new AbortController()
-	const late = setTimeout(() => stop.abort(), answerBound)
-	options.signal?.addEventListener('abort', () => stop.abort())
+// path keeps the browser from resolving a/../b, which is no valid name, to another one.
+export const path = name => (/(^|\/)\.\.?(\/|$)/.test(name) ? encodeURIComponent(name) : name.split('/').map(encodeURIComponent).join('/'))
+
+// send aborts the controller stop if the answer is late.
+async function send(target, { stop = new AbortController(), bound = answerBound, ...options }, at) {
+	// Counting ticks leaves out the time in which the page itself was too busy to take the answer.
+	let waitedMS = 0
+	const late = setInterval(() => {
+		waitedMS += tickMS
+		if (waitedMS >= bound) stop.abort(new DOMException('the node does not answer', 'TimeoutError'))
+	}, tickMS)
 	try {
 		const answer = await fetch((at || location.origin + home) + target, {
 			...options, signal: stop.signal, credentials: at ? 'include' : 'same-origin', // for client certificates
@@ -45,22 +66,56 @@ async function send(target, options = {}, at = node) {
 		if (answer.ok) return answer
 		throw new Refusal(await answer.json().catch(() => ({ title: 'status ' + answer.status, status: answer.status })))
 	} finally {
-		clearTimeout(late)
+		clearInterval(late)
 	}
 }
 
-// read asks for a document, and says at which index it was right.
-export async function read(target, options) {
-	const answer = await send(target, options)
-	const ahead = Date.parse(answer.headers.get('Date')) - Date.now() // NaN for another origin, which hides the header
-	if (!Number.isNaN(ahead)) clockAheadMS = Math.abs(ahead) > 2000 ? ahead : 0 // the header has whole seconds
-	return { index: Number(answer.headers.get('Fencepost-Index')), node: answer.headers.get('Fencepost-Node'), body: await answer.json() }
+/**
+ * beginRead returns a controller that is aborted by the signal, and by abortReads. Abort it after the read, to remove
+ * its listeners. AbortSignal.any would do that, but Firefox ESR 115 and Safari before 17.4 lack it.
+ * @param {AbortSignal} [signal]
+ */
+function beginRead(signal) {
+	const stop = new AbortController()
+	for (const source of [reads.signal, signal].filter(Boolean)) {
+		if (source.aborted) stop.abort(source.reason)
+		source.addEventListener('abort', () => stop.abort(source.reason), { signal: stop.signal })
+	}
+	return stop
 }
 
-export const readValue = async key => (await send('/v1/kv/' + path(key))).arrayBuffer()
+function get(target, query, stop, bound) {
+	const search = String(new URLSearchParams(query))
+	return send(target + (search && '?' + search), { stop, bound }, node)
+}
 
-// isReady says whether the node that this page came from serves requests.
-export const isReady = () => send('/readyz', {}, '').then(() => true, () => false)
+// read asks for a document, and says at which index it was right.
+export async function read(target, query, signal, bound) {
+	const stop = beginRead(signal)
+	try {
+		const answer = await get(target, query, stop, bound)
+		const ahead = Date.parse(answer.headers.get('Date')) - Date.now() // NaN for another origin, which hides the header
+		if (!Number.isNaN(ahead)) clockAheadMS = Math.abs(ahead) > 2000 ? ahead : 0 // the header has whole seconds
+		const body = await answer.json()
+		stop.signal.throwIfAborted()
+		return { index: Number(answer.headers.get('Fencepost-Index')), node: answer.headers.get('Fencepost-Node'), body }
+	} finally {
+		stop.abort()
+	}
+}
+
+export const whoami = signal => read('/v1/whoami', {}, signal, probeBound)
+
+export function readValue(key, query) {
+	const stop = beginRead()
+	return get('/v1/kv/' + path(key), query, stop).then(answer => answer.arrayBuffer()).finally(() => stop.abort())
+}
+
+// readLease returns null for a lease that is not on record.
+export const readLease = (name, query) => read('/v1/leases/' + path(name), query).then(({ body }) => body, e => (e.code === 'not_found' ? null : Promise.reject(e)))
+
+// probe says how a node is: 'ready', 'not ready' or 'silent'.
+export const probe = at => send('/readyz', { bound: probeBound }, at).then(() => 'ready', e => (e instanceof Refusal && e.code ? 'not ready' : 'silent'))
 
 // change asks for a change. If the outcome is unknown, it asks again under the same key, which is
 // then applied once or not at all.
@@ -84,12 +139,11 @@ export async function change(target, body) {
 
 // events yields what a watch brings, some events at a time, and the index up to which that is all.
 export async function* events(query, signal) {
-	const stop = new AbortController()
-	signal?.addEventListener('abort', () => stop.abort())
-	const answer = await send('/v1/watch?' + new URLSearchParams(query), { signal: stop.signal })
-	const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader()
+	const stop = beginRead(signal)
 	let rest = '', silent
 	try {
+		const answer = await get('/v1/watch', query, stop)
+		const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader()
 		for (;;) {
 			silent = setTimeout(() => stop.abort(), silenceBound)
 			const { value, done } = await reader.read()

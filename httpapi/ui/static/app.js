@@ -1,14 +1,17 @@
 // The frame of the page: what is looked at, how the connection is, and who looks.
 
-import { html, render, useState } from './preact/htm-preact.js'
+import { html, render, useLayoutEffect, useState } from './preact/htm-preact.js'
 import { hasToken, setToken } from './api.js'
+import { Dialog, Notice } from './actions.js'
+import { restart, run, showName, showScope } from './connection.js'
+import { focusHeading, focusPlace, rescueFocus } from './focus.js'
 import { Jobs } from './jobs.js'
 import { Keys } from './keys.js'
 import { Leases } from './leases.js'
 import { Nodes } from './nodes.js'
-import { count } from './parts.js'
+import { count, link } from './parts.js'
 import { Refusals } from './refusals.js'
-import { away, awayNode, onChange, others, pageOf, restart, run, store } from './store.js'
+import { away, awayNode, knowledge, onChange, others, pageOf, scopes, store, whyAway } from './store.js'
 import { Warnings } from './warnings.js'
 
 const drawEveryMS = 100 // at the most, however much happens
@@ -19,12 +22,19 @@ const views = { leases: ['Leases', Leases], jobs: ['Jobs', Jobs], keys: ['Keys',
 // place is what the URL's fragment names: a view, and perhaps one item of it.
 function place() {
 	const [, view, name] = location.hash.match(/^#\/([a-z]+)(?:\/(.+))?$/) ?? []
-	if (!views[view]) return ['leases']
+	if (!Object.hasOwn(views, view)) return ['leases']
 	try {
 		return [view, name && decodeURIComponent(name)]
 	} catch {
 		return [view]
 	}
+}
+
+// placeName is the lease or key that the address is about, if any.
+function placeName() {
+	const [view, name] = place()
+	if (view === 'refusals') return name?.match(/^\d+\/([^/].*)$/s)?.[1] // see refusalID
+	return view === 'leases' || view === 'keys' ? name : undefined
 }
 
 let seen // index of the newest refused write that somebody has had the chance to see
@@ -35,7 +45,8 @@ const badge = {
 		return news > 0 && html` <span class="pill bad">${count(news)}<span class="hidden"> new</span></span>`
 	},
 	nodes() {
-		const all = store.cluster?.nodes ?? [], up = all.filter(n => n.healthy)
+		if (knowledge('nodes').state !== 'known') return null
+		const all = store.cluster.nodes, up = all.filter(n => n.healthy)
 		return up.length < all.length && html` <span class="pill warn">${up.length} of ${all.length}</span>`
 	},
 }
@@ -43,7 +54,8 @@ const badge = {
 function App() {
 	const [view, name] = place()
 	const Shown = views[view][1]
-	if (store.loaded && (seen === undefined || view === 'refusals')) seen = store.refusals[0]?.index ?? 0
+	if (!store.loaded) seen = undefined
+	else if (seen === undefined || view === 'refusals') seen = store.refusals[0]?.index ?? 0
 	return html`
 		<header class="top">
 			<a class="brand" href="#/leases"><img src="static/icon.svg" alt="" width="18" height="18" />fencepost</a>
@@ -52,33 +64,34 @@ function App() {
 		</header>
 		<${Trouble} />
 		<${Warnings} />
-		${store.state === 'signin' ? html`<main><${SignIn} /></main>` : html`<main class=${name === undefined ? '' : 'open'}><${Shown} name=${name} /></main>`}`
+		${store.notice && html`<${Notice} text=${store.notice} />`}
+		<main class=${name === undefined || store.state === 'signin' ? '' : 'open'}>${store.state === 'signin' ? html`<${SignIn} />` : html`<${Shown} key=${store.viewer} name=${name} />`}</main>
+		${store.question && html`<${Dialog} key=${store.question} question=${store.question} />`}`
 }
 
 function Connection() {
 	const [how, text] = {
-		connecting: ['', 'Connecting'], live: ['good', 'Live'], polling: ['', 'Every 10 s'], lost: ['bad', 'Reconnecting'], signin: ['', 'Signed out'],
+		connecting: ['', 'Connecting'], live: ['good', 'Live'], polling: ['', 'Every 10 s'], stale: ['bad', 'Out of date'], lost: ['bad', 'Reconnecting'], signin: ['', 'Signed out'],
 	}[store.state]
 	return html`<span class=${'state ' + how} role="status">${text}${store.state === 'live' && html` <span class="node">${away() ? awayNode()?.name : store.home}</span>`}</span>`
 }
 
 // Trouble says what is wrong with what is shown.
 function Trouble() {
-	if (store.state === 'lost') {
-		return html`<div class="trouble" role="alert">No connection${store.home && ' to ' + store.home}. What you see may be out of date. ${store.problem} Trying every node…${' '}
+	if (store.state === 'lost' || store.state === 'stale') {
+		return html`<div class="trouble" role="alert">${store.problem} ${!store.anyAnswers && 'No node answers this page. '}What you see may be out of date. Trying every node…${' '}
 			${others().map(n => html`<a key=${n.name} href=${pageOf(n)}>Open ${n.name}</a> `)}</div>`
 	}
 	if (away() && awayNode()) {
-		return html`<div class="trouble calm" role="status">${store.home} does not answer. You see what ${awayNode().name} says. To change something, <a href=${pageOf(awayNode())}>open the page of ${awayNode().name}</a>.</div>`
+		return html`<div class="trouble calm" role="status">${whyAway()} You see what ${awayNode().name} says. To change something, <a href=${pageOf(awayNode())}>open the page of ${awayNode().name}</a>.</div>`
 	}
 	return null
 }
 
 // Scope chooses among the names that somebody may read.
 function Scope() {
-	if (!store.me || store.me.read.length < 2 || store.me.read.includes('')) return null
-	const choose = e => { store.scope = e.target.value; restart() }
-	return html`<select aria-label="Names that are shown" onChange=${choose}>${store.me.read.toSorted().map(p => html`<option key=${p} value=${p} selected=${p === store.scope}>${p}*</option>`)}</select>`
+	if (!store.me || scopes().length < 2) return null
+	return html`<select aria-label="Names that are shown" value=${store.scope} onChange=${e => showScope(e.target.value)}>${scopes().map(p => html`<option key=${p} value=${p}>${p}*</option>`)}</select>`
 }
 
 const rights = { read: 'read', acquire: 'acquire', write: 'write', watch: 'watch' }
@@ -98,8 +111,16 @@ function Me() {
 		</details>`
 }
 
+// whyRejected words the node's refusal for somebody who has typed an auth token, and has sent no header.
+function whyRejected() {
+	const [, expiry] = store.problem.match(/ expired at (\S+)$/) ?? []
+	if (expiry) return `This auth token expired at ${expiry}. Ask an admin for a new one.`
+	return 'This auth token is not valid. It may be mistyped, or an admin may have removed or replaced it.'
+}
+
 function SignIn() {
 	const [text, setText] = useState('')
+	useLayoutEffect(focusHeading, [])
 	const enter = e => {
 		e.preventDefault()
 		setToken(text.trim())
@@ -108,8 +129,8 @@ function SignIn() {
 	return html`
 		<form class="signin" onSubmit=${enter}>
 			<h1>Who are you?</h1>
-			<label>Your token<input type="password" value=${text} onInput=${e => setText(e.target.value)} autocomplete="off" required autofocus pattern="\\s*[!-~]+\\s*" title="Tokens have only letters and digits" /></label>
-			${hasToken() && html`<p class="failed" role="alert">${store.problem}</p>`}
+			<label>Your token<input type="password" value=${text} onInput=${e => setText(e.target.value)} autocomplete="off" required pattern="\\s*[!-~]+\\s*" title="Tokens have only letters and digits" /></label>
+			${hasToken() && html`<p class="failed" role="alert">${whyRejected()}</p>`}
 			<button class="main">Continue</button>
 			<p class="muted">An admin gets one for you with <code>fencepost auth add</code>. This tab keeps it until you sign out.</p>
 		</form>`
@@ -124,14 +145,23 @@ const draw = () => {
 	const [view, name] = place()
 	document.title = (name === undefined ? views[view][0] : name) + ' · fencepost'
 	render(html`<${App} />`, root)
+	rescueFocus()
 }
 const drawSoon = () => {
 	if (!due) setTimeout(draw, drawEveryMS)
 	due = true
 }
 
+let shownPlace = place()
+addEventListener('hashchange', () => {
+	showName(placeName())
+	draw()
+	focusPlace(link(...shownPlace))
+	shownPlace = place()
+})
+
 onChange(drawSoon)
-addEventListener('hashchange', draw)
+showName(placeName())
 setInterval(drawSoon, countEveryMS)
 draw()
 run()

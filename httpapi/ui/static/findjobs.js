@@ -38,12 +38,13 @@ async function ask(request, signal) {
  * A run may succeed and release its lease between two reads. So it has failed only if
  * its record is still of the same run after the lease was seen without its token.
  * @param {{key: string, lease: string, version: number}} key
+ * @param {Record<string, string>} consistency
  * @param {AbortSignal} signal
  * @returns {Promise<Job | null>}
  */
-async function readJob(key, signal) {
+async function readJob(key, consistency, signal) {
 	const names = jobOf(key)
-	const readRecord = () => ask(() => readValue(key.key), signal)
+	const readRecord = () => ask(() => readValue(key.key, consistency), signal)
 	const judged = (value, holders) => {
 		const verdict = value && judge(value, holders)
 		return verdict && { ...verdict, ...names, key: key.key, version: key.version }
@@ -51,7 +52,7 @@ async function readJob(key, signal) {
 	const value = await readRecord()
 	const first = judged(value, null)
 	if (!first || !mayBeRunning(first) || !may('read', names.lease)) return first
-	const holders = await ask(() => readHolders(names.lease), signal)
+	const holders = await ask(() => readHolders(names.lease, consistency), signal)
 	const job = judged(value, holders)
 	if (job.state === 'running') return job
 	const again = await readRecord()
@@ -59,28 +60,28 @@ async function readJob(key, signal) {
 }
 
 /**
- * findJobs yields the jobs. It throws if the list is cut short.
+ * findJobs returns the jobs, and whether there are more than the page takes.
  * @param {Job[]} earlier what the last search has found, which is not read again unless it may have changed
+ * @param {Record<string, string>} consistency
  * @param {AbortSignal} signal
- * @returns {AsyncGenerator<Job>}
+ * @returns {Promise<{jobs: Job[], more: boolean}>}
  */
-export async function* findJobs(earlier, signal) {
+export async function findJobs(earlier, consistency, signal) {
 	const known = new Map(earlier.filter(job => job.state !== 'running').map(job => [job.key, job]))
 	const readable = [...new Set(store.me.read)]
-	let count = 0
+	const jobs = []
 	for (const prefix of readable.filter(p => !readable.some(other => other !== p && p.startsWith(other)))) {
 		let after = ''
 		do {
-			const { body } = await ask(() => read('/v1/kv?' + new URLSearchParams({ prefix, after, limit: pageKeys })), signal)
+			const { body } = await ask(() => read('/v1/kv', { prefix, after, limit: pageKeys, ...consistency }), signal)
 			const records = body.keys.filter(jobOf)
 			while (records.length > 0) {
-				const reads = records.splice(0, readers).map(key => (known.get(key.key)?.version === key.version ? known.get(key.key) : readJob(key, signal)))
-				const jobs = (await Promise.all(reads)).filter(Boolean)
-				count += jobs.length
-				if (count > mostJobs) throw new Error('there are more jobs than this page takes')
-				yield* jobs
+				const reads = records.splice(0, readers).map(key => (known.get(key.key)?.version === key.version ? known.get(key.key) : readJob(key, consistency, signal)))
+				jobs.push(...(await Promise.all(reads)).filter(Boolean))
+				if (jobs.length > mostJobs) return { jobs, more: true }
 			}
 			after = body.next
 		} while (after)
 	}
+	return { jobs, more: false }
 }

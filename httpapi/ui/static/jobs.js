@@ -1,14 +1,13 @@
 // The list of once-per jobs, and one of them.
 
-import { html, useEffect, useState } from './preact/htm-preact.js'
+import { html, useState } from './preact/htm-preact.js'
 import { clusterNow } from './api.js'
 import { findJobs } from './findjobs.js'
-import { Detail, Facts, Rows, Search, Time, link, span, whyEmpty } from './parts.js'
+import { useRead } from './known.js'
+import { Caveat, Detail, Facts, Rows, Search, Time, link, span } from './parts.js'
 import { Late, Run, State, duration, isLate } from './runs.js'
-import { restart, store } from './store.js'
+import { may, store } from './store.js'
 
-const leastPauseMS = 3000 // between two searches
-const pauseFactor = 5 // a search lists all keys, so a long one is followed by a pause so many times as long
 const order = ['failed', 'running or failed', 'late', 'running', 'started', 'succeeded']
 
 /** @typedef {import('./findjobs.js').Job} Job */
@@ -19,33 +18,15 @@ const titleOf = job => (job.name ? `${job.lease} (${job.name})` : job.lease)
 /** @param {Job} job */
 const rankOf = job => order.indexOf(isLate(job) && !job.state.includes('failed') ? 'late' : job.state)
 
-/**
- * useJobs searches again and again while the page is visible.
- * @returns {{jobs: Job[], problem: string} | null}
- */
+/** @typedef {import('./known.js').Answer<{jobs: Job[], more: boolean}>} Found */
+
+/** @returns {Found} */
 function useJobs() {
-	const [found, setFound] = useState(null)
-	useEffect(() => {
-		if (!store.me || document.hidden) return
-		const stop = new AbortController()
-		const search = async earlier => {
-			const began = performance.now()
-			const jobs = []
-			let problem = ''
-			try {
-				for await (const job of findJobs(earlier, stop.signal)) jobs.push(job)
-			} catch (e) {
-				problem = e.message
-			}
-			if (stop.signal.aborted) return
-			jobs.sort((a, b) => rankOf(a) - rankOf(b) || (titleOf(a) < titleOf(b) ? -1 : 1))
-			setFound({ jobs, problem })
-			setTimeout(search, Math.max(leastPauseMS, pauseFactor * (performance.now() - began)), jobs)
-		}
-		search([])
-		return () => stop.abort()
-	}, [JSON.stringify(store.me?.read), document.hidden])
-	return found
+	return useRead({ subject: 'jobs', allowed: store.me?.read.length > 0 }, async (consistency, signal, earlier) => {
+		const found = await findJobs(earlier?.jobs ?? [], consistency, signal)
+		found.jobs.sort((a, b) => rankOf(a) - rankOf(b) || (titleOf(a) < titleOf(b) ? -1 : 1))
+		return found
+	})
 }
 
 /** @param {{name?: string}} props the key of the job that is open */
@@ -53,33 +34,22 @@ export function Jobs({ name }) {
 	const [text, setText] = useState('')
 	const found = useJobs()
 	const wanted = text.toLowerCase()
-	const shown = (found?.jobs ?? []).filter(job => [titleOf(job), job.last.holder].some(s => s.toLowerCase().includes(wanted)))
+	const shown = (found.value?.jobs ?? []).filter(job => [titleOf(job), job.last.holder].some(s => s.toLowerCase().includes(wanted)))
 	const head = [['Job'], ['State'], ['Holder', 'wide'], ['Last start', 'wide'], ['Last success', 'wide'], ['Duration', 'wide'], ['Result', 'wide']]
 	return html`
 		<section class="list jobs" aria-label="Jobs">
 			<div class="tools">
-				<h1>Jobs</h1>
+				<h1 tabindex="-1">Jobs</h1>
 				<${Search} label="Find a job or holder" value=${text} onInput=${setText} />
 			</div>
-			${found?.problem && html`<p class="failed" role="alert">This list is cut short: ${found.problem}</p>`}
+			${found.value?.more && html`<p class="failed" role="alert">This list is cut short: there are more jobs than this page takes.</p>`}
 			${shown.length > 0 && html`<p class="note">Ages count from a run's start, and include any wait for the lease.${shown.some(isLate) && ' A job is late once a whole period has passed without a success.'}</p>`}
-			<${Rows} key=${text} label="Jobs" items=${shown} head=${head} row=${job => html`<${Row} key=${job.key} job=${job} open=${job.key === name} />`}>
-				<p>${whyEmpty() || (found ? 'No job was found.' : 'Loading…')}</p>
-				${found && html`<p class="muted">A job is listed once it has started with <code>fencepost lock --once-per</code></p>`}
+			<${Rows} key=${text} label="Jobs" knowledge=${found} items=${shown} head=${head} row=${job => html`<${Row} key=${job.key} job=${job} open=${job.key === name} />`}>
+				<p>No job was found.</p>
+				<p class="muted">A job is listed once it has started with <code>fencepost lock --once-per</code></p>
 			<//>
 		</section>
 		${name !== undefined && html`<${JobDetail} key=${name} record=${name} found=${found} />`}`
-}
-
-/**
- * follow has the store load a job's lease, if that is under another of the viewer's prefixes.
- * @param {Job} job
- */
-function follow(job) {
-	const scope = store.me.read.toSorted().find(prefix => job.key.startsWith(prefix))
-	if (!scope || scope === store.scope) return
-	store.scope = scope
-	restart()
 }
 
 /** @param {{job: Job, open: boolean}} props */
@@ -105,17 +75,19 @@ function Row({ job, open }) {
 		</tr>`
 }
 
-/** @param {{record: string, found: {jobs: Job[]} | null}} props */
+/** @param {{record: string, found: Found}} props */
 function JobDetail({ record, found }) {
-	const job = found?.jobs.find(j => j.key === record)
+	const job = found.value?.jobs.find(j => j.key === record)
+	const knowledge = store.me && !may('read', record) ? { state: 'forbidden' } : found
 	return html`
 		<${Detail} view="jobs" kind="Job" name=${record} title=${job && titleOf(job)}>
-			${!job && html`<p class="muted">${found ? 'This job is not in the list.' : 'Loading…'}</p>`}
+			<${Caveat} of=${knowledge} what="this job" />
+			${!job && knowledge.state === 'known' && html`<p class="muted">This job is not in the list.</p>`}
 			${job && html`
 				<${Run} title="Last run" job=${job} />
 				<${Facts} of=${[
-					['Lease', html`<a href=${link('leases', job.lease)} onClick=${() => follow(job)}>${job.lease}</a>`],
-					['Record', html`<a href=${link('keys', job.key)} onClick=${() => follow(job)}>${job.key}</a>`],
+					['Lease', html`<a href=${link('leases', job.lease)}>${job.lease}</a>`],
+					['Record', html`<a href=${link('keys', job.key)}>${job.key}</a>`],
 				]} />
 				<${Advice} job=${job} />`}
 		<//>`

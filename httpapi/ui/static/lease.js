@@ -1,61 +1,58 @@
 // One lease: who has it, who waits, and who had it before.
 
-import { html, useEffect, useRef, useState } from './preact/htm-preact.js'
-import { Refusal, change, clusterNow, path, read } from './api.js'
-import { Action, Detail, Facts, Gaps, Left, Time, count, elapsed, keyOf, link, plural, refusalID, span, whyRefused } from './parts.js'
+import { html } from './preact/htm-preact.js'
+import { Action } from './actions.js'
+import { change, clusterNow, path, read, readLease } from './api.js'
+import { useItem } from './known.js'
+import { Caveat, Detail, Facts, Gaps, Left, Time, count, elapsed, keyOf, link, plural, refusalID, span, whyRefused } from './parts.js'
 import { LastRuns, readJobs } from './runs.js'
-import { away, may, mayLookBack, store } from './store.js'
+import { away, isWatched, leaseOf, may, mayLookBack, store, whyAway } from './store.js'
 
 const bandTenures = 12 // that the band shows
 const shownItems = 100 // holders, and refused writes
-const newsEveryMS = 1000 // a busy lease is not asked about more often
 
-// useAnswer asks for something about a lease until there is an answer, and again when there is news of the lease.
-// It also asks again when the value of news changes.
-function useAnswer(name, ask, news) {
-	const [answer, setAnswer] = useState(null)
-	const l = store.leases.get(name)
-	const index = [l?.index, l?.last_token, l?.held, store.refusals[0]?.index, news].join()
-	const last = useRef({ at: -Infinity })
-	if (index !== last.current.index && performance.now() - last.current.at > newsEveryMS) last.current = { index, at: performance.now() }
-	useEffect(() => {
-		let left = false
-		const go = () => left || ask().then(a => left || setAnswer(a), e => e instanceof Refusal && e.status < 500 || setTimeout(go, newsEveryMS))
-		go()
-		return () => { left = true }
-	}, [name, last.current.index, store.state])
-	return answer
-}
-
-// useHistory is the times that somebody held a lease, the newest first, its refused writes, and what may be missing.
-export function useHistory(name) {
-	const h = useAnswer(name, async () => (name && mayLookBack(name) ? (await read(`/v1/history/${path(name)}?limit=${shownItems}&consistency=stale`)).body : null))
-	if (!h || h.name !== name) return { tenures: [], refusals: [], gaps: [], loaded: false }
+// useHistory is the times that somebody held a lease, the newest first, its refused writes, what may be missing,
+// and how well all that is known. The viewer needs a permission for the name permitted.
+export function useHistory(name = '', permitted = name) {
+	const ask = async consistency => (await read('/v1/history/' + path(name), { limit: shownItems, ...consistency })).body
+	const { value: h = { holders: [], refusals: [], gaps: [] }, ...knowledge } = useItem({ name, allowed: name !== '' && mayLookBack(permitted) }, ask)
 	const tenures = h.holders.map(t => ({ token: t.token, index: t.token, holder: t.holder, since: t.granted, until: t.ended, endedIndex: t.ended_index, how: endings[t.state] })).reverse()
-	return { tenures, refusals: h.refusals, gaps: h.gaps, loaded: true }
+	return { ...knowledge, tenures, refusals: h.refusals, gaps: h.gaps }
 }
 
 const endings = { released: 'released', forced: 'released by force', expired: 'expired', restored: 'ended by a restore', unknown: 'ended at an unknown time' }
 
-const forgotten = { held: false, holders: [], queue_length: 0, graceUntil: 0 } // a lease that is not on record any more
+const forgotten = { held: false, holders: [], queue_length: 0, grace_ms: 0 } // a lease that is not on record
 
 export function Lease({ name }) {
-	const l = store.leases.get(name) ?? forgotten
+	const asked = useItem({ name, allowed: may('read', name) }, async consistency => leaseOf(await readLease(name, consistency) ?? forgotten))
+	// The watch is quicker than the next read, and has the renewals. But only a read has the waiters.
+	const lease = isWatched(name) && store.leases.has(name) ? { state: 'known', value: store.leases.get(name) } : asked
+	const l = lease.value
 	const history = useHistory(name)
-	const waiters = useAnswer(name, async () => (await read('/v1/leases/' + path(name) + '?consistency=stale')).body.waiters) ?? []
-	const records = [...store.keys.values()].filter(k => k.key.startsWith(name + '/once'))
-	const runs = useAnswer(name, () => readJobs(name), records.map(k => k.version))
+	const versions = [...store.keys.values()].filter(k => k.key.startsWith(name + '/once')).map(k => k.version)
+	const runs = useItem({ name, allowed: store.me !== null, news: versions }, consistency => readJobs(name, consistency))
 	return html`
 		<${Detail} view="leases" kind="Lease" name=${name}>
-			${l.holders.map(h => html`<${Holder} key=${h.token} l=${l} h=${h} since=${history.tenures.find(t => t.token === h.token)?.since} />`)}
-			${!l.held && may('read', name) && html`<${Free} l=${l} />`}
-			<${LastRuns} lease=${name} ...${runs} holders=${l.holders} />
-			<h2>Waiting ${l.queue_length > 0 && html`<span class="pill">${count(l.queue_length)}</span>`}</h2>
-			${l.queue_length === 0 ? html`<p class="muted">${may('read', name) ? 'Nobody waits.' : 'You may not see who waits.'}</p>` : html`<ol class="queue">${waiters.map(w => html`<${Waiter} key=${w.ticket} name=${name} w=${w} />`)}</ol>`}
-			${waiters.length > 0 && l.queue_length > waiters.length && html`<p class="muted">…and ${count(l.queue_length - waiters.length)} more.</p>`}
+			<${Caveat} of=${lease} what="this lease" />
+			${l?.holders.map(h => html`<${Holder} key=${h.token} l=${l} h=${h} outdated=${lease.state === 'outdated'} since=${history.tenures.find(t => t.token === h.token)?.since} />`)}
+			${l && !l.held && (lease.state === 'known' ? html`<${Free} l=${l} />` : html`<p class="free">It had no holder at the last look, but may have one now.</p>`)}
+			<${LastRuns} lease=${name} runs=${runs} holders=${l?.holders ?? []} />
+			<${Queue} name=${name} lease=${asked} />
 			<h2>History</h2>
-			${mayLookBack(name) ? html`<${History} ...${history} />` : html`<p class="muted">You may not read this lease, so its history isn't shown.</p>`}
+			<${Caveat} of=${history} what="its history" />
+			<${History} ...${history} />
 		<//>`
+}
+
+function Queue({ name, lease }) {
+	const { queue_length: length = 0, waiters = [] } = lease.value ?? {}
+	return html`
+		<h2>Waiting ${length > 0 && html`<span class="pill">${count(length)}</span>`}</h2>
+		<${Caveat} of=${lease} what="its queue" />
+		${length === 0 && lease.state === 'known' && html`<p class="muted">Nobody waits.</p>`}
+		${length > 0 && html`<ol class="queue">${waiters.map(w => html`<${Waiter} key=${w.ticket} name=${name} w=${w} />`)}</ol>`}
+		${length > waiters.length && html`<p class="muted">…and ${count(length - waiters.length)} more.</p>`}`
 }
 
 function Free({ l }) {
@@ -67,23 +64,33 @@ function Free({ l }) {
 
 // whyNot says why somebody can't change a lease; '': they can.
 function whyNot(name) {
-	if (away()) return store.home + ' does not answer. Open the page of another node to change something.'
+	if (away()) return whyAway() + ' Open the page of another node to change something.'
 	return may('acquire', name) || store.me.admin ? '' : `Only those who may acquire ${name} can do that.`
 }
 
-function Holder({ l, h, since }) {
+// asArgument quotes a name for a shell. One that would be taken for a flag is left for the user to fill in.
+function asArgument(name) {
+	if (name.startsWith('-')) return 'LEASE'
+	return /^[\w./:-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`
+}
+
+function Holder({ l, h, since, outdated }) {
 	const why = whyNot(l.name)
+	const release = async () => {
+		const { released, detail } = await change('/v1/leases/' + path(l.name) + '/release', { token: h.token })
+		if (!released) return `Nothing was released: ${h.holder} (token ${h.token}) no longer held ${l.name}. Somebody else may hold it now.${detail ? ` Note: ${detail}.` : ''}`
+	}
 	return html`
 		<div class="holder">
-			<div class="who"><bdi><strong>${h.holder}</strong></bdi><${Left} until=${h.until} of=${h.ttl_ms} /></div>
+			<div class="who"><bdi><strong>${h.holder}</strong></bdi><${Left} until=${h.until} of=${h.ttl_ms} outdated=${outdated} /></div>
 			<${Facts} of=${[
 				['Token', h.token], ['Since', since && html`<${Time} at=${since} />`], ['Renewed', h.renewals > 0 && plural(h.renewals, 'time')], ['Slots', l.slots > 1 && `${h.take} of ${l.slots}`],
 				...Object.entries(h.metadata),
 			].map(([name, value]) => [name, value || null])} />
-			<${Action} label="Release" title=${html`Release <bdi>${l.name}</bdi>?`} why=${why} act=${() => change('/v1/leases/' + path(l.name) + '/release', { token: h.token })}>
+			<${Action} label="Release" title=${html`Release <bdi>${l.name}</bdi>?`} why=${why} act=${release}>
 				<p><strong>${h.holder}</strong> loses the lease at once, but may be at work until it notices. The cluster's keys refuse its token ${h.token} from now on.</p>
 				<p><strong>A database or other storage refuses it only after it has seen a newer token.</strong> To stop those writes now, run this after the release, with the job's own fence flag and database settings:</p>
-				<pre>fencepost lock LEASE --fence-login --wait 0s -- true</pre>
+				<pre>fencepost lock ${asArgument(l.name)} --fence-login --wait 0s -- true</pre>
 				${l.queue_length > 0 && html`<p>The next in the queue gets it.</p>`}
 			<//>
 			${why && html`<p class="muted">${why}</p>`}
@@ -91,16 +98,20 @@ function Holder({ l, h, since }) {
 }
 
 function Waiter({ name, w }) {
+	const cancel = async () => {
+		const { cancelled } = await change('/v1/leases/' + path(name) + '/cancel', { ticket: w.ticket })
+		if (!cancelled) return `Nothing was cancelled: ${w.holder} no longer waits for ${name}, and may hold the lease now.`
+	}
 	return html`
 		<li>
 			<span>${w.holder}</span>
-			<${Action} label="Cancel" title=${html`Stop <bdi>${w.holder}</bdi> from waiting?`} why=${whyNot(name)} act=${() => change('/v1/leases/' + path(name) + '/cancel', { ticket: w.ticket })}>
+			<${Action} label="Cancel" title=${html`Stop <bdi>${w.holder}</bdi> from waiting?`} why=${whyNot(name)} act=${cancel}>
 				<p>It is told that <strong>${name}</strong> is held, as if its time were up. Nothing happens if it has got the lease in the meantime.</p>
 			<//>
 		</li>`
 }
 
-function History({ tenures, refusals, gaps, loaded }) {
+function History({ tenures, refusals, gaps, state }) {
 	const items = [...tenures, ...refusals].sort((a, b) => b.index - a.index)
 	return html`
 		<${Band} tenures=${tenures.filter(t => t.since && (!t.how || t.until)).slice(0, bandTenures).reverse()} refusals=${refusals} />
@@ -115,7 +126,7 @@ function History({ tenures, refusals, gaps, loaded }) {
 					<p class="muted">${i.since ? html`<${Time} at=${i.since} />` : 'earlier'} – ${i.how ? html`<${Time} at=${i.until} />${i.until && ', '}${i.how}` : 'now'}${i.since && i.until && ' after ' + elapsed(new Date(i.until) - new Date(i.since))}</p>
 				</li>`))}
 		</ol>
-		<p class="muted">${!loaded ? 'Loading…' : items.length === 0 && 'Nothing is known of a lease with this name.'}</p>
+		${items.length === 0 && state === 'known' && html`<p class="muted">Nothing is known of a lease with this name.</p>`}
 		<${Gaps} of=${gaps} />`
 }
 

@@ -1,8 +1,8 @@
 // The list of leases.
 
 import { html, useState } from './preact/htm-preact.js'
-import { Left, Rows, Search, count, link, plural, whyEmpty } from './parts.js'
-import { sorted, store } from './store.js'
+import { Left, Rows, Search, count, link, plural, within } from './parts.js'
+import { knowledge, sorted, store } from './store.js'
 import { Lease } from './lease.js'
 
 const kinds = {
@@ -15,37 +15,39 @@ export function Leases({ name }) {
 	const [text, setText] = useState('')
 	const [kind, setKind] = useState('all')
 	const all = sorted('leases')
+	const listed = knowledge('leases')
 	const wanted = text.toLowerCase()
 	const found = l => wanted === '' || l.name.toLowerCase().includes(wanted) || l.holders.some(h => h.holder.toLowerCase().includes(wanted))
 	const shown = all.filter(l => kinds[kind][1](l) && found(l))
 	return html`
 		<section class="list" aria-label="Leases">
 			<div class="tools">
-				<h1>Leases</h1>
+				<h1 tabindex="-1">Leases</h1>
 				<div class="choice" role="group" aria-label="Show">${Object.entries(kinds).map(([id, [label, is]]) => html`
-					<button aria-pressed=${id === kind} onClick=${() => setKind(id)}>${label} <span class="number">${count(all.filter(is).length)}</span></button>`)}
+					<button aria-pressed=${id === kind} onClick=${() => setKind(id)}>${label} <span class="number">${listed.state === 'known' && count(all.filter(is).length)}</span></button>`)}
 				</div>
 				<${Search} label="Find a lease or holder" value=${text} onInput=${setText} />
 			</div>
-			${store.more.leases && html`<p class="note">There are more leases than this page takes. These are the first ${count(store.leases.size)} by name.</p>`}
-			<${Rows} key=${kind + text} label="Leases" items=${shown} head=${[['Lease'], ['Holder', 'wide'], ['Token', 'figure wide'], ['Waiting', 'figure wide'], ['Time left', 'figure']]} row=${l => html`<${Row} key=${l.name} l=${l} open=${l.name === name} />`}>
-				${whyEmpty() ? html`<p>${whyEmpty()}</p>` : all.length > 0 ? html`<p>No lease is like that now.</p>` : html`<p>No lease is held, and none has ended in the last ten minutes.</p><p class="muted">Try <code>fencepost lock nightly-job -- sleep 60</code></p>`}
-				${text && !whyEmpty() && html`<p class="muted">It may have ended a while ago: <a href=${link('leases', text)}>see the history of ${text}</a></p>`}
+			${store.cutAfter.leases && html`<p class="note">There are more leases than this page takes. These are the first ${count(store.leases.size)} by name.</p>`}
+			<${Rows} key=${kind + text} label="Leases" knowledge=${listed} items=${shown} head=${[['Lease'], ['Holder', 'wide'], ['Token', 'figure wide'], ['Waiting', 'figure wide'], ['Time left', 'figure']]} row=${l => html`<${Row} key=${l.name} l=${l} open=${l.name === name} outdated=${listed.state === 'outdated'} />`}>
+				${all.length > 0 ? html`<p>No lease${within('leases')} is like that now.</p>` : html`<p>No lease${within('leases')} is held, and none has ended in the last ten minutes.</p><p class="muted">Try <code>fencepost lock nightly-job -- sleep 60</code></p>`}
+				${text && html`<p class="muted">It may have ended a while ago: <a href=${link('leases', text)}>see the history of ${text}</a></p>`}
 			<//>
 		</section>
 		${name !== undefined && html`<${Lease} name=${name} key=${name} />`}`
 }
 
-function Row({ l, open }) {
+function Row({ l, open, outdated }) {
 	const first = l.holders[0]
 	const holder = first ? first.holder + (l.holders.length > 1 ? ' and ' + plural(l.holders.length - 1, 'other') : '') : ''
 	const grace = l.graceUntil > performance.now(), blocked = grace && l.blocked
+	const free = outdated ? 'was free' : 'free'
 	return html`
 		<tr aria-current=${open ? 'true' : null} class=${l.held ? '' : 'free'}>
-			<td class="name"><a class="row" href=${link('leases', l.name)}>${l.name}</a><span class="narrow">${holder || (blocked ? 'blocked' : grace ? 'expired' : 'free')}${first && ' · token ' + first.token}${l.queue_length > 0 && ` · ${l.queue_length} waiting`}</span></td>
-			<td class="wide">${holder || (blocked ? 'blocked since a restore' : grace ? 'expired, in its grace' : 'free')}</td>
+			<td class="name"><a class="row" href=${link('leases', l.name)}>${l.name}</a><span class="narrow">${holder || (blocked ? 'blocked' : grace ? 'expired' : free)}${first && ' · token ' + first.token}${l.queue_length > 0 && ` · ${l.queue_length} waiting`}</span></td>
+			<td class="wide">${holder || (blocked ? 'blocked since a restore' : grace ? 'expired, in its grace' : free)}</td>
 			<td class="figure wide">${first?.token ?? ''}</td>
 			<td class="figure wide">${l.queue_length > 0 && html`<span class="pill">${count(l.queue_length)}</span>`}</td>
-			<td class="figure">${first && html`<${Left} until=${first.until} of=${first.ttl_ms} />`}</td>
+			<td class="figure">${first && html`<${Left} until=${first.until} of=${first.ttl_ms} outdated=${outdated} />`}</td>
 		</tr>`
 }

@@ -1,9 +1,10 @@
 // The nodes of the cluster.
 
 import { html } from './preact/htm-preact.js'
+import { Action } from './actions.js'
 import { change } from './api.js'
-import { Action, Detail, Facts, count, limitName, link, plural, elapsed } from './parts.js'
-import { away, pageOf, store } from './store.js'
+import { Caveat, Detail, Facts, count, limitName, link, plural, elapsed } from './parts.js'
+import { away, knowledge, pageOf, store } from './store.js'
 
 // spare is how many more nodes may fail; below 0: there is no majority.
 function spare({ nodes }) {
@@ -11,11 +12,14 @@ function spare({ nodes }) {
 	return voters.filter(n => n.healthy).length - (Math.floor(voters.length / 2) + 1)
 }
 
+const isKnown = () => knowledge('nodes').state === 'known'
+
 function verdict(c) {
+	if (!isKnown()) return ['warn', 'The state of the nodes is unknown.']
 	if (c.nodes.length === 0) return ['bad', 'This node has no cluster yet.']
 	const left = spare(c)
-	if (left < 0) return ['bad', 'No majority of the nodes works. Holders keep their leases, but nothing can be granted or written.']
-	if (!c.leader) return ['bad', c.problems ? 'There is no leader.' : 'The nodes are electing a leader.']
+	if (left < 0) return ['bad', 'This node sees no working majority. Unless it is only cut off from the others, holders keep their leases, but nothing can be granted or written.']
+	if (!c.leader) return ['bad', c.problems ? 'This node knows of no leader. If it is cut off, the others may have one.' : 'The nodes are electing a leader.']
 	if (left === 0) return c.nodes.every(n => n.healthy) ? ['good', 'All nodes are healthy. The cluster needs every voter.'] : ['warn', 'If another voter fails, the cluster stops.']
 	return ['good', `The cluster works, and would survive the loss of ${plural(left, 'node')}.`]
 }
@@ -24,17 +28,27 @@ const behind = (c, n) => Math.max(0, (c.nodes.find(n => n.leader)?.applied_index
 
 const answers = n => n.applied_index > 0 || n.last_contact_ms > 0
 
-const stateOf = n => (!n.healthy ? (answers(n) ? 'not ready' : 'down') : n.leader ? 'leads' : n.role === 'voter' ? 'follows' : 'catches up')
+function stateOf(n) {
+	if (!n.healthy) return answers(n) ? 'not ready' : 'down'
+	if (n.leader) return 'leads'
+	if (n.role !== 'voter') return 'catches up'
+	return store.cluster.leader ? 'follows' : 'ready' // a node that is cut off can't tell which of the others leads
+}
+
+// State shows no node as healthy, or as down, by an old status.
+const State = ({ n }) => (isKnown() ? html`<span class=${'state ' + (n.healthy ? 'good' : 'bad')}>${stateOf(n)}</span>` : html`<span class="state">unknown</span>`)
 
 export function Nodes({ name }) {
 	const c = store.cluster
-	if (!c) return html`<section class="list"><h1>Nodes</h1><p class="empty">Loading…</p></section>`
+	const caveat = html`<${Caveat} of=${knowledge('nodes')} what="the nodes" />`
+	if (!c) return html`<section class="list" aria-label="Nodes"><div class="tools"><h1 tabindex="-1">Nodes</h1></div>${caveat}</section>`
 	const [how, text] = verdict(c)
 	return html`
 		<section class="list" aria-label="Nodes">
-			<div class="tools"><h1>Nodes</h1></div>
+			<div class="tools"><h1 tabindex="-1">Nodes</h1></div>
+			${caveat}
 			<div class="verdict">
-				<div class="fence" aria-hidden="true">${c.nodes.map(n => html`<span key=${n.name} class=${!n.healthy ? 'down' : n.leader ? 'leader' : ''}></span>`)}</div>
+				<div class="fence" aria-hidden="true">${c.nodes.map(n => html`<span key=${n.name} class=${!isKnown() ? '' : !n.healthy ? 'down' : n.leader ? 'leader' : ''}></span>`)}</div>
 				<p class=${how}>${text}</p>
 			</div>
 			${c.notes?.map(note => html`<p key=${note} class="note">Note: ${note}.</p>`)}
@@ -43,8 +57,8 @@ export function Nodes({ name }) {
 				<tbody>${c.nodes.map(n => html`
 					<tr key=${n.name} aria-current=${n.name === name ? 'true' : null}>
 						<td class="name"><a class="row" href=${link('nodes', n.name)}>${n.name}</a><span class="narrow">${n.http_addr}</span></td>
-						<td><span class=${'state ' + (n.healthy ? 'good' : 'bad')}>${stateOf(n)}</span></td>
-						<td class="figure">${n.healthy ? count(behind(c, n)) : '–'}</td>
+						<td><${State} n=${n} /></td>
+						<td class="figure">${isKnown() && n.healthy ? count(behind(c, n)) : '–'}</td>
 						<td class="wide">${n.version}</td>
 					</tr>`)}</tbody>
 			</table>
@@ -55,18 +69,21 @@ export function Nodes({ name }) {
 function Node({ name }) {
 	const c = store.cluster
 	const n = c.nodes.find(n => n.name === name)
-	if (!n) return html`<${Detail} view="nodes" kind="Node" name=${name}><p class="empty">There is no such node.</p><//>`
-	const why = n.leader ? 'It leads already.' : n.role !== 'voter' ? 'It does not vote yet.' : !n.healthy ? (answers(n) ? 'It is not ready.' : 'It does not answer.') :
+	const caveat = html`<${Caveat} of=${knowledge('nodes')} what="the nodes" />`
+	if (!n) return html`<${Detail} view="nodes" kind="Node" name=${name}>${caveat}${isKnown() && html`<p class="empty">There is no such node.</p>`}<//>`
+	const healthy = isKnown() && n.healthy
+	const why = !isKnown() ? 'Its state is unknown.' : n.leader ? 'It leads already.' : n.role !== 'voter' ? 'It does not vote yet.' : !n.healthy ? (answers(n) ? 'It is not ready.' : 'It does not answer.') :
 		!store.me?.admin ? 'Only an admin can do that.' : away() ? 'Open the page of another node for that.' : ''
 	return html`
 		<${Detail} view="nodes" kind="Node" name=${name}>
+			${caveat}
 			<${Facts} of=${[
-				['State', html`<span class=${'state ' + (n.healthy ? 'good' : 'bad')}>${stateOf(n)}</span>`], ['Role', n.role],
-				['Behind the leader', n.healthy && plural(behind(c, n), 'entry', 'entries')], ['Heard from the leader', n.healthy && !n.leader && elapsed(n.last_contact_ms) + ' ago'],
+				['State', html`<${State} n=${n} />`], ['Role', n.role],
+				['Behind the leader', healthy && plural(behind(c, n), 'entry', 'entries')], ['Heard from the leader', healthy && !n.leader && elapsed(n.last_contact_ms) + ' ago'],
 				['API', html`<a href=${pageOf(n)}>${n.http_addr}</a>`], ['Raft', n.raft_addr], ['Version', n.version], ['Permissions', n.permissions],
 				...(c.limits ?? []).filter(l => l.node === name).map(l => [limitName(l), `${count(l.used)} of ${count(l.max)} ${l.unit}`]),
 			].map(([name, value]) => [name, value || null])} />
-			<${Action} label="Make it the leader" title=${`Hand leadership to ${name}?`} why=${why} act=${() => change('/v1/cluster/transfer', { to: name })}>
+			<${Action} label="Make it the leader" title=${`Hand leadership to ${name}?`} why=${why} act=${async () => { await change('/v1/cluster/transfer', { to: name }) }}>
 				<p>Leases and waiting clients stay. For a moment, requests take longer.</p>
 			<//>
 			${why && html`<p class="muted">${why}</p>`}

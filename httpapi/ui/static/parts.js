@@ -1,6 +1,6 @@
 // What the views share.
 
-import { html, useEffect, useLayoutEffect, useRef, useState } from './preact/htm-preact.js'
+import { html, useLayoutEffect, useRef, useState } from './preact/htm-preact.js'
 import { store } from './store.js'
 
 const pageRows = 50
@@ -43,8 +43,9 @@ export function Time({ at }) {
 	return html`<time datetime=${at} title=${t.toLocaleString()}>${day}${clock}</time>`
 }
 
-// Left counts down, by the clock that never jumps.
-export function Left({ until, of }) {
+// Left counts down, by the clock that never jumps. During an outage it can't: the cluster clock may stand still.
+export function Left({ until, of, outdated }) {
+	if (outdated) return html`<span class="left muted">time unknown</span>`
 	const ms = until - performance.now()
 	const part = Math.max(0, Math.min(1, ms / of))
 	return html`<span class="left"><span class="number">${span(ms)}</span><span class="bar" aria-hidden="true"><span style=${{ transform: `scaleX(${part.toFixed(3)})` }}></span></span></span>`
@@ -82,16 +83,28 @@ export function whyRefused(r) {
 	return reasons[r.reason] ?? r.reason
 }
 
-// whyEmpty says why nothing is listed, if that does not mean that there is nothing.
-export const whyEmpty = () => (!store.loaded ? 'Loading…' : store.me.read.length === 0 ? 'You may not see these.' : '')
+/**
+ * Caveat says why something is not known, and nothing if it is.
+ * @param {{of: import('./store.js').Knowledge, what: string, role?: string}} props role is for a warning that it is out of date
+ */
+export function Caveat({ of, what, role }) {
+	if (of.state === 'known') return null
+	if (of.state === 'outdated') return html`<p class="caveat outdated" role=${role}>What you see of ${what} may be out of date.</p>`
+	if (of.state === 'forbidden') return html`<p class="caveat muted">You may not read ${what}.</p>`
+	return html`<p class="caveat muted">${of.problem ? `Could not read ${what}: ${of.problem}.` : 'Loading…'}</p>`
+}
+
+// within limits a statement about leases, keys or refused writes to those that the store lists.
+export const within = kind => (store.scope ? ` under ${store.scope}*` : '') + (store.cutAfter[kind] ? ` among the first ${count(store[kind].size)}` : '')
 
 // Search filters what is listed.
 export function Search({ label, value, onInput }) {
 	return html`<input type="search" class="search" aria-label=${label} placeholder=${label} value=${value} onInput=${e => onInput(e.target.value)} autocomplete="off" spellcheck="false" />`
 }
 
-// Rows is a table in pages. Arrow keys go from row to row.
-export function Rows({ label, head, items, row, children }) {
+// Rows is a table in pages. Arrow keys go from row to row. The children say that there are no items, so they
+// are shown only if that is known.
+export function Rows({ label, knowledge, head, items, row, children }) {
 	const [first, setFirst] = useState(0)
 	const start = Math.min(first, Math.max(0, Math.ceil(items.length / pageRows) - 1) * pageRows)
 	const step = e => {
@@ -102,8 +115,10 @@ export function Rows({ label, head, items, row, children }) {
 		e.preventDefault()
 		links[at + go]?.focus()
 	}
-	if (items.length === 0) return html`<div class="empty">${children}</div>`
+	const caveat = html`<${Caveat} of=${knowledge} what=${'these ' + label.toLowerCase()} role="alert" />`
+	if (items.length === 0) return html`<div class="empty">${knowledge.state === 'known' ? children : caveat}</div>`
 	return html`
+		${caveat}
 		<table class="rows" aria-label=${label} onKeyDown=${step}>
 			<thead><tr>${head.map(([name, kind]) => html`<th scope="col" class=${kind}>${name}</th>`)}</tr></thead>
 			<tbody>${items.slice(start, start + pageRows).map(row)}</tbody>
@@ -119,11 +134,8 @@ export function Rows({ label, head, items, row, children }) {
 // Detail is what is said of one item, beside the list or in its place.
 export function Detail({ view, name, title = name, kind, children }) {
 	const heading = useRef()
-	useEffect(() => {
-		heading.current.focus({ preventScroll: true })
-		return () => setTimeout(() => document.activeElement === document.body && document.querySelector(`a.row[href="${CSS.escape(link(view, name))}"]`)?.focus({ preventScroll: true }))
-	}, [name])
-	const close = e => { if (e.key === 'Escape' && !document.querySelector('dialog[open]')) location.hash = link(view) }
+	useLayoutEffect(() => heading.current.focus({ preventScroll: true }), [])
+	const close = e => { if (e.key === 'Escape') location.hash = link(view) }
 	return html`
 		<article class="detail" aria-label=${kind + ' ' + title} onKeyDown=${close}>
 			<header>
@@ -137,41 +149,6 @@ export function Detail({ view, name, title = name, kind, children }) {
 
 // Facts is a list of names and values. Those without a value are left out.
 export const Facts = ({ of }) => html`<dl class="facts">${of.filter(([, value]) => value !== null && value !== undefined && value !== '').map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>`
-
-// Action is a button that asks before it does something. why says why it can't be used; '': it can.
-export function Action({ label, title, why, act, children }) {
-	const [open, setOpen] = useState(false)
-	const [failed, setFailed] = useState('')
-	const [busy, setBusy] = useState(false)
-	const dialog = useRef()
-	useLayoutEffect(() => { if (open) dialog.current.showModal() }, [open])
-	const go = async () => {
-		setBusy(true)
-		setFailed('')
-		try {
-			await act()
-			setOpen(false)
-			document.querySelector('.detail h1')?.focus() // what was done may have taken the button away
-		} catch (e) {
-			setFailed(e.message)
-		}
-		setBusy(false)
-	}
-	return html`
-		<span class="action">
-			<button disabled=${why !== ''} title=${why} onClick=${() => { setFailed(''); setOpen(true) }}>${label}</button>
-			${open && html`
-				<dialog ref=${dialog} aria-labelledby="ask" onClose=${() => setOpen(false)}>
-					<h2 id="ask">${title}</h2>
-					<div class="why">${children}</div>
-					${failed && html`<p class="failed" role="alert">${failed}</p>`}
-					<div class="buttons">
-						<button onClick=${() => dialog.current.close()}>Keep it</button>
-						<button class="main" disabled=${busy} onClick=${go}>${label}</button>
-					</div>
-				</dialog>`}
-		</span>`
-}
 
 // limitName is the flag of a limit, if it has one.
 export const limitName = l => (l.name === 'terraform-state' ? 'Terraform state size' : '--' + l.name)

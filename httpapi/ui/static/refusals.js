@@ -1,9 +1,9 @@
 // Guarded writes that were refused.
 
 import { html, useState } from './preact/htm-preact.js'
-import { Detail, Facts, Gaps, Rows, Search, Time, keyOf, link, refusalID, whyRefused } from './parts.js'
+import { Caveat, Detail, Facts, Gaps, Rows, Search, Time, keyOf, link, refusalID, whyRefused, within } from './parts.js'
 import { Late, useHistory } from './lease.js'
-import { mayLookBack, store } from './store.js'
+import { knowledge, store } from './store.js'
 
 const unknown = html`<span class="muted">unknown</span>`
 
@@ -14,8 +14,8 @@ export function Refusals({ name }) {
 	const open = name && store.refusals.find(r => refusalID(r) === name || String(r.index) === name)
 	return html`
 		<section class="list" aria-label="Refused writes">
-			<div class="tools"><h1>Refused writes</h1><${Search} label="Find a key, lease or holder" value=${text} onInput=${setText} /></div>
-			<${Rows} key=${text} label="Refused writes" items=${shown} head=${[['Key'], ['Writer', 'wide'], ['Its lease', 'wide'], ['Reason', 'wide'], ['When', 'figure']]} row=${r => html`
+			<div class="tools"><h1 tabindex="-1">Refused writes</h1><${Search} label="Find a key, lease or holder" value=${text} onInput=${setText} /></div>
+			<${Rows} key=${text} label="Refused writes" knowledge=${knowledge('refusals')} items=${shown} head=${[['Key'], ['Writer', 'wide'], ['Its lease', 'wide'], ['Reason', 'wide'], ['When', 'figure']]} row=${r => html`
 				<tr key=${refusalID(r)} aria-current=${r === open ? 'true' : null}>
 					<td class="name"><a class="row" href=${link('refusals', refusalID(r))}>${keyOf(r)}</a><span class="narrow">${[r.holder, r.writer_lease, whyRefused(r)].filter(s => s).join(' · ')}</span></td>
 					<td class="wide">${r.holder ?? r.principal ?? unknown}</td>
@@ -23,7 +23,7 @@ export function Refusals({ name }) {
 					<td class="wide">${whyRefused(r)}</td>
 					<td class="figure"><${Time} at=${r.time} /></td>
 				</tr>`}>
-				${!store.loaded ? html`<p>Loading…</p>` : !mayLookBack(store.scope) ? html`<p>You may not read or watch, so refused writes are not shown.</p>` : store.refusals.length > 0 ? html`<p>No refused write is like that.</p>` : html`<p>${store.refusalGaps.length > 0 ? 'No refused write is on record.' : 'No write was refused.'}</p><p class="muted">When a former holder writes too late, you see it here.</p>`}
+				${store.refusals.length > 0 ? html`<p>No refused write${within()} is like that.</p>` : html`<p>${store.refusalGaps.length > 0 ? `No refused write${within()} is on record.` : `No write${within()} was refused.`}</p><p class="muted">When a former holder writes too late, you see it here.</p>`}
 			<//>
 			<div class="reach"><${Gaps} of=${store.refusalGaps} /></div>
 		</section>
@@ -33,7 +33,14 @@ export function Refusals({ name }) {
 function Refusal({ id, listed }) {
 	const { tenures, refusals } = useHistory(listed?.writer_lease ?? listed?.lease)
 	const r = listed && (refusals.find(r => refusalID(r) === refusalID(listed)) ?? listed) // the lease's history may know the writer
-	if (!r) return html`<${Detail} view="refusals" kind="Refused write" name=${id}><p class="empty">${store.loaded ? 'It is not among the newest refused writes. The history of its lease may have it.' : 'Loading…'}</p><//>`
+	const list = knowledge('refusals')
+	if (!r) {
+		return html`
+			<${Detail} view="refusals" kind="Refused write" name=${id}>
+				<${Caveat} of=${list} what="the refused writes" />
+				${list.state === 'known' && html`<p class="empty">It is not among the newest refused writes${within()} that you may read. The history of its lease may have it.</p>`}
+			<//>`
+	}
 	return html`
 		<${Detail} view="refusals" kind="Refused write" name=${keyOf(r)}>
 			<p class="verdict"><${Late} r=${r} t=${tenures.find(t => t.token === r.token)} />. Nothing was changed.</p>

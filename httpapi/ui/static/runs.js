@@ -1,9 +1,9 @@
 // The last runs of the once-jobs under a lease, from their records in the keys NAME/once and NAME/once/JOB.
 
 import { html } from './preact/htm-preact.js'
-import { clusterNow, path, read } from './api.js'
+import { clusterNow, read, readLease } from './api.js'
 import { durationMS, judge, lateMS } from './judge.js'
-import { Facts, Time, elapsed, link, span } from './parts.js'
+import { Caveat, Facts, Time, elapsed, link, span } from './parts.js'
 import { may, store } from './store.js'
 
 const mostKeys = 100 // that are read for one prefix
@@ -25,16 +25,17 @@ export function jobOf(key) {
  * It reads the lease first, and returns its holders. Else a run that has just succeeded would look
  * failed, from when the page hears of its release until it has read the record again.
  * @param {string} lease
+ * @param {Record<string, string>} consistency
  * @returns {Promise<{records: {key: string, name: string, value: Uint8Array}[], heldBefore: {token: number}[], more: boolean}>}
  */
-export async function readJobs(lease) {
+export async function readJobs(lease, consistency) {
 	const base = lease + '/once'
 	const prefixes = may('read', base) ? [base] : (store.me?.read ?? []).filter(p => p.startsWith(base + '/')).sort()
-	const heldBefore = may('read', lease) ? await readHolders(lease, '?consistency=stale') : []
+	const heldBefore = may('read', lease) ? await readHolders(lease, consistency) : []
 	const records = new Map()
 	let more = false
 	for (const prefix of prefixes) {
-		const { body } = await read('/v1/kv?' + new URLSearchParams({ prefix, values: true, limit: mostKeys, consistency: 'stale' }))
+		const { body } = await read('/v1/kv', { prefix, values: true, limit: mostKeys, ...consistency })
 		more ||= Boolean(body.next)
 		for (const key of body.keys) {
 			const job = jobOf(key)
@@ -49,24 +50,19 @@ export async function readJobs(lease) {
 /**
  * readHolders returns none for a lease that the cluster has forgotten.
  * @param {string} lease
- * @param {string} [query]
+ * @param {Record<string, string>} consistency
  * @returns {Promise<{token: number}[]>}
  */
-export async function readHolders(lease, query = '') {
-	try {
-		return (await read('/v1/leases/' + path(lease) + query)).body.holders
-	} catch (e) {
-		if (e.code === 'not_found') return []
-		throw e
-	}
-}
+export const readHolders = async (lease, consistency) => (await readLease(lease, consistency))?.holders ?? []
 
-/** @param {{lease: string, records?: object[], heldBefore?: {token: number}[], more?: boolean, holders: {token: number}[]}} props */
-export function LastRuns({ lease, records = [], heldBefore, more, holders }) {
+/** @param {{lease: string, runs: import('./known.js').Answer<Awaited<ReturnType<typeof readJobs>>>, holders: {token: number}[]}} props */
+export function LastRuns({ lease, runs, holders }) {
+	const { records = [], heldBefore, more } = runs.value ?? {}
 	if (records.length === 0) return null
 	const known = may('read', lease) ? [...heldBefore, ...holders] : null
 	return html`
 		<h2>Last runs</h2>
+		<${Caveat} of=${runs} what="its runs" />
 		${records.map(r => html`<${Run} key=${r.key} title=${html`<a href=${link('keys', r.key)}>${r.name}</a>`} job=${judge(r.value, known)} />`)}
 		${more && html`<p class="muted">There may be more jobs than are shown.</p>`}`
 }

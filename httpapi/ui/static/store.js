@@ -1,54 +1,135 @@
 // What the page knows of the cluster: first from lists, then from the one stream of events.
-// All instants are of performance.now(), reckoned from the durations that the API gives.
+// connection.js fills it. All instants are of performance.now(), reckoned from the durations that the API gives.
 
-import { Refusal, askNode, askedNode, events, isReady, read } from './api.js'
+import { abortReads, askedNode } from './api.js'
 
-const mostItems = 20_000 // leases, and keys, that the page takes
-const mostRefusals = 1000
-const pageItems = 1000
+export const mostRefusals = 1000
 const keptMS = 10 * 60_000 // the cluster forgets a lease that ended so long ago
-const clusterEveryMS = 2000
-const relistEveryMS = 10_000 // for those who may not watch
+const clusterKnownMS = 10_000 // the status is read every few seconds
 
-export const store = {
-	state: 'connecting', // then 'live', 'polling', 'lost' or 'signin'
-	problem: '', // why it is not live
-	me: null, // what the caller may do
-	scope: '', // only names that begin so
-	home: '', // name of the node that the page came from
-	cluster: null,
+/**
+ * Knowledge says how well the page knows something. Only what is known may be called free, empty or missing.
+ * @typedef {object} Knowledge
+ * @property {'known' | 'loading' | 'forbidden' | 'outdated'} state known: from a read that was not stale, and kept up to date since
+ * @property {string} [problem] why it is still loading
+ */
+
+// noLists is what the store has of a scope before it is listed.
+const noLists = () => ({
 	leases: new Map(),
 	keys: new Map(),
-	more: { leases: false, keys: false }, // than the page takes
+	cutAfter: { leases: '', keys: '' }, // the last name that is listed, if there are more than the page takes
 	refusals: [], // newest first
 	refusalGaps: [], // what may be missing among them
 	loaded: false,
+	current: false, // the lists are not stale, and a watch or polling keeps them so
+	index: 0, // of the log, up to which the lists have every change
+})
+
+// noViewer is what the store has before somebody signs in.
+const noViewer = () => ({
+	...noLists(),
+	me: null, // what the caller may do
+	scope: null, // only names that begin so are listed; it is set with me
+	cluster: null,
+	clusterAt: -Infinity, // when that was read
+	question: null, // of the open dialog
+	notice: '', // about the last change
+})
+
+export const store = {
+	...noViewer(),
+	state: 'connecting', // then 'live', 'polling', 'stale' (the node refuses), 'lost' (it doesn't answer) or 'signin'
+	problem: '', // why it is in one of the last three
+	home: '', // name of the node that the page came from
+	members: [], // of the last status that named any: a node that has restarted alone may know none
+	homeAnswers: true,
+	anyAnswers: true, // of the nodes that the page can ask
+	// These count, so that views can tell when to drop what they have read, or to read it again.
+	viewer: 0,
+	outages: 0,
+	loads: 0,
 }
 
-let changed = () => {}
-export const onChange = f => { changed = f }
+let listener = () => {}
+export const onChange = f => { listener = f }
+export const changed = () => listener()
 
 export const may = (action, name) => store.me !== null && store.me[action].some(prefix => name.startsWith(prefix))
 
 export const mayLookBack = name => may('read', name) || may('watch', name)
 
-const origin = n => location.protocol + '//' + n.http_addr
+// permissionName is the name whose permissions apply to a key: a part of a Terraform state has those of the state.
+// The server has the same function, in service/statekeys.go.
+export const permissionName = key => key.match(/^(tf\/.*)\/(?:\.last|\.next|(?:\d|10)(?:\.[1-9]\d{0,2})?)$/s)?.[1] ?? key
+
+// scopes are the prefixes that the viewer can choose from. Those that may only be watched have just refused writes.
+export function scopes() {
+	if (may('read', '')) return ['']
+	return [...new Set([...store.me.read.toSorted(), ...store.me.watch.filter(p => !may('read', p)).sort()])]
+}
+
+// scopeFor returns a scope that has the name, if there is a name and such a scope. It prefers the present one.
+export function scopeFor(name) {
+	const all = scopes(), present = all.filter(p => p === store.scope)
+	const having = name === undefined ? [] : [...present, ...all].filter(p => name.startsWith(p))
+	return having.find(p => may('read', p)) ?? having[0] ?? present[0] ?? all[0] ?? ''
+}
+
+export function setScope(scope) {
+	Object.assign(store, noLists(), { scope })
+	if (store.state === 'live' || store.state === 'polling') store.state = 'connecting'
+	order = {}
+	changed()
+}
+
+// outdate marks all that was read so far as out of date.
+export function outdate(state, problem = '') {
+	if (store.current || state !== store.state) store.outages++
+	Object.assign(store, { state, problem, current: false })
+	changed()
+}
+
+// forgetViewer drops all that was loaded with an auth token, or with permissions, that the page no longer has.
+export function forgetViewer(state, problem = '') {
+	abortReads()
+	Object.assign(store, noViewer(), { state, problem, viewer: store.viewer + 1 })
+	order = {}
+	changed()
+}
+
+/**
+ * knowledge says how well one of the store's lists is known, or the status of the nodes.
+ * @param {'leases' | 'keys' | 'refusals' | 'nodes'} kind
+ * @returns {Knowledge}
+ */
+export function knowledge(kind) {
+	if (kind === 'nodes') return { state: !store.cluster ? 'loading' : performance.now() - store.clusterAt < clusterKnownMS ? 'known' : 'outdated' }
+	if (store.me && !(kind === 'refusals' ? mayLookBack(store.scope) : may('read', store.scope))) return { state: 'forbidden' }
+	return { state: !store.loaded ? 'loading' : store.current ? 'known' : 'outdated' }
+}
+
+// isListed says whether a list has this name, if it exists.
+const isListed = (kind, name) => may('read', store.scope) && name.startsWith(store.scope) && (!store.cutAfter[kind] || name <= store.cutAfter[kind] || store[kind].has(name))
+
+// isWatched says whether the store hears of every change to the lease or key of this name.
+export const isWatched = name => store.state === 'live' && isListed('leases', name) && isListed('keys', name)
+
+export const origin = n => location.protocol + '//' + n.http_addr
 export const pageOf = n => origin(n) + '/ui/' + location.hash
 
 // others are the members that can be asked in place of the one this page came from.
-export const others = () => (store.cluster?.nodes ?? []).filter(n => n.name !== store.home)
-
-// Other nodes answer only a member's page. Behind a proxy, failover is the proxy's job.
-const isOwn = n => [location.host, location.host + ':80', location.host + ':443'].includes(n.http_addr.toLowerCase()) ||
-	(location.hostname === 'localhost' && n.http_addr.endsWith(':' + location.port))
-const fallbacks = () => (store.cluster?.nodes.some(isOwn) ? others().map(origin) : [])
+export const others = () => store.members.filter(n => n.name !== store.home)
 
 export const away = () => askedNode() !== ''
 export const awayNode = () => others().find(n => origin(n) === askedNode())
 
-const leaseOf = (name, l) => ({ ...l, name, holders: l.holders.map(h => ({ ...h, until: performance.now() + h.expires_in_ms })), graceUntil: performance.now() + l.grace_ms, endedAt: performance.now() })
+// whyAway says why the page doesn't ask the node that it came from.
+export const whyAway = () => store.home + (store.homeAnswers ? ' is not ready.' : ' does not answer.')
 
-const order = {} // names of leases, and of keys, as they are sorted; none: they have changed
+export const leaseOf = l => ({ ...l, holders: l.holders.map(h => ({ ...h, until: performance.now() + h.expires_in_ms })), graceUntil: performance.now() + l.grace_ms, endedAt: performance.now() })
+
+let order = {} // names of leases, and of keys, as they are sorted; none: they have changed
 
 // sorted is all leases, or all keys, by name.
 export function sorted(kind) {
@@ -65,49 +146,11 @@ function drop(kind, name) {
 	if (store[kind].delete(name)) delete order[kind]
 }
 
-function replace(kind, items) {
+export function replace(kind, items, cutAfter) {
 	store[kind] = items
+	store.cutAfter[kind] = cutAfter
 	delete order[kind]
 	changed()
-}
-
-async function list(kind, make) {
-	const fresh = new Map()
-	let from, after = ''
-	do {
-		const query = new URLSearchParams({ limit: pageItems, prefix: store.scope, after, consistency: 'stale' })
-		const { index, body } = await read(`/v1/${kind === 'keys' ? 'kv' : kind}?${query}`)
-		from ??= index
-		for (const item of body[kind]) fresh.set(item.name ?? item.key, make(item))
-		after = body.next
-		if (store[kind].size < fresh.size) replace(kind, new Map(fresh)) // something to look at until all are here
-	} while (after && fresh.size < mostItems)
-	replace(kind, fresh)
-	store.more[kind] = after !== ''
-	return from
-}
-
-// load lists everything, and returns the index from which on events are news.
-async function load() {
-	const who = await read('/v1/whoami')
-	store.me = who.body
-	const nodes = lookAtNodes() // to go on with if this one fails
-	if (!away()) store.home = who.node
-	if (!store.me.read.includes(store.scope) && store.me.read.length > 0) store.scope = store.me.read.toSorted()[0]
-	let from = who.index
-	if (store.me.read.length > 0) {
-		from = await list('leases', l => leaseOf(l.name, l))
-		await list('keys', k => k)
-	}
-	if (mayLookBack(store.scope)) {
-		const { body } = await read('/v1/refusals?' + new URLSearchParams({ prefix: store.scope, limit: mostRefusals, consistency: 'stale' }))
-		store.refusals = body.refusals.reverse()
-		store.refusalGaps = body.gaps
-	}
-	await nodes
-	store.loaded = true
-	changed()
-	return from + 1
 }
 
 const eventHandlers = {
@@ -134,8 +177,9 @@ const eventHandlers = {
 	dequeued() {},
 }
 
-function apply(e) {
+export function apply(e) {
 	if (eventHandlers[e.kind]) {
+		if (!isListed('leases', e.name)) return // an event tells of one holder, and there may be others
 		const l = store.leases.get(e.name) ?? { name: e.name, holders: [], slots: 1, queue_length: 0, graceUntil: 0, last_token: 0 }
 		eventHandlers[e.kind](e, l)
 		if (e.kind === 'renewed') return
@@ -149,7 +193,7 @@ function apply(e) {
 	const k = store.keys.get(e.key)
 	switch (e.kind) {
 	case 'put':
-		put('keys', e.key, { content_type: '', ...k, key: e.key, version: e.version, token: e.token, watermark: e.watermark, lease: e.lease ?? '' })
+		if (isListed('keys', e.key)) put('keys', e.key, { key: e.key, version: e.version, token: e.token, watermark: e.watermark, lease: e.lease ?? '' })
 		break
 	case 'deleted':
 		drop('keys', e.key)
@@ -166,117 +210,11 @@ function apply(e) {
 	}
 }
 
-// forget drops what the cluster has forgotten, too.
-function forget() {
+// forgetEnded drops what the cluster has forgotten, too.
+export function forgetEnded() {
+	if (!store.current) return
 	for (const [name, l] of store.leases) {
-		if (!l.held && l.queue_length === 0 && performance.now() - l.endedAt > keptMS) drop('leases', name)
-	}
-}
-
-let stop = new AbortController() // of the stream that is open
-
-// restart lists everything anew: somebody else looks, or at other names.
-export function restart() {
-	from = 0
-	stop.abort()
-}
-
-let from = 0 // the index that the stream goes on with; 0: list first
-
-// A hidden page has no stream: browsers open no more than six connections to one node.
-document.addEventListener('visibilitychange', () => document.hidden && restart())
-const visible = () => new Promise(done => (document.hidden ? document.addEventListener('visibilitychange', () => done(visible()), { once: true }) : done()))
-
-// follow returns when the stream has ended; true: by our own wish.
-async function follow() {
-	await visible()
-	stop = new AbortController()
-	const start = from || await load()
-	if (stop.signal.aborted) return true
-	if (!may('watch', store.scope)) {
-		store.state = 'polling'
-		changed()
-		await pause(relistEveryMS, stop.signal)
-		return true
-	}
-	from = start
-	for await (const { found, reached } of events({ from, renewals: true, prefix: store.scope }, stop.signal)) {
-		const news = store.state !== 'live' || found.some(e => e.kind !== 'renewed') // renewals are seen when it counts down
-		store.state = 'live'
-		for (const e of found) {
-			if (e.kind === 'restored') {
-				restart()
-				return true
-			}
-			apply(e)
-		}
-		from = Math.max(from, reached + 1)
-		if (news) changed()
-	}
-}
-
-const pause = (ms, signal) => new Promise(done => {
-	const timer = setTimeout(done, ms)
-	signal?.addEventListener('abort', () => { clearTimeout(timer); done() })
-})
-
-// run keeps the page up to date for as long as it is open. If a node fails, it goes on with the next.
-export async function run() {
-	keepCluster()
-	setInterval(forget, 60_000)
-	for (let failures = 0; ; failures++) {
-		try {
-			if (await follow()) continue
-			failures = 0
-		} catch (e) {
-			if (stop.signal.aborted) continue
-			if (e instanceof Refusal && e.code === 'compacted') {
-				from = 0
-				continue
-			}
-			if (e instanceof Refusal && e.status === 401) {
-				store.state = 'signin'
-				store.problem = e.message
-				changed()
-				await new Promise(done => stop.signal.addEventListener('abort', done))
-				store.state = 'connecting'
-				continue
-			}
-			store.problem = e instanceof Refusal ? e.message : ''
-		}
-		store.state = 'lost'
-		changed()
-		const nodes = ['', ...fallbacks()]
-		askNode(nodes[(nodes.indexOf(askedNode()) + 1) % nodes.length])
-		lookAtNodes()
-		await pause(failures <= others().length ? 100 : 1000)
-	}
-}
-
-// lookAtNodes asks for what is in no event: how the nodes are.
-async function lookAtNodes() {
-	if (document.hidden || store.state === 'signin') return
-	const asked = askedNode()
-	try {
-		const { body } = await read('/v1/cluster').catch(e => {
-			if (e instanceof Refusal && e.status === 401) throw e
-			return read('/v1/cluster?consistency=stale')
-		})
-		if (asked !== askedNode()) return
-		store.cluster = body
-		changed()
-	} catch {
-		// The stream finds out what is wrong.
-	}
-}
-
-// keepCluster also returns to the node that this page came from when that is back.
-async function keepCluster() {
-	for (;; await pause(clusterEveryMS)) {
-		await lookAtNodes()
-		if (away() && !document.hidden && store.state !== 'lost' && await isReady()) {
-			askNode('')
-			stop.abort()
-		}
+		const inUse = l.held || l.queue_length > 0 || l.graceUntil > performance.now() // a restore can block a lease for hours
+		if (!inUse && performance.now() - l.endedAt > keptMS) drop('leases', name)
 	}
 }

@@ -2,7 +2,7 @@
 
 import { html } from './preact/htm-preact.js'
 import { limitName } from './parts.js'
-import { store } from './store.js'
+import { knowledge, store } from './store.js'
 
 const files = {
 	permissions: 'the permissions file, so revoked tokens may still work',
@@ -18,11 +18,11 @@ function byText(items, textOf) {
 }
 
 export function Warnings() {
-	if (!store.cluster || store.state === 'signin') return null
+	if (knowledge('nodes').state !== 'known') return null
 	const { rejected_files: rejected = [], limits = [], problems = [] } = store.cluster
 	return html`
 		${problems.length > 0 && html`
-			<div class="trouble" role="alert"><strong>${store.cluster.leader ? 'Needs attention.' : 'No leader.'}</strong><ul>${problems.map(p => html`<li key=${p}>${p}</li>`)}</ul></div>`}
+			<div class="trouble" role="alert"><strong>${store.cluster.leader ? 'Needs attention.' : 'No leader is known to this node.'}</strong><ul>${problems.map(p => html`<li key=${p}>${p}</li>`)}</ul></div>`}
 		${byText(rejected, f => `${files[f.use] ?? f.use}: ${f.reason ?? 'the log says why.'}`).map(([text, nodes]) => html`
 			<div key=${text} class="trouble" role="alert"><strong>Rejected file.</strong> ${nodes} cannot reload ${text}</div>`)}
 		${byText(limits.filter(l => l.full), l => `${limitName(l)} is reached${l.by ? ' by ' + l.by : ''}. ${l.remedy}.`).map(([text, nodes]) => html`

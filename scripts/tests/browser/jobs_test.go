@@ -81,7 +81,7 @@ func TestWebPageListsJobs(t *testing.T) {
 	shows(`shop.sync\s+succeeded`)
 
 	c.Kill(c.Nodes...)
-	p.Await("the list says that it is cut short", `document.querySelector('.jobs [role=alert]')`)
+	p.Await("the list says that it is out of date", `document.querySelector('.jobs [role=alert]')`)
 }
 
 func TestWebPageSaysWhyAJobFailed(t *testing.T) {

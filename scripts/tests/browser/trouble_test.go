@@ -38,6 +38,10 @@ func TestWebPageShowsABlockedLease(t *testing.T) {
 	c.command("snapshot", "restore", backup, "--yes", "--force")
 	p.Await("the list says so", row+`('db')?.includes('blocked')`)
 	p.Await("it says why, and what to do", `/Blocked for[^]*fencepost unblock[^]*ended by a restore/.test(document.querySelector('.detail').innerText)`)
+	skipTenMinutes(p)
+	p.Must(`import('./static/store.js').then(store => store.forgetEnded())`, nil) // as the page does once a minute
+	p.Must(`new Promise(drawn => setTimeout(drawn, 700))`, nil)
+	p.Await("it stays in the list", row+`('db')?.includes('blocked')`)
 	c.API.Do("POST", "/v1/unblock", `{"name":"db"}`)
 	p.Await("it is free at once", row+`('db')?.includes('free') && document.querySelector('.detail').innerText.includes('Nobody holds it')`)
 }
