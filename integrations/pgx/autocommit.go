@@ -81,14 +81,13 @@ func (p *Pool) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 // SendBatch runs a batch in a guarded transaction of its own.
 // It refuses a batch that begins a transaction: call Begin, and send the batch in that.
 func (p *Pool) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
-	results := &bufferedBatch{
-		unread:    batch.QueuedQueries,
-		pipelined: p.mode != pgx.QueryExecModeExec && p.mode != pgx.QueryExecModeSimpleProtocol,
-	}
+	results := &bufferedBatch{unread: batch.QueuedQueries}
 	queries := queriesOf(batch)
 	err := p.autoCommit(ctx, queries, func(driver *driverTx, guarded *fencing.Tx) error {
+		mode := driver.conn.Config().DefaultQueryExecMode // the Config of a pool from pgxpool.New2 lacks it
+		results.pipelined = mode != pgx.QueryExecModeExec && mode != pgx.QueryExecModeSimpleProtocol
 		inner := driver.tx.SendBatch(guarded.Watch(ctx), withoutCallbacks(batch))
-		from := &source{left: p.maxResults(queries), next: inner.Query}
+		from := &source{left: maxResults(mode, queries), next: inner.Query}
 		results.reply = readAhead(ctx, driver, guarded, from, func(error) error { return inner.Close() })
 		return nil
 	})
@@ -99,9 +98,9 @@ func (p *Pool) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults
 }
 
 // maxResults returns how many results a batch may have. In the simple protocol, one text can have several.
-func (p *Pool) maxResults(queries []string) int {
+func maxResults(mode pgx.QueryExecMode, queries []string) int {
 	hasSeveral := func(text string) bool { return strings.Contains(strings.TrimRight(text, "; \t\r\n"), ";") }
-	if p.mode == pgx.QueryExecModeSimpleProtocol && slices.ContainsFunc(queries, hasSeveral) {
+	if mode == pgx.QueryExecModeSimpleProtocol && slices.ContainsFunc(queries, hasSeveral) {
 		return math.MaxInt
 	}
 	return len(queries)

@@ -32,7 +32,6 @@ import (
 type Pool struct {
 	pool  *pgxpool.Pool
 	scope *fencing.Scope
-	mode  pgx.QueryExecMode
 }
 
 // Bind fences the resources, and returns a Pool whose transactions guard them with the lease's token.
@@ -66,7 +65,7 @@ func bind(ctx context.Context, pool *pgxpool.Pool, outer *fencing.Scope, lease g
 	if err != nil {
 		return nil, err
 	}
-	return &Pool{pool: pool, scope: scope, mode: pool.Config().ConnConfig.DefaultQueryExecMode}, nil
+	return &Pool{pool: pool, scope: scope}, nil
 }
 
 // Close refuses all further statements, and the commit of a transaction that is still open.
