@@ -8,7 +8,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 {
   printf '%s\n' README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md NOTICE
-  find docs -type f \( -name '*.md' -o -name '*.png' \)
+  find docs -type f \( -name '*.md' -o -path 'docs/pictures/*' \)
   find deploy -maxdepth 1 -type f
   find -L deploy/chart -type f
 } | while read -r file; do install -D -m 644 "$file" "$manual/$file"; done

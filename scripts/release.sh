@@ -22,8 +22,7 @@ for arch; do
   mkdir -p "dist/$name"
   GOOS=linux GOARCH=$arch make -s build BIN="dist/$name/fencepost"
   scripts/deb.sh "dist/$name/fencepost"
-  install -m 644 README.md CHANGELOG.md NOTICE "dist/$name"
-  find docs -name '*.md' -o -name '*.png' | while read -r page; do install -D -m 644 "$page" "dist/$name/$page"; done
+  scripts/manual.sh "dist/$name"
   tar --sort=name --mtime="$date UTC" --owner=0 --group=0 --numeric-owner -C dist -c "$name" | gzip -9n >"dist/$name.tar.gz"
   rm -r "dist/$name"
 done

@@ -30,7 +30,7 @@ func TestReleaseWarnsOfAnOlderGoThanTheNamedOne(t *testing.T) {
 }
 
 // Whoever builds a release again, somewhere else and at another time, gets the same bytes. The programs
-// need no library of the system.
+// need no library of the system, and the manuals are complete.
 func TestReleaseIsReproducible(t *testing.T) {
 	testtools.Need(t, "dpkg-deb")
 	script := "umask 077; make -s release"
@@ -73,6 +73,9 @@ func TestReleaseIsReproducible(t *testing.T) {
 		if out, err := exec.Command("tar", "-C", dir, "-xf", filepath.Join(dir, "dist", name+".tar.gz")).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
+		checkManual(t, filepath.Join(dir, name))
+		shell{t, dir, nil}.run("dpkg-deb", "--extract", "dist/fencepost_"+deb+"_"+arch+".deb", arch)
+		checkManual(t, filepath.Join(dir, arch, "usr/share/doc/fencepost"))
 		program, err := elf.Open(filepath.Join(dir, name, "fencepost"))
 		if err != nil {
 			t.Fatal(err)
