@@ -79,7 +79,9 @@ func (c *cluster) useCLI(v *version) surface {
 		run("kv put", "prefix/key", "x", "--token", keeper)
 		run("kv delete-prefix", "prefix/", "--yes")
 	}
-	fields.addJSON("output of watch: ", c.firstRefusal(v))
+	if v != format1 { // its watch asks for the kind "refusal", which nodes refuse
+		fields.addJSON("output of watch: ", c.firstRefusal(v))
+	}
 	poll.Succeeds(c.t, func() error { // its exit code depends on the cluster's health
 		out, err := output(c.client(v.program, "cluster", "status", "-o", "json"))
 		var doc map[string]any
@@ -93,13 +95,9 @@ func (c *cluster) useCLI(v *version) surface {
 	return fields
 }
 
-// firstRefusal watches with the deprecated kind, if the version has it.
+// firstRefusal watches until the first refused write.
 func (c *cluster) firstRefusal(v *version) (event map[string]any) {
-	kind := "refused"
-	if v == format1 || v == current {
-		kind = "refusal"
-	}
-	cmd := c.client(v.program, "watch", "--from=1", "--kind", kind, "-o", "json")
+	cmd := c.client(v.program, "watch", "--from=1", "--kind=refused", "-o", "json")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	events, err := cmd.StdoutPipe()

@@ -118,11 +118,11 @@ func (c *cluster) acquire(v *version, lease string) (token string) {
 	return c.cli(v, "acquire", lease, "--holder=compat", "--ttl=1h", "-o", "token")
 }
 
-// transfer makes a node the leader, with the flag that format1 had for it.
+// transfer makes a node the leader.
 func (c *cluster) transfer(to *nodes.Node) {
 	c.t.Helper()
 	poll.Succeeds(c.t, func() error {
-		out, err := output(c.client(current.program, "cluster", "transfer", "--to", to.Name))
+		out, err := output(c.client(current.program, "cluster", "transfer", to.Name))
 		if err == nil && !strings.HasPrefix(out, to.Name) {
 			err = fmt.Errorf("transfer to %s: %s", to.Name, out)
 		}

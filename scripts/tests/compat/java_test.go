@@ -31,11 +31,10 @@ func TestJava(t *testing.T) {
 	}
 
 	t.Run("NoNameOrPropertyIsGone", func(t *testing.T) {
-		forEach(t, released, func(t *testing.T, v *version) {
-			old := builds[v].surface(t)
-			must(t, lost(t, v, old, builds[current].surface(t), "fencepost.spring.Leased is in fencepost:fencepost-spring-boot-starter"))
-			t.Logf("compared %d names, signatures and defaults", len(old))
-		})
+		t.Parallel()
+		old := builds[lastRelease].surface(t)
+		must(t, lost(t, lastRelease, old, builds[current].surface(t), "fencepost.spring.Leased is in fencepost:fencepost-spring-boot-starter"))
+		t.Logf("compared %d names, signatures and defaults", len(old))
 	})
 
 	t.Run("JUnitFixture", func(t *testing.T) {

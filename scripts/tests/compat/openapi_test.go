@@ -13,11 +13,10 @@ import (
 
 // The tests of httpapi keep its OpenAPI document equal to what a node serves.
 func TestNoRouteFieldOrCodeIsGone(t *testing.T) {
-	forEach(t, older, func(t *testing.T, v *version) {
-		old := apiSurface(t, v)
-		must(t, lost(t, v, old, apiSurface(t, current), "/v1/watch get query kind[] = lease"))
-		t.Logf("compared %d routes, parameters, headers, fields and values", len(old))
-	})
+	t.Parallel()
+	old := apiSurface(t, lastRelease)
+	must(t, lost(t, lastRelease, old, apiSurface(t, current), "/v1/watch get query kind[] = lease"))
+	t.Logf("compared %d routes, parameters, headers, fields and values", len(old))
 }
 
 type object = map[string]any

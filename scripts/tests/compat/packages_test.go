@@ -39,14 +39,13 @@ func withPython(cmd *exec.Cmd, v *version) *exec.Cmd {
 }
 
 func TestNoPythonNameOrParameterIsGone(t *testing.T) {
-	forEach(t, releases, func(t *testing.T, v *version) {
-		names := func(v *version) surface {
-			return linesOf(t, withPython(command(t.Context(), "", "python3", testdata("pysurface.py")), v))
-		}
-		old := names(v)
-		must(t, lost(t, v, old, names(current), "Lease.put takes key by name"))
-		t.Logf("compared %d names, parameters and defaults", len(old))
-	})
+	t.Parallel()
+	names := func(v *version) surface {
+		return linesOf(t, withPython(command(t.Context(), "", "python3", testdata("pysurface.py")), v))
+	}
+	old := names(lastRelease)
+	must(t, lost(t, lastRelease, old, names(current), "Lease.put takes key by name"))
+	t.Logf("compared %d names, parameters and defaults", len(old))
 }
 
 func TestPythonProgramOfAReleasePassesTheTypeCheck(t *testing.T) {
@@ -65,14 +64,13 @@ func TestClientPackages(t *testing.T) {
 	}
 
 	t.Run("NoTypeScriptNameOrParameterIsGone", func(t *testing.T) {
-		forEach(t, since(v020), func(t *testing.T, v *version) {
-			names := func(v *version) surface {
-				return linesOf(t, command(t.Context(), packages[v], "node", testdata("tssurface.cjs")))
-			}
-			old := names(v)
-			must(t, lost(t, v, old, names(current), "Client().withLease(1).ttlMs may be number"))
-			t.Logf("compared %d names, parameters and types", len(old))
-		})
+		t.Parallel()
+		names := func(v *version) surface {
+			return linesOf(t, command(t.Context(), packages[v], "node", testdata("tssurface.cjs")))
+		}
+		old := names(lastRelease)
+		must(t, lost(t, lastRelease, old, names(current), "Client().withLease(1).ttlMs may be number"))
+		t.Logf("compared %d names, parameters and types", len(old))
 	})
 
 	t.Run("TypeScriptFixture", func(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-// Only a current follower says that it has not heard from a leader, and only a current leader listens.
-// In a mix, the follower's start counts as contact.
+// Since 0.11.1, a follower says that it has not heard from a leader, and a leader listens to that.
+// If either is older, the follower's start counts as contact.
 func TestAFollowerThatStartsWithoutItsRaftPort(t *testing.T) {
 	t.Parallel()
 	for _, mix := range []struct {
@@ -22,6 +22,7 @@ func TestAFollowerThatStartsWithoutItsRaftPort(t *testing.T) {
 		healthy          bool
 	}{{current, current, false}, {current, v0110, true}, {v0110, current, true}} {
 		t.Run(mix.follower.name+" under "+mix.leader.name, func(t *testing.T) {
+			need(t, mix.leader, mix.follower)
 			t.Parallel()
 			c := startCluster(t, mix.leader)
 			follower := c.Followers()[0]

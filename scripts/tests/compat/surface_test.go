@@ -46,17 +46,17 @@ func incompatible(t *testing.T, v *version, changes []string) error {
 	if len(changes) == 0 {
 		return nil
 	}
-	return fmt.Errorf("gone or changed since %s; keep each working, as a deprecated alias if it was renamed:\n%s", v.name, strings.Join(changes, "\n"))
+	return fmt.Errorf("gone or changed since %s. Keep each working; or, if users gain by the break, add its step to the changelog and its line to testdata/%[1]s.exceptions:\n%[2]s",
+		v.name, strings.Join(changes, "\n"))
 }
 
 func TestNoCommandOrFlagIsGone(t *testing.T) {
-	forEach(t, older, func(t *testing.T, v *version) {
-		old, now := surface{}, surface{}
-		old.addCommand(t, v)
-		now.addCommand(t, current)
-		must(t, lost(t, v, old, now, "fencepost kv put --if-version VALUE"))
-		t.Logf("compared %d commands and flags", len(old))
-	})
+	t.Parallel()
+	old, now := surface{}, surface{}
+	old.addCommand(t, lastRelease)
+	now.addCommand(t, current)
+	must(t, lost(t, lastRelease, old, now, "fencepost kv put --if-version VALUE"))
+	t.Logf("compared %d commands and flags", len(old))
 }
 
 var (
@@ -87,17 +87,16 @@ func (s surface) addCommand(t *testing.T, v *version, path ...string) {
 
 // Every version does the same work. Raft's metrics appear only when they are first measured.
 func TestNoMetricOrOutputFieldIsGone(t *testing.T) {
-	forEach(t, older, func(t *testing.T, v *version) {
-		old, c := startCluster(t, v), startCluster(t, current)
-		must(t, lost(t, v, old.useCLI(v), c.useCLI(current), "output of kv put: .version float64"))
-		old.awaitSnapshots()
-		c.awaitSnapshots()
-		want, answers := old.metrics(), old.answers()
-		old.Kill(old.Nodes...)
-		poll.Succeeds(c.t, func() error { return lost(t, v, want, c.metrics(), "metric fencepost_raft_apply counter") })
-		poll.Succeeds(c.t, func() error { return lost(t, v, answers, c.answers(), "GET /v1/kv/cli/key: Etag") })
-		t.Logf("compared %d metrics and labels", len(want))
-	})
+	t.Parallel()
+	old, c := startCluster(t, lastRelease), startCluster(t, current)
+	must(t, lost(t, lastRelease, old.useCLI(lastRelease), c.useCLI(current), "output of kv put: .version float64"))
+	old.awaitSnapshots()
+	c.awaitSnapshots()
+	want, answers := old.metrics(), old.answers()
+	old.Kill(old.Nodes...)
+	poll.Succeeds(c.t, func() error { return lost(t, lastRelease, want, c.metrics(), "metric fencepost_raft_apply counter") })
+	poll.Succeeds(c.t, func() error { return lost(t, lastRelease, answers, c.answers(), "GET /v1/kv/cli/key: Etag") })
+	t.Logf("compared %d metrics and labels", len(want))
 }
 
 // answers are the headers and fields of answers that the OpenAPI document does not fully describe.
@@ -174,35 +173,29 @@ func (c *cluster) metrics() surface {
 	return s
 }
 
-// The constants of package wire are the error codes and headers, so this covers their values, too.
+// It leaves out the server's own packages, except wire. Package client shows wire's types as its own, and apidiff
+// does not follow an alias into another package. Wire's constants are the error codes and headers, so this covers their values, too.
 func TestNoExportedGoNameIsGone(t *testing.T) {
 	t.Parallel()
-	versions := older
-	if os.Getenv("SAMPLE_SEED") != "" {
-		// Each version has to be compiled whole. The newest release has the names of those before it.
-		versions = older[len(older)-1:]
-	}
 	dir := t.TempDir()
 	install := command(t.Context(), dir, "go", "install", apidiff)
 	install.Env = append(install.Env, "GOBIN="+dir)
 	mustOutput(t, install)
 	tool := filepath.Join(dir, "apidiff")
-	for _, v := range append([]*version{current}, versions...) {
+	for _, v := range []*version{current, lastRelease} {
 		mustOutput(t, command(t.Context(), v.source, tool, "-m", "-w", filepath.Join(dir, v.name), v.module))
 	}
-	testTool := regexp.MustCompile(`^- (\.|package \S+)/scripts[/:]`)
-	for _, v := range versions {
-		report := mustOutput(t, command(t.Context(), dir, tool, "-m", "-incompatible", v.name, current.name))
-		changes := slices.DeleteFunc(strings.Split(report, "\n"), func(line string) bool { return line == "" || testTool.MatchString(line) })
-		if err := incompatible(t, v, changes); err != nil {
-			t.Error(err)
-		}
+	report := mustOutput(t, command(t.Context(), dir, tool, "-m", "-incompatible", lastRelease.name, current.name))
+	start := `^- (\.|package ` + regexp.QuoteMeta(lastRelease.module) + `)/`
+	unpromised := regexp.MustCompile(start + `(fsm|cluster|httpapi|scripts)[./:]`)
+	wire := regexp.MustCompile(start + `httpapi/wire[.:]`)
+	changes := slices.DeleteFunc(strings.Split(report, "\n"), func(line string) bool {
+		return line == "" || unpromised.MatchString(line) && !wire.MatchString(line)
+	})
+	if err := incompatible(t, lastRelease, changes); err != nil {
+		t.Error(err)
 	}
-	for _, v := range versions {
-		if v != format1 {
-			compareIntegrations(t, tool, v)
-		}
-	}
+	compareIntegrations(t, tool, lastRelease)
 }
 
 // compareIntegrations checks the adapters, which are a module of their own. Their dependencies

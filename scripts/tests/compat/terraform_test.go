@@ -71,6 +71,7 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 		check()
 		c.terraform(n1, "POST", "?ID=across", "small", 200)
 		c.terraform(n1, "UNLOCK", "", `{"ID":"across"}`, 200)
+		c.terraform(n1, "DELETE", "", "", 405) // the leader would obey it
 		run(n1, 600_000)
 		c.terraform(n1, "LOCK", "", script(2), 200)
 		c.terraform(n1, "UNLOCK", "", script(2), 200)
@@ -85,7 +86,7 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 		for _, size := range []int{100, 6 << 20, 300_000} {
 			run(n2, size)
 		}
-		c.terraform(n3, "DELETE", "", "", 200)
+		c.terraform(n3, "DELETE", "?all=true", "", 200)
 		if left := c.cli(current, "kv", "list", "tf/"); strings.Contains(left, "tf/net") {
 			t.Errorf("after DELETE: %s", left)
 		}

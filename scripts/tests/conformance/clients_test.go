@@ -167,10 +167,10 @@ func cases() []testCase {
 		{"C14 once for a value", onceForAValue},
 		{"C14 once per period", oncePerPeriod},
 		{"C14 at most once", atMostOnce},
+		{"C14 a damaged record", onceWithADamagedRecord},
 		{"C14 a run that cannot be recorded", onceThatCannotBeRecorded},
 		{"C14 a success outlasts an outage", successOutlastsAnOutage},
 		{"C15 TLS and bearer tokens", bearerTokens},
-		{"C15 an endpoint without TLS is named", clearTextIsNamed},
 		{"C15 client certificates", clientCertificates},
 		{"C15 a revoked waiter", revokedWaiter},
 		{"C15 a waiter is revoked after several attempts", revokedAfterSeveralAttempts},
@@ -213,6 +213,9 @@ func cases() []testCase {
 		{"C25 errors cost few connections", errorsCostFewConnections},
 		{"C25 a NAT forgets all connections", natForgetsAllConnections},
 		{"C25 only holders and waiters keep connections warm", onlyHoldersAndWaitersKeepConnectionsWarm},
+		{"C26 TLS settings mean https", tlsSettingsMeanHTTPS},
+		{"C26 no fallback to plain HTTP", noFallbackToPlainHTTP},
+		{"C26 an endpoint without TLS is named", clearTextIsNamed},
 	}
 }
 

@@ -57,31 +57,6 @@ func bearerTokens(s *scene) {
 	s.refusesTheCertificate(s.connect(settings, impatient(), fields{"auth_token": token}))
 }
 
-func clearTextIsNamed(s *scene) {
-	const warning = "does not use TLS"
-	c := s.secured()
-	c.StartAll()
-	secure := c.URLs()[0]
-	plain := strings.TrimPrefix(secure, "https://")
-	other := strings.TrimPrefix(c.URLs()[1], "https://")
-
-	tokenAlone := s.connect(fields{"endpoints": plain, "auth_token": secret})
-	onlySecure := s.connect(fields{"endpoints": secure, "tls_ca": c.CAFile})
-	withCA := s.connect(fields{"endpoints": plain + "," + other, "tls_ca": c.CAFile, "auth_token": secret})
-	mixed := s.connect(fields{"endpoints": secure + ",http://" + other})
-
-	withCA.awaitLog(warning, plain, other, "https://")
-	mixed.awaitLog(warning, other)
-	equal(s, "the warnings about the secure endpoint", mixed.logged(warning, plain), 0)
-	s.until("the error names the cure, and no proxy", func() bool { // the node may close the connection before its answer is read
-		message := withCA.get(s.name("k")).result().Message
-		return strings.Contains(message, "with https://") && !strings.Contains(message, "proxy")
-	})
-	equal(s, "the warnings with a CA", withCA.logged(warning), 1)
-	equal(s, "the warnings with a token alone", tokenAlone.logged(warning), 0)
-	equal(s, "the warnings with only a secure endpoint", onlySecure.logged(warning), 0)
-}
-
 func (s *scene) refusesTheCertificate(a *adapter) {
 	s.until("the error is about the certificate", func() bool {
 		return strings.Contains(strings.ToLower(a.ask(s.name("job"), time.Hour, 0).want("unavailable").Message), "certificate")

@@ -95,6 +95,20 @@ func atMostOnce(s *scene) {
 	equal(s, "it runs again", a.once(name, when).ran(), false)
 }
 
+// The record's "forgotten" keeps old dates from running again, so a client must not ignore one that it can't read.
+func onceWithADamagedRecord(s *scene) {
+	a, name := s.connect(), s.name("job")
+	for _, forgotten := range []string{"20260105", "0", "false", "[]", "{}"} {
+		record := `{"runs":[{"value":"2026-02-01","started":"2026-02-01T03:00:00Z","state":"done"}],"forgotten":` + forgotten + "}"
+		token := s.take(name)
+		_, err := s.observer.Put(s.ctx(), name+"/once", []byte(record), client.Write{Token: token})
+		s.must(err)
+		s.release(name, token)
+		a.once(name, fields{"for": "2026-01-01"}).wantBeforeWork("failed")
+		equal(s, "the record", s.value(name+"/once"), record)
+	}
+}
+
 func onceThatCannotBeRecorded(s *scene) {
 	a, name, when := s.connect(), s.name("job"), fields{"for": "monday"}
 	full := s.proxy.Inject(func(x *exchange) bool { return faultproxy.Changes(x) && to(name+"/once")(x) || txns(x) }, faultproxy.Refuse("forbidden"))

@@ -47,18 +47,15 @@ func processSubjects(fencepost string, languages []language) []subject {
 	for _, l := range languages {
 		subjects = append(subjects, endlessWait(l), resumingWatch(l))
 		for _, p := range l.leaders {
-			subjects = append(subjects, leader(p, true))
-		}
-		for _, p := range l.released {
-			subjects = append(subjects, leader(p, false))
+			subjects = append(subjects, leader(p))
 		}
 	}
 	return subjects
 }
 
-func leader(p program, always bool) subject {
+func leader(p program) subject {
 	start := func(c *cell) { c.launch(p.args...) }
-	return subject{name: p.name, moments: []moment{waits, leads}, always: always, writes: true, start: start}
+	return subject{name: p.name, moments: []moment{waits, leads}, always: true, writes: true, start: start}
 }
 
 func endlessWait(l language) subject {

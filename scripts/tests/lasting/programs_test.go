@@ -16,16 +16,12 @@ import (
 	"fencepost/scripts/tests/typescript"
 )
 
-const (
-	guide    = "docs/guide/election.md"
-	testdata = "scripts/tests/lasting/testdata/"
-)
+const guide = "docs/guide/election.md"
 
 // A language has the command lines of one client's programs.
 type language struct {
 	name     string
 	leaders  []program // as the manual prints them; none for Go, whose leader is Run
-	released []program // the loop that users have copied from the guide of 0.9.0
 	stubborn []program // leaders whose work misses the first request to stop
 	adapter  []string  // of the conformance suite
 }
@@ -36,12 +32,11 @@ type program struct {
 	args []string
 }
 
-func leadersOf(languages []language) (leaders, released []program) {
+func leadersOf(languages []language) (leaders []program) {
 	for _, l := range languages {
 		leaders = append(leaders, l.leaders...)
-		released = append(released, l.released...)
 	}
-	return leaders, released
+	return leaders
 }
 
 func buildLanguages(t *testing.T) []language {
@@ -71,11 +66,9 @@ func buildPython(t *testing.T) language {
 	runTool(t, python("-c", "import fencepost")...) // compiles the modules, once for all cells
 	asyncio := writeFile(t, dir, "candidate_asyncio.py", asyncioSource)
 	swallowing := writeFile(t, dir, "swallowing.py", swallowOneCancellation(t, asyncioSource))
-	released := writeFile(t, dir, "released.py", checkout.Read(t, testdata+"released/python.txt"))
 	return language{
 		name:     "Python",
 		leaders:  []program{{"Python leader", python(leader, holder)}, {"asyncio leader", python(asyncio, holder)}},
-		released: []program{{"Python loop", python(released, holder)}},
 		stubborn: []program{{"asyncio leader that swallows a cancellation", python(swallowing, holder)}},
 		adapter:  python(client+"/conformance/adapter.py", "sync"),
 	}
@@ -96,13 +89,11 @@ func swallowOneCancellation(t *testing.T, source string) string {
 func buildTypeScript(t *testing.T) language {
 	dir := typescript.Build(t, checkout.Root(t))
 	source := writeFile(t, dir, "candidate.mts", testdocs.Blocks(t, guide, "In TypeScript", "ts")[0].Text)
-	released := writeFile(t, dir, "released.mts", checkout.Read(t, testdata+"released/typescript.txt"))
-	runTool(t, "env", "-C", dir, "node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--types", "node", "--target", "es2022", "--module", "node16", source, released)
+	runTool(t, "env", "-C", dir, "node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--types", "node", "--target", "es2022", "--module", "node16", source)
 	return language{
-		name:     "TypeScript",
-		leaders:  []program{{"TypeScript leader", []string{"node", dir + "/candidate.mjs", holder}}},
-		released: []program{{"TypeScript loop", []string{"node", dir + "/released.mjs", holder}}},
-		adapter:  []string{"node", dir + "/dist/conformance/adapter.js"},
+		name:    "TypeScript",
+		leaders: []program{{"TypeScript leader", []string{"node", dir + "/candidate.mjs", holder}}},
+		adapter: []string{"node", dir + "/dist/conformance/adapter.js"},
 	}
 }
 
@@ -111,8 +102,6 @@ func buildJava(t *testing.T) language {
 	dir := t.TempDir()
 	javac := []string{"javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-encoding", "UTF-8", "-proc:none", "-XDstringConcat=inline", "-d", dir}
 	javac = append(javac, writeFile(t, dir, "Candidate.java", testdocs.Blocks(t, guide, "In Java", "java")[0].Text))
-	released := strings.Replace(checkout.Read(t, testdata+"released/java.txt"), "class Candidate", "class Released", 1)
-	javac = append(javac, writeFile(t, dir, "Released.java", released))
 	for _, sources := range []string{"main/java/fencepost", "test/java/fencepost/conformance"} {
 		check(t, filepath.WalkDir(filepath.Join(checkout.Root(t), "client/java/client/src", sources), func(path string, _ fs.DirEntry, err error) error {
 			if strings.HasSuffix(path, ".java") {
@@ -126,10 +115,9 @@ func buildJava(t *testing.T) language {
 		return append([]string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", dir}, args...)
 	}
 	return language{
-		name:     "Java",
-		leaders:  []program{{"Java leader", java("Candidate", holder)}},
-		released: []program{{"Java loop", java("Released", holder)}},
-		adapter:  java("fencepost.conformance.Adapter"),
+		name:    "Java",
+		leaders: []program{{"Java leader", java("Candidate", holder)}},
+		adapter: java("fencepost.conformance.Adapter"),
 	}
 }
 

@@ -44,8 +44,8 @@ func leadersEndForAMissingPermission(t *testing.T, leaders []program) {
 }
 
 // A cluster that has started again empty may give a leader's token to another principal. The proxy makes that certain.
-// Today's leaders tell the new cluster by its id. The released loops tell it by the refusal's text, which must therefore stay.
-func leadersMeetAnotherPrincipalsToken(t *testing.T, leaders, released []program) {
+// A leader tells the new cluster by its id.
+func leadersMeetAnotherPrincipalsToken(t *testing.T, leaders []program) {
 	cluster := nodes.Prepare(t, nodes.Config{Program: testtools.Program(t), Count: 1, Flags: nodes.StableFlags(), Permissions: true})
 	authToken, err := cluster.AddPrincipal("billing", "--acquire=lease", "--write=lease")
 	check(t, err)
@@ -78,19 +78,16 @@ func leadersMeetAnotherPrincipalsToken(t *testing.T, leaders, released []program
 		}
 		return again.MatchString(c.text())
 	}
-	want := func(p program, where string, newID, again bool) {
+	want := func(p program, where string, newID bool) {
 		t.Run(p.name+" "+where, func(t *testing.T) {
-			if got := triesAgain(t, p, newID); got != again {
-				t.Errorf("it tries again: got %v, want %v", got, again)
+			if got := triesAgain(t, p, newID); got != newID {
+				t.Errorf("it tries again: got %v, want %v", got, newID)
 			}
 		})
 	}
 	for _, p := range leaders {
-		want(p, "in a new cluster", true, true)
-		want(p, "in the same cluster", false, false)
-	}
-	for _, p := range released {
-		want(p, "knows the text", false, true)
+		want(p, "in a new cluster", true)
+		want(p, "in the same cluster", false)
 	}
 }
 

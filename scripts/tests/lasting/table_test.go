@@ -75,9 +75,9 @@ func TestTable(t *testing.T) {
 		})
 	}
 	<-turn
-	leaders, released := leadersOf(languages)
+	leaders := leadersOf(languages)
 	t.Run("forbidden", func(t *testing.T) { leadersEndForAMissingPermission(t, leaders) })
-	t.Run("reissued", func(t *testing.T) { leadersMeetAnotherPrincipalsToken(t, leaders, released) })
+	t.Run("reissued", func(t *testing.T) { leadersMeetAnotherPrincipalsToken(t, leaders) })
 	t.Run("SIGTERM", func(t *testing.T) {
 		programs := slices.Clone(leaders)
 		for _, l := range languages {

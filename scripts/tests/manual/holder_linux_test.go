@@ -153,6 +153,19 @@ func TestTheShellHolderOutlastsA404OnlyWhereItGotItsLease(t *testing.T) {
 	wantExit(t, startHolder(t, env, time.Hour, "1", "true"), 1, "did not get the lease: 404")
 }
 
+func TestTheShellHolderUsesTLSForHostAndPortIfAnythingElseDoes(t *testing.T) {
+	t.Parallel()
+	c := nodes.Prepare(t, nodes.Config{Program: testtools.Program(t), Count: 1, TLS: true, Flags: nodes.StableFlags()})
+	c.StartAll()
+	address := c.Nodes[0].HTTP
+	for _, env := range [][]string{
+		{"FENCEPOST_ENDPOINTS=" + address, "FENCEPOST_TLS_CA=" + c.CAFile},
+		{"FENCEPOST_ENDPOINTS=" + address + ",HTTPS://" + address, "CURL_CA_BUNDLE=" + c.CAFile},
+	} {
+		wantExit(t, startHolder(t, append(os.Environ(), env...), time.Hour, "1", "true"), 0, "finished step 1")
+	}
+}
+
 func TestTheShellHolderPassesItsInputOn(t *testing.T) {
 	t.Parallel()
 	testtools.Need(t, "curl", "jq")

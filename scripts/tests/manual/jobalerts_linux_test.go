@@ -25,6 +25,14 @@ func (u recipeUser) testRules(rules, test string) {
 	u.want("promtool test rules test.yaml", 0, "SUCCESS")
 }
 
+// testAlerts has promtool make these checks, while the metrics stay as they are.
+func (u recipeUser) testAlerts(rules, metrics string, checks ...string) {
+	u.t.Helper()
+	u.testRules(rules, fmt.Sprintf(
+		"{rule_files: [rules.yaml], evaluation_interval: 5m, tests: [{interval: 5m, input_series: [%s], promql_expr_test: [%s]}]}",
+		inputSeries(u.t, metrics), strings.Join(checks, ", ")))
+}
+
 // inputSeries turns metrics into promtool's input for 28 hours. Its clock begins at 0, so the times are moved there.
 func inputSeries(t *testing.T, metrics string) string {
 	now := float64(time.Now().Unix())
@@ -46,11 +54,20 @@ func inputSeries(t *testing.T, metrics string) string {
 	return strings.Join(input, ", ")
 }
 
-// firing is a check for promtool that an alert fires for exactly these leases.
-func firing(at, alert string, leases ...string) string {
+// firing is a check for promtool that an alert fires for exactly these leases under shop/.
+func firing(at, alert string, jobs ...string) string {
+	var leases []string
+	for _, job := range jobs {
+		leases = append(leases, "shop/"+job)
+	}
+	return firingFor(at, alert, leases...)
+}
+
+// firingFor is firing for leases with their whole names.
+func firingFor(at, alert string, leases ...string) string {
 	var samples []string
 	for _, lease := range leases {
-		samples = append(samples, fmt.Sprintf(`{labels: '{lease="shop/%s"}', value: 1}`, lease))
+		samples = append(samples, fmt.Sprintf(`{labels: '{lease="%s"}', value: 1}`, lease))
 	}
 	return fmt.Sprintf(`{eval_time: %s, expr: 'count by (lease) (ALERTS{alertname="%s", alertstate="firing"})', exp_samples: [%s]}`,
 		at, alert, strings.Join(samples, ", "))
@@ -86,7 +103,5 @@ fencepost jobs`, 0, "interrupted (")
 		firing("25h", "JobHasNotSucceeded", neverSucceeded...),
 		firing("27h", "JobHasNotSucceeded", append(neverSucceeded, "good", "hourly", "retried", "single", "rerun", "single-exit", "single-signal", "damaged")...),
 	}
-	u.testRules(checkout.Read(t, "deploy/job-alerts.yaml"), fmt.Sprintf(
-		"{rule_files: [rules.yaml], evaluation_interval: 5m, tests: [{interval: 5m, input_series: [%s], promql_expr_test: [%s]}]}",
-		inputSeries(t, u.want("cat jobs.prom", 0, "")), strings.Join(checks, ", ")))
+	u.testAlerts(checkout.Read(t, "deploy/job-alerts.yaml"), u.want("cat jobs.prom", 0, ""), checks...)
 }

@@ -24,13 +24,24 @@ type recipeUser struct {
 }
 
 func newRecipeUser(t *testing.T, principal string) recipeUser {
-	c := nodes.Prepare(t, nodes.Config{Program: testtools.Program(t), Count: 1, Permissions: true})
-	rights := regexp.MustCompile(`auth add ` + principal + ` (.*) >`).FindStringSubmatch(checkout.Read(t, recipesPage))[1]
+	c := prepareNode(t)
+	u := addRecipeUser(t, c, recipesPage, principal)
+	c.StartAll()
+	return u
+}
+
+// prepareNode returns a node with permissions. Add its users, and then start it.
+func prepareNode(t *testing.T) *nodes.TestCluster {
+	return nodes.Prepare(t, nodes.Config{Program: testtools.Program(t), Count: 1, Permissions: true})
+}
+
+// addRecipeUser adds a principal with the permissions that a page gives it.
+func addRecipeUser(t *testing.T, c *nodes.TestCluster, page, principal string) recipeUser {
+	rights := regexp.MustCompile(`auth add ` + principal + ` (.*) >`).FindStringSubmatch(checkout.Read(t, page))[1]
 	token, err := c.AddPrincipal(principal, strings.Fields(rights)...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.StartAll()
 	return recipeUser{t, t.TempDir(), []string{
 		"PATH=" + filepath.Dir(c.Program) + ":" + os.Getenv("PATH"), "FENCEPOST_ENDPOINTS=" + c.Endpoints(),
 		"FENCEPOST_AUTH_TOKEN=" + token, "FENCEPOST_TTL=10m", "FENCEPOST_TIMEOUT=2m",
@@ -53,6 +64,17 @@ func (u recipeUser) want(script string, code int, text string) string {
 func TestRecipeLetsAStandbySeeItsLease(t *testing.T) {
 	t.Parallel()
 	newRecipeUser(t, "billing").want("fencepost lock billing --holder web2 -- fencepost leases billing", 0, "web2")
+}
+
+func TestAJobsAuthTokenCanStopIt(t *testing.T) {
+	t.Parallel()
+	c := prepareNode(t)
+	u := addRecipeUser(t, c, "docs/operations/install.md", "payroll")
+	c.StartAll()
+	u.want(`T=$(fencepost acquire payroll --holder runaway -o token)
+fencepost leases payroll | grep runaway
+fencepost release payroll --token "$T"
+fencepost history payroll`, 0, "released")
 }
 
 func TestRecipeLetsATeamPauseAJob(t *testing.T) {

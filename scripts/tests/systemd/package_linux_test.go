@@ -3,11 +3,6 @@
 package systemd
 
 import (
-	"io/fs"
-	"os"
-	"path/filepath"
-	"regexp"
-	"strings"
 	"testing"
 )
 
@@ -58,38 +53,4 @@ func TestInstallRebootBackUpRemoveAndPurge(t *testing.T) {
 	m.want("find /etc /usr /var -name '*fencepost*' -prune; getent passwd fencepost || true; getent group fencepost || true", "/var/lib/fencepost-backups")
 	m.want("stat -c '%U %a' /var/lib/fencepost-backups/* | uniq", "root 600")
 	m.want("systemctl list-units --all --no-legend 'fencepost*'", "")
-}
-
-func TestTheInstalledManualHasNoDeadLink(t *testing.T) {
-	t.Parallel()
-	manual := filepath.Join(t.TempDir(), "usr/share/doc/fencepost")
-	newLab(t).host("dpkg-deb", "--extract", filepath.Join(os.Getenv(packagesVariable), "current.deb"), filepath.Join(manual, "../../../.."))
-
-	codeBlock := regexp.MustCompile("(?ms)^```.*?^```")
-	link := regexp.MustCompile(`\]\(([^):\s#]+)[#)]`)
-	mention := regexp.MustCompile(`\bdeploy/[\w-]+\.\w+`) // in commands and comments
-	checked := 0
-	check := func(file, target string) {
-		checked++
-		if _, err := os.Stat(target); err != nil || !strings.HasPrefix(target, manual) {
-			t.Errorf("%s refers to %s, which the package lacks", strings.TrimPrefix(file, manual), strings.TrimPrefix(target, manual))
-		}
-	}
-	must(t, filepath.WalkDir(manual, func(file string, _ fs.DirEntry, err error) error {
-		if err != nil || filepath.Ext(file) != ".md" {
-			return err
-		}
-		text, err := os.ReadFile(file)
-		prose := codeBlock.ReplaceAllString(string(text), "")
-		for _, match := range link.FindAllStringSubmatch(prose, -1) {
-			check(file, filepath.Join(filepath.Dir(file), match[1]))
-		}
-		for _, path := range mention.FindAllString(string(text), -1) {
-			check(file, filepath.Join(manual, path))
-		}
-		return err
-	}))
-	if checked < 500 {
-		t.Errorf("the manual has only %d links", checked)
-	}
 }

@@ -68,7 +68,6 @@ def module_facts(prefix: str, module: ModuleType) -> Iterator[str]:
 
 
 def package_facts() -> Iterator[str]:
-    yield from (f"{name} is a setting" for name in dir(fencepost) if name.isupper() and not name.startswith("_"))
     yield from module_facts("", fencepost)
     for module in pkgutil.iter_modules(getattr(fencepost, "__path__", [])):  # 0.1.0 is a single file
         if not module.name.startswith("_"):
