@@ -22,7 +22,7 @@ func TestRunbookHasEveryKeywordOfTheStatus(t *testing.T) {
 	listed := capitals.FindAllString(symptoms(t), -1)
 	texts := slices.Concat(
 		stringsOf(t, "cmd/fencepost/internal/status", `.`),
-		stringsOf(t, "cmd/fencepost", `^stillMembers$`),
+		stringsOf(t, "cmd/fencepost", `^statusFromMember$`),
 	)
 	for _, word := range capitals.FindAllString(strings.Join(texts, "\n"), -1) {
 		if word != "OK" && !slices.Contains(columns, word) && !slices.Contains(listed, word) {
