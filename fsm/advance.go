@@ -6,15 +6,33 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// maxAdvance bounds the work of one Advance, so that no entry holds up those
-// behind it. The leader proposes another while something is due.
+// This file applies the Advance command, which does the work that becomes due as time passes. It also has the methods
+// by which the leader decides when to propose the next Advance.
+//
+// The State lists this work in sorted indexes, whose Min is the item that is due first:
+//
+//   - deadlines: the holders, by the time at which they expire.
+//   - expiries: the graces and waits, by the time at which they end.
+//   - leaseRemovals: the ended leases, by the time at which their records are removed.
+//   - requestRemovals: the remembered requests, by the time at which they are forgotten (goneMS).
+//   - tombstones: the tombstones, by the value that the floor must reach before they can be removed.
+//   - ready: the heads of queues that can be granted their lease now, by ticket.
+//
+// In all but requestRemovals, the items are of the type due. due.at is the number by which they are sorted. due.key is
+// the name of a lease, or a tombstone's key. due.token is a holder's token or a waiter's ticket.
+
+// maxAdvance limits how many items one Advance ends or removes, so that it does not delay the entries behind it. The
+// leader proposes further ones while anything is due.
 const maxAdvance = 1000
 
-// advance ends waits from before a restore and leases, graces and waits whose time
-// is up, then removes records
-// that have been kept long enough, each in the order of their deadlines; and it
-// grants one waiter, the one with the lowest ticket of those that can be. A staged
-// backup that nobody completes goes, too.
+// advance applies an Advance command. In this order, it:
+//
+//   - drops the staging of a restore that has timed out;
+//   - ends the waits from before a jump;
+//   - ends the holders, graces and waits whose deadlines have passed, earliest first;
+//   - removes the ended leases and remembered requests that have been kept long enough, earliest first;
+//   - removes the tombstones that the floor has reached;
+//   - grants a lease to one waiter: of those that can be granted, the one with the lowest ticket.
 func (s *State) advance() *fsmpb.Outcome {
 	s.dropExpiredStaging()
 	budget := s.dropWaitersBeforeJump(maxAdvance) // returns how much of maxAdvance is left
@@ -34,16 +52,16 @@ func (s *State) advance() *fsmpb.Outcome {
 		d, hasLease := s.leaseRemovals.Min()
 		r, done := s.requestRemovals.Min() // done is true if there is such a request
 		if hasLease && d.at <= s.clockMS && (!done || d.at <= r.goneMS()) {
-			s.setLease(d.key, nil)
+			s.setLease(d.key, nil) // nil removes the record
 		} else if done && r.goneMS() <= s.clockMS {
 			s.removeRequest(r)
 		} else {
 			break
 		}
 	}
-	s.raiseFloor()
+	s.raiseFloor() // the oldest tokens may no longer be on record after the changes above
 	for ; budget > 0; budget-- {
-		// At or below the floor a token is refused on every key anyway.
+		// A token at or below the floor is refused for every key, so such a watermark is no longer needed.
 		d, ok := s.tombstones.Min()
 		if !ok || d.at > s.floor {
 			break
@@ -75,8 +93,8 @@ func (s *State) expire(d due) {
 	}
 }
 
-// NextExpiryMS is the cluster time from which an Advance has somebody to end or
-// to grant, whom others wait for.
+// NextExpiryMS returns the cluster time from which an Advance has work that clients may be waiting for: a holder, grace
+// or wait to end, or a waiter to grant. It returns false if no such work is pending.
 func (s *State) NextExpiryMS() (uint64, bool) {
 	if s.ready.Len() > 0 || s.hasWaitersBeforeJump() {
 		return s.clockMS, true
@@ -85,7 +103,7 @@ func (s *State) NextExpiryMS() (uint64, bool) {
 	return d.at, ok
 }
 
-// nextExpiry is the first of the holders, graces and waits that will be over.
+// nextExpiry returns the holder, grace or wait with the earliest deadline, or false if there is none.
 func (s *State) nextExpiry() (due, bool) {
 	d, ok := s.expiries.Min()
 	// The holder comes first, unless there is a grace or wait that ends earlier.
@@ -95,7 +113,8 @@ func (s *State) nextExpiry() (due, bool) {
 	return d, ok
 }
 
-// NextRemovalMS is the cluster time from which an Advance has records to remove.
+// NextRemovalMS returns the cluster time from which an Advance has records to remove. It returns false if no removal is
+// pending.
 func (s *State) NextRemovalMS() (uint64, bool) {
 	if d, ok := s.tombstones.Min(); ok && d.at <= s.floor {
 		return s.clockMS, true
@@ -114,10 +133,10 @@ func (s *State) NextRemovalMS() (uint64, bool) {
 	return next, pending
 }
 
-// RemovesMany says that an Advance has as many records to remove as it may, or nearly:
-// another should follow at once.
+// RemovesMany reports whether so many records of one kind are due for removal that they would use at least half of an
+// Advance's budget. The leader should then propose the next Advance without delay.
 func (s *State) RemovesMany() bool {
-	const many = maxAdvance / 2 // of one kind
+	const many = maxAdvance / 2 // counted separately for requests, leases and tombstones
 	// Each index is sorted, so if its item at position many-1 is due, all items before that one are due too.
 	if r, ok := s.requestRemovals.GetAt(many - 1); ok && r.goneMS() <= s.clockMS {
 		return true
@@ -130,7 +149,8 @@ func (s *State) RemovesMany() bool {
 	return ok && d.at <= s.floor
 }
 
-// HasDeadline says whether the clock must be kept moving.
+// HasDeadline reports whether anything in the state waits for a cluster time. If so, the leader must keep committing
+// entries, because only entries move the clock.
 func (s *State) HasDeadline() bool {
 	return s.deadlines.Len() > 0 || s.expiries.Len() > 0 || s.leaseRemovals.Len() > 0 || s.requestRemovals.Len() > 0 || s.staging != nil
 }

@@ -9,45 +9,59 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// A backup is framed and checksummed as a snapshot is, and has the guarded keys
-// alone: the first record is a BackupHeader, keys follow in ascending order, and the trailer has the
-// sum of their digests. Leases are not in it: a restore brings none back.
+// This file writes and reads backups. A backup has only the keys, including tombstones. It has no leases, because a
+// restore brings none back.
+//
+// A backup is a magic string, a series of records, and a SHA-256 checksum of all those bytes. A frameWriter writes that
+// container, and a frameReader reads it (frames.go). The first record is a BackupHeader, and the keys follow in
+// ascending order. The last record is a trailer, which has the number of records before it and the sum of the keys'
+// digests. A key's digest is a hash of its record.
+//
+// Backups from before version 0.1.0 differ in three ways: keys have no owner, their digests are computed without one,
+// and their names may begin or end with a space. ReadBackup converts such a backup as it reads.
+
 const (
 	backupMagic = "FENCEPOST BACKUP\n"
-	// BackupVersion is the newest format of backups that this code can read, and
-	// the one that it writes.
+	// BackupVersion is the backup format that this code writes, and the newest that it can read.
 	BackupVersion = 1
 )
 
-// BackupOverheadBytes is more than what a backup has beside its keys. A key takes
-// no more in it than the data quota counts for it.
+// BackupOverheadBytes is an upper bound for the size of a backup without its keys. Each key adds no more bytes than the
+// data quota counts for it.
 const BackupOverheadBytes = 64 << 10
 
-// A Backup is what ReadBackup found.
+// A Backup summarizes a backup that ReadBackup has read and verified.
 type Backup struct {
 	Header *fsmpb.BackupHeader
-	// Checksum is what a RestoreCommit must carry: the sum of the keys' digests.
+	// Checksum is the sum of the keys' digests, and not the SHA-256 checksum of the file. The RestoreCommit command
+	// that completes a restore must carry it.
 	Checksum uint64
-	// NewestToken is the greatest watermark of all.
+	// NewestToken is the greatest watermark of any key.
 	NewestToken uint64
-	Bytes       int64 // of the whole backup
+	Bytes       int64 // the size of the whole backup
 	// Migration is nil unless the backup has keys from before 0.1.0. The other fields
 	// describe the keys after their conversion.
 	Migration *Migration
 }
 
-// WriteBackup writes a backup of the snapshot's keys, of the cluster with that id
-// (the state knows it only once a member is registered), taken at that wall clock time. It may be called as WriteTo may. The state is never held twice.
+// WriteBackup writes a backup of the snapshot's keys, and returns the number of bytes written. It writes key by key, so
+// it needs no second copy of the state in memory. Like WriteTo, it may be called from any goroutine, but by only one at
+// a time.
+//
+// clusterID and the wall-clock time takenUnixMS go into the header. The caller passes the id because the state knows it
+// only once a member has been registered.
 func (p *Snapshot) WriteBackup(w io.Writer, clusterID string, takenUnixMS int64) (int64, error) {
 	buffered := bufio.NewWriterSize(w, 256<<10)
 	out := &frameWriter{w: buffered, sum: sha256.New()}
 	out.raw([]byte(backupMagic))
-	s := p.s
+	s := p.s // the state as it was when the snapshot was taken
+	// The first argument of record and keys says which kind of record to write.
 	out.record(backupField, &fsmpb.BackupHeader{
 		Version: BackupVersion, ClusterId: clusterID, Index: s.index, TakenUnixMs: takenUnixMS,
 		Keys: uint64(s.keys.Len()), DataBytes: s.dataBytes,
 	})
-	out.keys(keyField, s.keys, (*Key).record)
+	out.keys(keyField, s.keys, (*Key).record) // Key.record converts a key to its protobuf message
+	// s.keySum is the sum of the keys' digests.
 	out.record(trailerField, &fsmpb.Trailer{Records: out.records, Digest: s.keySum})
 	if err := out.end(buffered); err != nil {
 		return out.n, fmt.Errorf("write backup: %w", err)
@@ -76,6 +90,8 @@ func (r *frameReader) backup(visit func(*fsmpb.KeyRecord) error) (*Backup, error
 		return nil, err
 	}
 	var dataBytes uint64
+	// Every key passes through the renamer: out.add takes a key, and emit receives it. The renamer changes only names
+	// from before 0.1.0 that begin or end with a space. It holds such a key back until its new name is next in order.
 	out := &renamer{emit: func(k *fsmpb.KeyRecord) error {
 		key := keyOf(k) // converts the protobuf message to a Key
 		dataBytes += key.bytes()
@@ -90,15 +106,19 @@ func (r *frameReader) backup(visit func(*fsmpb.KeyRecord) error) (*Backup, error
 	if err != nil {
 		return nil, err
 	}
+	// Emit all keys that the renamer still holds back.
 	if err := out.flushWhile(func(string) bool { return true }); err != nil {
 		return nil, err
 	}
+	// If the trailer's digest differs from the one computed here, or keys were renamed, the backup must be from before
+	// 0.1.0 (ownerless). Any other such backup is damaged.
 	if digest != b.Checksum || len(out.renamed) > 0 {
 		if !ownerless {
 			return nil, badSnapshot("it is not complete")
 		}
 		b.Migration, b.Header.DataBytes = &Migration{Renamed: out.renamed}, dataBytes
 	}
+	// After the trailer, record must return nil, which means that no record is left. end then verifies the SHA-256.
 	if rec, err := r.record(); err != nil {
 		return nil, err
 	} else if rec != nil {
@@ -115,8 +135,8 @@ func (r *frameReader) backup(visit func(*fsmpb.KeyRecord) error) (*Backup, error
 // digest. ownerless reports whether the backup is from before 0.1.0: no key has an owner, and the digest was computed
 // as those versions did.
 func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.KeyRecord) error) (digest uint64, ownerless bool, err error) {
-	var last string
-	var keys, bytes, ownerlessSum uint64
+	var last string                      // the name of the previous key
+	var keys, bytes, ownerlessSum uint64 // of the keys so far: their number, size, and sum of digests as before 0.1.0
 	ownerless = true
 	for {
 		rec, err := r.record()
@@ -124,6 +144,7 @@ func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.KeyRec
 			return 0, false, err
 		}
 		if t := rec.GetTrailer(); t != nil {
+			// The counts in the trailer and the header must match what was read. The trailer also counts the header.
 			if t.Records != keys+1 || h.Keys != keys || h.DataBytes != bytes {
 				return 0, false, badSnapshot("it is not complete")
 			}
@@ -134,6 +155,8 @@ func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.KeyRec
 			return 0, false, badSnapshot("its end is missing, or it has a record that is no key")
 		}
 		key, name := keyOf(k), k.Key
+		// As long as no key has had an owner, the backup may be from before 0.1.0. So add up the old kind of digest,
+		// and validate the name that the key will have once its outer spaces are replaced.
 		if ownerless = ownerless && k.Lease == ""; ownerless {
 			ownerlessSum += key.ownerlessDigest()
 			name = replaceOuterSpaces(name)
@@ -148,6 +171,7 @@ func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.KeyRec
 	}
 }
 
+// backupHeader reads the beginning of a backup, and returns a Backup in which only Header is set.
 func (r *frameReader) backupHeader() (*Backup, error) {
 	if err := r.magic(backupMagic); err != nil {
 		return nil, err
@@ -162,6 +186,7 @@ func (r *frameReader) backupHeader() (*Backup, error) {
 		return nil, badSnapshot("its header is missing")
 	case h.Version != BackupVersion:
 		return nil, badSnapshot("format %d is unknown to this version of fencepost, which reads format %d", h.Version, BackupVersion)
+	// No real cluster has an index above MaxToken, or an empty id.
 	case h.Index > MaxToken || h.ClusterId == "":
 		return nil, badSnapshot("its header is of no cluster")
 	}

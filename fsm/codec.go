@@ -10,7 +10,7 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Encode is the form of a command in the log.
+// Encode returns the bytes that represent a command in the Raft log.
 func Encode(c *fsmpb.Command) ([]byte, error) {
 	b, err := proto.Marshal(c)
 	if err != nil {
@@ -19,8 +19,8 @@ func Encode(c *fsmpb.Command) ([]byte, error) {
 	return b, nil
 }
 
-// Decode reads a command from the log. It refuses what it does not know whole:
-// to skip an unknown field would be to diverge from the replicas that know it.
+// Decode decodes a command from the Raft log. It fails if the command has any field or enum value that this version
+// does not know, because a replica that skipped it would diverge from the replicas that know it.
 func Decode(b []byte) (*fsmpb.Command, error) { return new(Decoder).Decode(b) }
 
 // A Decoder reads many commands faster than Decode does, because it caches the schema.
@@ -36,31 +36,36 @@ func (d *Decoder) Decode(b []byte) (*fsmpb.Command, error) {
 	if name, ok := d.schema.unknownIn(c.ProtoReflect().Descriptor(), b); ok {
 		return nil, fmt.Errorf("decode command: a field or value of %s is %w", name, ErrUnsupported)
 	}
+	// Op is the command's operation, such as an acquire or a write.
 	if c.Op == nil {
 		return nil, fmt.Errorf("decode command: it is empty, or %w", ErrUnsupported)
 	}
+	// A UseFormat command switches the cluster to a log format, and checkFormat refuses one that is too new for this
+	// version. For any other command, the getters return 0, which passes.
 	if err := checkFormat(c.GetUseFormat().GetFormat()); err != nil {
 		return nil, fmt.Errorf("decode command: %w", err)
 	}
 	return c, nil
 }
 
-// schemaCache has the fields of one message type by their numbers. Every node checks every entry
-// against the schema. With protobuf's reflection, that takes as long as decoding the entry.
-type schemaCache []*schemaField // nil: not looked up yet
+// A schemaCache describes the fields of one message type. It is indexed by field number, and an element is nil until
+// that field is first looked up. The cache exists because every node checks every entry for unknown fields, and with
+// protobuf's reflection that takes as long as decoding the entry.
+type schemaCache []*schemaField
 
 type schemaField struct {
 	wireType protowire.Type
-	enum     protoreflect.EnumDescriptor    // nil: it is no enum
-	message  protoreflect.MessageDescriptor // nil: it is no message
-	fields   schemaCache                    // of that message
+	enum     protoreflect.EnumDescriptor    // nil unless the field is an enum
+	message  protoreflect.MessageDescriptor // nil unless the field is a message
+	fields   schemaCache                    // the cache for that message's fields
 }
 
-// unknownIn looks through an encoded message for a field or enum value, at any depth, that
-// the schema lacks. proto.Unmarshal must have accepted b.
+// unknownIn searches b, an encoded message of type m, for a field or enum value that the schema lacks, at any depth. It
+// returns the name of the message that has the unknown field, or of the field that has the unknown value. It does not
+// check the syntax of b, so proto.Unmarshal must have accepted b.
 func (c *schemaCache) unknownIn(m protoreflect.MessageDescriptor, b []byte) (name protoreflect.FullName, found bool) {
 	for len(b) > 0 {
-		number, wireType, n := protowire.ConsumeTag(b)
+		number, wireType, n := protowire.ConsumeTag(b) // n is the length of the tag
 		f := c.field(m, number)
 		if f == nil || f.wireType != wireType {
 			return m.FullName(), true
@@ -77,12 +82,12 @@ func (c *schemaCache) unknownIn(m protoreflect.MessageDescriptor, b []byte) (nam
 				return name, true
 			}
 		}
-		b = b[protowire.ConsumeFieldValue(number, wireType, b):]
+		b = b[protowire.ConsumeFieldValue(number, wireType, b):] // skip to the next field
 	}
 	return "", false
 }
 
-// field returns the field of m with this number; nil: m has none.
+// field returns the field of m with this number, or nil if m has none.
 func (c *schemaCache) field(m protoreflect.MessageDescriptor, number protowire.Number) *schemaField {
 	if int(number) < len(*c) && (*c)[number] != nil {
 		return (*c)[number]
@@ -91,12 +96,14 @@ func (c *schemaCache) field(m protoreflect.MessageDescriptor, number protowire.N
 	if fd == nil {
 		return nil
 	}
-	// fsm.proto has no numbers of fixed size, and no lists of numbers. A test checks that.
+	// Every field is encoded either as a varint or as length-prefixed bytes, because fsm.proto has no fixed-size
+	// numbers and no lists of numbers. A test checks that.
 	f := &schemaField{wireType: protowire.VarintType, enum: fd.Enum(), message: fd.Message()}
 	switch fd.Kind() {
 	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind:
 		f.wireType = protowire.BytesType
 	}
+	// Grow the cache, if necessary, so that it has an element for this field number.
 	*c = append(*c, make(schemaCache, max(0, int(number)+1-len(*c)))...)
 	(*c)[number] = f
 	return f

@@ -8,28 +8,38 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// DigestVersion changes with the way digests are made: nodes compare only
-// digests of one version (P14).
+// This file computes the state digest, by which replicas detect that they have diverged (P14), and the hashes of the
+// records from which it is made.
+//
+// Each kind of record has a function here that hashes its fields, most of them a method named digest. The hashed fields
+// begin with a word such as "lease" or "key", which tells the kinds apart.
+
+// DigestVersion must change whenever the computation of the digest does. Nodes compare only digests of the same version
+// (P14).
 const DigestVersion = 1
 
-// Digest is a number that two replicas share if they have applied the same
-// entries to the same effect. It is the sum of a hash of each record, kept up
-// to date by every change, so that reading it costs the same however much is
-// stored. It guards against faults, not against forgery.
+// Digest returns a hash of the state. Two replicas have the same digest if they have applied the same entries with the
+// same effect. It detects faults, but not forgery.
+//
+// Each change of a record updates a running sum of the records' hashes, so the cost of Digest does not depend on the
+// size of the state.
 func (s *State) Digest() uint64 {
+	// The running sum has three parts: keySum adds up Key.digest, ownerSum adds up Key.ownerDigest, and sum adds up the
+	// hashes of all other records. base is the sum of all jumps.
 	h := hashing().u64(s.sum+s.keySum+s.ownerSum, s.base, s.index, s.clockMS, s.floor, s.lastToken).str(s.clusterID)
 	// The following fields are hashed only if they are set. So as long as they are unset, an older version that lacks
 	// them computes the same digest.
 	if s.restoreFloor != 0 { // the index to which the newest jump led
 		h = h.u64(s.restoreFloor)
 	}
-	if s.backupSavedMS != 0 {
+	if s.backupSavedMS != 0 { // the wall-clock time of the last backup
 		h = h.str("backup").u64(s.backupSavedMS)
 	}
-	if s.format != 0 {
+	if s.format != 0 { // the log format that the cluster has recorded
 		h = h.str("format").u64(uint64(s.format))
 	}
 	if g := s.staging; g != nil {
+		// g.sum is the sum of the digests of the staged keys.
 		h = h.str("staging", g.id).u64(g.backupIndex, g.ttlMS, g.deadlineMS, uint64(g.keys.Len()), g.sum)
 	}
 	return h.sum()
@@ -73,7 +83,9 @@ func (h hashInput) pairs(ps []*fsmpb.Pair) hashInput {
 
 func (h hashInput) sum() uint64 { return xxhash.Sum64(h) }
 
+// digest hashes the lease without its current holders, which are hashed separately.
 func (l *Lease) digest() uint64 {
+	// ended is the reason why the former holder ended, and goneMS the time at which the lease's record is removed.
 	h := hashing().str("lease", l.Name).u64(l.Slots, l.LastToken, l.GraceUntilMS, uint64(l.ended), l.goneMS).flag(l.former != nil)
 	if l.former != nil {
 		h = h.u64(l.former.digest())
@@ -99,7 +111,11 @@ func (k *Key) digest() uint64 {
 		u64(k.Version, k.Token, k.Watermark, xxhash.Sum64(k.Value)).sum()
 }
 
-// ownerDigest is apart from digest, which is also the checksum of a key in a backup.
+// ownerDigest hashes the key's ownerToken, which only a tombstone can have. It is a token of the key's owner, and keeps
+// the tombstone from being removed while that token can write.
+//
+// Key.digest leaves ownerToken out, because the sum of those digests is also the checksum of a backup, and backups omit
+// ownerToken.
 func (k *Key) ownerDigest() uint64 {
 	if k.ownerToken == 0 {
 		return 0
@@ -111,8 +127,11 @@ func (k *Key) ownerDigest() uint64 {
 func requestRecordHash(r *fsmpb.RequestRecord) uint64 {
 	h := hashing().str("request", r.Principal, r.Request.Path, r.Request.Key, string(r.Request.Digest)).
 		u64(r.Request.UntilMs, r.Attempt, r.GoneMs).outcome(r.Outcome)
+	// If several writes of one entry share this record, Asked has a fingerprint of each. Otherwise it is empty.
 	h = append(h, r.Asked...)
-	if r.Sequence != 0 || r.KeepUntilMs != 0 { // a record of format 1 keeps its digest
+	// Only the record of a lane has these two fields. They are hashed only if set, so that any other record has the
+	// same hash as in log format 1, which had no lanes.
+	if r.Sequence != 0 || r.KeepUntilMs != 0 {
 		h = h.u64(r.Sequence, r.KeepUntilMs)
 	}
 	// A record that an entry's writes share has an outcome for each write. The hash covers the fields above, followed
@@ -137,6 +156,7 @@ func (h hashInput) outcome(o *fsmpb.Outcome) hashInput {
 	for _, op := range o.Ops {
 		h = h.str(op.Key).u64(uint64(op.Kind), op.Version, op.Watermark).flag(op.Deleted)
 	}
+	// Only the outcome of a DeletePrefix has a Deletion, and only that of an Unblock has an Unblocking.
 	if d := o.Deletion; d != nil {
 		h = h.str(d.Next).u64(d.Keys, d.Bytes, d.Kept, d.AsOf)
 	}
@@ -149,6 +169,7 @@ func (h hashInput) outcome(o *fsmpb.Outcome) hashInput {
 	return h
 }
 
+// nodeDigest hashes the record of a member. Understands is the newest log format that the member supports.
 func nodeDigest(n *fsmpb.Node) uint64 {
 	return hashing().str("node", n.Name, n.Id, n.RaftAddr, n.HttpAddr, n.Version).flag(n.Voter).u64(uint64(n.Understands)).sum()
 }

@@ -11,10 +11,18 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Most writes arrive without an idempotency key. A record for each would fill the table of requests, so such
-// writes derive their idempotency keys from their log entry's, and share one record. Retries can't tell the difference.
+// This file lets the writes of one entry share one record among the remembered requests.
+//
+// Most writes arrive without an idempotency key. Each still gets one, so that it is applied only once, but a record for
+// each would fill the table of remembered requests. So when several writes share an entry (fsmpb.Writes), the entry has
+// one expiring idempotency key: Writes.Key, which can be used until Writes.UntilMs. Each write without a key of its own
+// derives one from the entry's key and its position. All those writes are remembered in one shared record, and a retry
+// with a derived key is answered as if the write had a record of its own.
+//
+// A variable named id is an fsmpb.Request, which identifies a request by its idempotency key, path and request digest.
 
-// KeyInEntry derives the idempotency key of an entry's i-th write from the entry's own.
+// KeyInEntry derives the idempotency key of an entry's i-th write from the entry's idempotency key. The result has the
+// form <key>-<i>.fencepost-until-<untilMS>, in which ".fencepost-until-" is ServerKeyMark.
 func KeyInEntry(key string, i int, untilMS uint64) string {
 	return key + "-" + strconv.Itoa(i) + ServerKeyMark + strconv.FormatUint(untilMS, 10)
 }
@@ -28,6 +36,8 @@ func (s *State) canShareRecord(c *fsmpb.Writes) bool {
 		return false
 	}
 	unused := true
+	// The requests are sorted by their request keys, which begin with the idempotency key and are compressed by
+	// shorten. So only the first request key at or after c.Key needs to be checked.
 	s.requests.Ascend(shorten(c.Key), func(key shortKey, _ request) bool {
 		unused = !strings.HasPrefix(string(key), c.Key)
 		return false
@@ -73,7 +83,7 @@ func (s *State) rememberWrites(c *fsmpb.Writes, outcome *fsmpb.Outcome) {
 		r.Outcome.Writes = append(r.Outcome.Writes, o)
 	}
 	if any {
-		s.setRequest(requestKey("", r.Request), r)
+		s.setRequest(requestKey("", r.Request), r) // the shared record is filed under no principal
 	}
 }
 
@@ -82,15 +92,16 @@ const (
 	askedBytes      = senderHashBytes + 8 // the size of a whole fingerprint
 )
 
-// askedBy is all that is kept of a request beside its outcome: whose it is and what it was
-// sent to, and then its digest.
+// askedBy returns the fingerprint by which a shared record recognizes the retry of a write. It consists of two hashes:
+// one of the write's path and principal, and one of its request digest.
 func askedBy(principal string, id *fsmpb.Request) []byte {
 	fingerprint := make([]byte, 0, askedBytes)
 	fingerprint = binary.LittleEndian.AppendUint64(fingerprint, xxhash.Sum64String(id.Path+"\x00"+principal))
 	return binary.LittleEndian.AppendUint64(fingerprint, xxhash.Sum64(id.Digest))
 }
 
-// requestInEntry is the record of a request as if it had its own; nil: there is none.
+// requestInEntry looks up a write with a derived idempotency key in its entry's shared record. It returns the record
+// that the write would have if it were remembered separately, or nil if the write is not remembered there.
 func (s *State) requestInEntry(principal string, id *fsmpb.Request) *fsmpb.RequestRecord {
 	// Split the derived key into the entry's key and the write's position i.
 	prefix, _, expiring := strings.Cut(id.Key, ServerKeyMark)

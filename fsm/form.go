@@ -9,27 +9,27 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Ceilings that hold whatever a node's flags allow: the core is safe by itself
-// (P15). The edge has lower limits and kinder words.
+// This file validates names and commands. badAcquire, badWrite and badOp return the name of the first invalid field,
+// or "" if all are valid.
+
+// These limits hold whatever a node's flags allow, so that the state machine is safe on its own (P15). httpapi enforces
+// lower limits, with more helpful errors.
 const (
-	MaxNameBytes = 1 << 16 // no name in a State is longer
-	maxTTLMS     = 1 << 40
-	maxGraceMS   = KeepEndedMS // no longer than the record of the name that has it
-	maxOps       = 1 << 16
-	// MaxSlots bounds what a change of one holder costs, which grows with the
-	// number of those beside it.
+	MaxNameBytes = 1 << 16     // no name in a State is longer
+	maxTTLMS     = 1 << 40     // about 35 years; it also limits the time that an acquire may wait
+	maxGraceMS   = KeepEndedMS // how long an ended lease's record is kept; a grace is stored in that record
+	maxOps       = 1 << 16     // the most operations, and the most tokens, in one write
+	// MaxSlots limits the cost of changing one holder, which grows with the number of holders of the lease.
 	MaxSlots = 1000
-	// maxClockMS keeps deadlines far from the end of their range; no cluster
-	// reaches it, and a reading above it is ignored.
+	// maxClockMS keeps deadlines from overflowing. No cluster reaches it, and Apply ignores a clock reading above it.
 	maxClockMS = 1 << 53
-	// MaxToken is the greatest index and token: every JSON reader has it exactly.
+	// MaxToken is the greatest index and token. Every JSON parser can represent integers up to it exactly.
 	MaxToken = 1<<53 - 1
 )
 
-// CheckName says what is wrong with the name of a lease or key, if anything: it
-// must be 1 to limit bytes of UTF-8 without control characters, it must not begin or
-// end with a space, which an HTTP header would lose, and none of its "/"-separated
-// segments may be empty, "." or "..".
+// CheckName returns an error if name is not a valid name for a lease or key. A valid name is 1 to limit bytes of UTF-8
+// without control characters. It does not begin or end with a space, which an HTTP header would lose. None of its
+// "/"-separated segments is empty, "." or "..".
 func CheckName(name string, limit int) error {
 	if name == "" {
 		return errors.New("must not be empty")
@@ -54,10 +54,11 @@ func CheckName(name string, limit int) error {
 	return nil
 }
 
-// HasControl says whether a text that people are shown has control characters, which
-// could move the cursor of their terminal.
+// HasControl reports whether s has control characters. In a string that is shown to people, those could move the cursor
+// of a terminal.
 func HasControl(s string) bool {
-	for _, r := range s { // strings.ContainsFunc would call a function for each
+	for _, r := range s { // strings.ContainsFunc would cost a function call for each rune
+		// The ASCII control characters, and the range from DEL to the last C1 control character.
 		if r < 0x20 || r >= 0x7f && r <= 0x9f {
 			return true
 		}
@@ -67,7 +68,6 @@ func HasControl(s string) bool {
 
 func nameOK(name string) bool { return CheckName(name, MaxNameBytes) == nil }
 
-// badAcquire names the field that is wrong; "" if none is.
 func badAcquire(c *fsmpb.Acquire) string {
 	switch {
 	case !nameOK(c.Name):
@@ -82,11 +82,12 @@ func badAcquire(c *fsmpb.Acquire) string {
 		return "grace_ms"
 	case c.Slots > MaxSlots:
 		return "slots"
-	case takeOf(c) > slotsOf(c):
+	case takeOf(c) > slotsOf(c): // the holder would take more slots than the lease has; both default to 1
 		return "take"
 	case c.WaitMs > 0 && !hasIdempotencyKey(c.Request):
-		return "request" // its place is found by it
+		return "request" // a waiter needs an idempotency key, by which its place in the queue is found
 	}
+	// The metadata must be sorted by key, without duplicates.
 	for i, p := range c.Metadata {
 		if i > 0 && c.Metadata[i-1].GetKey() >= p.GetKey() {
 			return "metadata"
@@ -108,16 +109,17 @@ func badWrite(c *fsmpb.Write) string {
 		switch {
 		case t.GetToken() == 0:
 			return "token"
-		case t.Lease != "" && !nameOK(t.Lease):
+		case t.Lease != "" && !nameOK(t.Lease): // a token may state which lease it must belong to
 			return "lease"
 		}
 	}
-	seen := make(map[string]bool, len(c.Ops)) // only looked up, never walked
+	// No two operations may have the same key. The map is never iterated, so its order can't affect the result.
+	seen := make(map[string]bool, len(c.Ops))
 	for _, op := range c.Ops {
 		if !nameOK(op.GetKey()) || seen[op.GetKey()] {
 			return "key"
 		}
-		if len(c.Ops) > 1 {
+		if len(c.Ops) > 1 { // a single operation can't have a duplicate
 			seen[op.GetKey()] = true
 		}
 		if field := badOp(op, uint32(len(c.Tokens))); field != "" {
@@ -135,9 +137,9 @@ func badWrite(c *fsmpb.Write) string {
 func badOp(op *fsmpb.WriteOp, tokenCount uint32) string {
 	move := op.Kind == fsmpb.WriteOp_KIND_MOVE
 	switch {
-	case op.Kind < fsmpb.WriteOp_KIND_PUT || op.Kind > fsmpb.WriteOp_KIND_MOVE:
+	case op.Kind < fsmpb.WriteOp_KIND_PUT || op.Kind > fsmpb.WriteOp_KIND_MOVE: // not one of the known kinds
 		return "op"
-	case op.Kind == fsmpb.WriteOp_KIND_CHECK && op.IfVersion == nil:
+	case op.Kind == fsmpb.WriteOp_KIND_CHECK && op.IfVersion == nil: // a check only compares the key's version
 		return "if_version"
 	case op.By >= tokenCount:
 		return "by"
@@ -153,6 +155,7 @@ func badOp(op *fsmpb.WriteOp, tokenCount uint32) string {
 	return ""
 }
 
+// invalid returns the refusal for a command with an invalid field.
 func invalid(field string) *fsmpb.Outcome {
 	return &fsmpb.Outcome{Code: fsmpb.Code_CODE_INVALID_REQUEST, Field: field}
 }

@@ -6,18 +6,20 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Format is the log format that the cluster has recorded; 0: it has recorded none, and uses
-// format 3 or an older one.
+// Format returns the log format that the cluster has recorded with a UseFormat command. It returns 0 if the cluster has
+// recorded none, in which case it uses format 3 or an older one.
 func (s *State) Format() uint32 { return s.format }
 
-// useFormat records a format that every member understands. The format never falls, and from now
-// on setNode refuses a member that doesn't understand it.
+// useFormat applies a UseFormat command. It records the log format, provided that every member supports it, and
+// otherwise refuses the command as invalid. The recorded format never falls. From now on, a node that does not support
+// it can't be recorded as a member.
 func (s *State) useFormat(c *fsmpb.UseFormat) *fsmpb.Outcome {
+	// SinceUseFormat is 4, the format that introduced this command. No older format can be recorded.
 	if c.Format < SinceUseFormat {
 		return invalid("format")
 	}
 	for _, n := range s.Nodes() {
-		if n.Understands < c.Format {
+		if n.Understands < c.Format { // Understands is the newest log format that the member supports
 			return invalid("format")
 		}
 	}
@@ -25,7 +27,9 @@ func (s *State) useFormat(c *fsmpb.UseFormat) *fsmpb.Outcome {
 	return &fsmpb.Outcome{}
 }
 
-// checkFormat refuses a format from a later version, even if all its fields are known.
+// checkFormat returns an error if format is newer than Understands, the newest log format that this code supports. It
+// is called when a UseFormat command is decoded, and when a Raft snapshot is read. So a node that is too old stops
+// there, even if it knows every field of that command or snapshot.
 func checkFormat(format uint32) error {
 	if format > Understands {
 		return fmt.Errorf("the cluster uses log format %d, which is %w: install the version that the other nodes run", format, ErrUnsupported)

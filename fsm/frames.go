@@ -16,20 +16,25 @@ import (
 	"fencepost/fsm/internal/table"
 )
 
+// This file writes and reads the container that Raft snapshots and backups share: a magic string, any number of frames,
+// a zero byte, and the SHA-256 checksum of all that. A frame is a uvarint length and one encoded fsmpb.Record.
+
 // maxFrameBytes is far above the largest record that the limits allow.
 const maxFrameBytes = 64 << 20
 
-// frameWriter writes the records of a snapshot or a backup, and a checksum of them. The form is described in snapshot.go.
+// A frameWriter writes the records of a Raft snapshot or backup, and their checksum. After its first error it writes
+// nothing more, and end returns that error.
 type frameWriter struct {
 	w       io.Writer
-	sum     hash.Hash
-	buf     []byte
-	message []byte // encoded
-	n       int64
-	records uint64
+	sum     hash.Hash // the checksum of the bytes written so far
+	buf     []byte    // a reused buffer for one frame
+	message []byte    // a reused buffer for the encoded message inside a frame
+	n       int64     // bytes written so far
+	records uint64    // records written so far
 	err     error
 }
 
+// raw writes b without framing, and adds it to the checksum.
 func (w *frameWriter) raw(b []byte) {
 	if w.err != nil {
 		return
@@ -40,9 +45,9 @@ func (w *frameWriter) raw(b []byte) {
 	w.err = err
 }
 
-// The fields of fsmpb.Record, one of which each record has.
+// The field numbers of fsmpb.Record, as in fsm.proto. Each record has exactly one of these fields.
 const (
-	headerField protowire.Number = iota + 1
+	headerField protowire.Number = iota + 1 // the header of a Raft snapshot
 	leaseField
 	keyField
 	requestField
@@ -50,32 +55,38 @@ const (
 	trailerField
 	waiterField
 	holderField
-	stagingField
-	stagedField
-	backupField
+	stagingField // a restore that is in progress
+	stagedField  // a key that this restore has collected
+	backupField  // the header of a backup
 )
 
+// record writes one frame: an fsmpb.Record whose only field, the one with the given number, is the message m. It
+// returns false if this or an earlier write has failed.
 func (w *frameWriter) record(field protowire.Number, m proto.Message) bool {
 	var err error
+	// Encode m into the reused buffer. If that fails, keep the error, unless there is an earlier one.
 	if w.message, err = (proto.MarshalOptions{}).MarshalAppend(w.message[:0], m); err != nil && w.err == nil {
 		w.err = err
 	}
 	return w.encoded(field, w.message)
 }
 
-// keys writes a record for each key.
+// keys writes one frame for each key. The parameter record fills a protobuf message from a key, and returns it.
 func (w *frameWriter) keys(field protowire.Number, keys *table.Table[Key], record func(*Key, *fsmpb.KeyRecord) *fsmpb.KeyRecord) {
-	var r fsmpb.KeyRecord // one message for all, as in Snapshot.WriteTo
+	var r fsmpb.KeyRecord // reused for all keys, to avoid garbage
 	keys.Scan(func(_ string, k *Key) bool { return w.record(field, record(k, &r)) })
 }
 
-// encoded writes a record whose message is encoded already.
+// encoded is like record, for a message that is already encoded.
 func (w *frameWriter) encoded(field protowire.Number, message []byte) bool {
 	if w.err != nil {
 		return false
 	}
+	// The fsmpb.Record is encoded by hand, as the field's tag and the length-prefixed message. frame is its size.
 	frame := protowire.SizeTag(field) + protowire.SizeBytes(len(message))
-	if frame > maxFrameBytes { // nobody could read it, and the log is cut off behind a snapshot
+	// A frameReader would refuse a larger frame, so the snapshot could never be read. It must fail now: once a Raft
+	// snapshot is written, the log entries that it replaces are dropped.
+	if frame > maxFrameBytes {
 		w.err = fmt.Errorf("a record of %d bytes", frame)
 		return false
 	}
@@ -87,7 +98,7 @@ func (w *frameWriter) encoded(field protowire.Number, message []byte) bool {
 	return w.err == nil
 }
 
-// end writes what follows the records.
+// end writes the zero byte and the checksum, flushes buffered, and returns the first error of any write.
 func (w *frameWriter) end(buffered *bufio.Writer) error {
 	w.raw([]byte{0})
 	w.raw(w.sum.Sum(nil))
@@ -100,12 +111,12 @@ func (w *frameWriter) end(buffered *bufio.Writer) error {
 // frameReader reads what a frameWriter has written.
 type frameReader struct {
 	r   *bufio.Reader
-	sum hash.Hash
-	buf []byte
-	err error // of ReadByte
+	sum hash.Hash // the checksum of the bytes read so far
+	buf []byte    // a reused buffer for one frame
+	err error     // the error of the last ReadByte; it tells a failed read from an invalid length
 
-	bytes  int64       // read so far
-	schema schemaCache // of fsmpb.Record
+	bytes  int64       // bytes read so far
+	schema schemaCache // for finding unknown fields in records
 }
 
 // badSnapshot formats an error that wraps ErrBadSnapshot, which means that the content of the snapshot or backup is at
@@ -123,14 +134,14 @@ func readError(err error) error {
 	return err
 }
 
-// magic reads what every snapshot, or every backup, begins with.
+// magic reads the magic string at the start of the input, and checks that it is want.
 func (r *frameReader) magic(want string) error {
 	magic := make([]byte, len(want))
 	if _, err := io.ReadFull(r.r, magic); err != nil {
 		return readError(err)
 	}
 	r.bytes += int64(len(magic))
-	if string(magic[:2]) == "\x1f\x8b" {
+	if string(magic[:2]) == "\x1f\x8b" { // the first two bytes of a gzip file
 		return badSnapshot("it is compressed with gzip: decompress it first")
 	}
 	if string(magic) != want {
@@ -140,10 +151,10 @@ func (r *frameReader) magic(want string) error {
 	return nil
 }
 
-// record reads one frame; nil at the end of the frames.
+// record reads the next record. It returns nil and no error at the zero byte that follows the last record.
 func (r *frameReader) record() (*fsmpb.Record, error) {
 	n, err := binary.ReadUvarint(r)
-	if err != nil && r.err == nil {
+	if err != nil && r.err == nil { // the bytes were read, but are not a valid uvarint
 		return nil, badSnapshot("the length of a record: %v", err)
 	}
 	if err != nil {
@@ -165,13 +176,16 @@ func (r *frameReader) record() (*fsmpb.Record, error) {
 	if err := proto.Unmarshal(r.buf, rec); err != nil {
 		return nil, badSnapshot("%v", err)
 	}
+	// Refuse a record with a field or enum value that this version does not know. Skipping it would lose part of the
+	// state.
 	if name, ok := r.schema.unknownIn(rec.ProtoReflect().Descriptor(), r.buf); ok {
 		return nil, badSnapshot("a field or value of %s is %w", name, ErrUnsupported)
 	}
 	return rec, nil
 }
 
-// body reads n bytes without trusting n with memory before the bytes are there.
+// body reads the n bytes of a frame. It grows its buffer step by step, so that a damaged length can't make it allocate
+// much more memory than the input has bytes.
 func (r *frameReader) body(n int) ([]byte, error) {
 	const step = 1 << 20
 	b := r.buf[:0]
@@ -187,7 +201,7 @@ func (r *frameReader) body(n int) ([]byte, error) {
 	return b, nil
 }
 
-// ReadByte makes the reader fit for binary.ReadUvarint.
+// ReadByte implements io.ByteReader for binary.ReadUvarint, and adds the byte to the checksum.
 func (r *frameReader) ReadByte() (byte, error) {
 	b, err := r.r.ReadByte()
 	if err == nil {
@@ -198,7 +212,7 @@ func (r *frameReader) ReadByte() (byte, error) {
 	return b, err
 }
 
-// end reads what follows the records, and sees that it is the end.
+// end reads and verifies the checksum, and checks that nothing follows it.
 func (r *frameReader) end() error {
 	want := r.sum.Sum(nil)
 	got := make([]byte, len(want))

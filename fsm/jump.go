@@ -7,59 +7,66 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// JumpEpochUnix is 2020-01-01 UTC in seconds of Unix time: what Jump counts
-// from. 2^22 for each second since reaches MaxToken after 68 years.
+// This file makes the public index jump forward at a restore or recovery. Tokens are indexes, and a backup does not
+// know the tokens that were issued after it was taken. Without a jump, the cluster would issue those again. The file
+// also has the helpers for the leases and waiters from before a jump, which stay in the state for a while.
+//
+// The index to which a jump leads is its target. MaxToken, which is 2^53-1, is the greatest possible index.
+
+// JumpEpochUnix is 2020-01-01 UTC in seconds of Unix time. A jump's target normally comes from the wall clock: it is
+// the number of seconds since this epoch, times jumpPerSecond. That product reaches MaxToken after 68 years.
 const JumpEpochUnix = 1577836800
 
 const (
-	jumpPerSecond = 1 << 22 // far more than any cluster commits
-	// jumpUnseen is more than what is issued after a backup, where the clock does not
-	// tell.
+	jumpPerSecond = 1 << 22 // far more entries than any cluster commits in a second
+	// jumpUnseen is assumed to exceed the number of entries that were committed after a backup was taken. If the target
+	// by the wall clock is not above the backup's index, the jump goes at least this far beyond that index.
 	jumpUnseen = 1 << 32
-	// maxJump leaves room for 890 years with 10,000 entries a second, and maxAbove for
-	// as many, or for 65,000 recoveries, more.
+	// maxJump limits the target of a jump. The 2^48 indexes between it and MaxToken last for 890 years at 10,000
+	// entries a second. maxAbove limits the target that an operator can ask for (Jump.Above). It is another 2^48 lower,
+	// which leaves room for 65,000 further jumps of jumpUnseen each.
 	maxJump  = MaxToken - 1<<48
 	maxAbove = maxJump - 1<<48
-	// A jump by more than farJump, past half of all tokens, has to be confirmed: by a
-	// mistyped number or a wrong clock they would be gone for good.
+	// A jump that is longer than farJump and lands in the upper half of all tokens must be confirmed. Otherwise a
+	// mistyped number or a wrong clock could use up those tokens for good.
 	farJump = 1 << 40
-	// oldestClockUnix is 2026-01-01: this program is younger than a clock before it shows.
+	// oldestClockUnix is 2026-01-01. This program was written later, so a clock that shows an earlier time can't have
+	// been set.
 	oldestClockUnix = 1767225600
 )
 
-// Why a jump is refused. Nothing has changed.
+// These errors refuse a jump. After any of them, nothing has changed.
 var (
-	// ErrJumpTooFar is of a jump that would leave no room below MaxToken.
+	// ErrJumpTooFar means that the jump would leave too little room below MaxToken.
 	ErrJumpTooFar = errors.New("the index cannot jump so far")
-	// ErrClockWrong is of a clock that would lead there.
+	// ErrClockWrong means that the wall clock is so far ahead that the jump would leave too little room.
 	ErrClockWrong = errors.New("the clock is wrong")
-	// ErrJumpUnconfirmed is of a jump that would use up more than half of all tokens.
+	// ErrJumpUnconfirmed means that the jump would use up more than half of all tokens, and Jump.Confirmed is not set.
 	ErrJumpUnconfirmed = errors.New("the jump uses up more than half of all tokens, and has to be confirmed")
 )
 
-// A Jump says where the public index must go, so that no token from before is
-// issued again (P1): neither one that this cluster or the backup knows of, nor
-// one that a cluster issued which was restored from the same backup elsewhere.
+// A Jump has the inputs that decide how far the public index jumps. The target must exceed every earlier token (P1):
+// those that this cluster or the backup knows, and also those of any other cluster that was restored from the same
+// backup.
 //
-// The last is what the time is for. With right clocks a jump leads to a number that
-// depends on the time alone, and no cluster commits fast enough to catch up with it. So
-// what was restored later has the greater tokens, however often either was restored.
+// The wall clock takes care of such other clusters. If the clocks are right, the target depends only on the time, and
+// grows faster than any cluster commits entries. So the cluster that was restored later has the greater tokens, however
+// often either was restored.
 type Jump struct {
-	// SinceMS is the milliseconds since JumpEpochUnix by the wall clock of whoever
-	// proposes the jump; 0: it is not set.
+	// SinceMS is the milliseconds since JumpEpochUnix by the wall clock of the node that proposes the jump. It is 0 if
+	// that clock is not set.
 	SinceMS uint64
-	// BackupIndex is the newest index of the backup that is restored, or of the
-	// directory that is recovered: others may have issued more tokens since; 0: there is
-	// none.
+	// BackupIndex is the last index in the backup that is restored, or in the data directory that is recovered. Other
+	// nodes may have issued tokens beyond it. It is 0 if there is no such index.
 	BackupIndex uint64
-	// Above is at most the index after the jump, by the operator's word; 0: no word.
+	// Above is the operator's lower bound for the target, or 0 if the operator gave none.
 	Above uint64
-	// Confirmed allows a jump past half of all tokens.
+	// Confirmed allows a long jump into the upper half of all tokens.
 	Confirmed bool
 }
 
-// SinceJumpEpochMS is Jump.SinceMS of an instant in Unix milliseconds; 0 if the
-// clock is not set.
+// SinceJumpEpochMS converts a time in Unix milliseconds to a value for Jump.SinceMS. It returns 0 for a time so early
+// that the clock can't have been set.
 func SinceJumpEpochMS(unixMS int64) uint64 {
 	if unixMS < oldestClockUnix*1000 {
 		return 0
@@ -67,21 +74,23 @@ func SinceJumpEpochMS(unixMS int64) uint64 {
 	return uint64(unixMS - JumpEpochUnix*1000)
 }
 
-// To is the index to which the entry or state at that index jumps. Its error
-// wraps ErrJumpTooFar, ErrClockWrong or ErrJumpUnconfirmed.
+// To returns the target of a jump that starts at index. Its error wraps ErrJumpTooFar, ErrClockWrong or
+// ErrJumpUnconfirmed.
 func (j Jump) To(index uint64) (uint64, error) {
+	// Refuse a clock by which the target would be above maxJump.
 	if j.SinceMS > maxJump/jumpPerSecond*1000 {
 		return 0, fmt.Errorf("%w: it shows the year %d", ErrClockWrong, yearOf(j.SinceMS))
 	}
 	if j.Above > maxAbove {
 		return 0, fmt.Errorf("%w: above %d, the greatest is %d", ErrJumpTooFar, j.Above, uint64(maxAbove))
 	}
+	// Refuse if the current index, or the backup's index plus jumpUnseen, would take the target above maxJump.
 	if index >= maxJump || j.BackupIndex > maxJump-jumpUnseen {
 		return 0, fmt.Errorf("%w: from index %d, over the backup's %d", ErrJumpTooFar, index, j.BackupIndex)
 	}
-	byClock := j.SinceMS * jumpPerSecond / 1000
+	byClock := j.SinceMS * jumpPerSecond / 1000 // the target by the wall clock
 	to := max(index+1, byClock, j.Above)
-	if j.BackupIndex >= byClock {
+	if j.BackupIndex >= byClock { // the clock is not set, or is not ahead of the backup
 		to = max(to, j.BackupIndex+jumpUnseen)
 	}
 	if to > MaxToken/2 && to-index > farJump && !j.Confirmed {
@@ -93,27 +102,31 @@ func (j Jump) To(index uint64) (uint64, error) {
 	return to, nil
 }
 
+// yearOf returns the calendar year of a Jump.SinceMS. The divisor is the milliseconds of an average year.
 func yearOf(sinceMS uint64) uint64 { return 2020 + sinceMS/31_556_952_000 }
 
-// Jump moves the index of the entry that was applied last, or is being applied,
-// and all that follow, and makes that index the floor: every token from before
-// is below every token after (P1), and refused on every key (P5). It costs
-// the same however many leases there are: none is rewritten. A lease from before
-// is from now on a grace, until its holder's deadline plus the grace that it asked for, so that what
-// checks no token gets no second holder; a grace that runs goes on;
-// and a wait from before is over. Advance clears them.
+// Jump moves the current public index to the jump's target, from which later entries count on. It makes the target the
+// floor, so every earlier token is below every later one (P1), and is refused for every key (P5).
 //
-// It is for entries that restore a backup, and for recovery from a stopped node's
-// directory, between two calls of Apply. After an error nothing has changed.
+// All leases and waits end, but Jump rewrites none of them, so its cost does not depend on the number of leases.
+// Instead, other methods recognize their tokens and tickets with State.before, and Advance removes them later. An
+// earlier lease blocks its name until its holder's deadline plus the holder's grace, so that a resource that checks no
+// tokens does not get a second holder. A grace that is already running continues.
+//
+// Jump is called by the entry that restores a backup. Recovery calls it on a stopped node's state, between two calls of
+// Apply. After an error, nothing has changed.
 func (s *State) Jump(j Jump) error {
 	to, err := j.To(s.index)
 	if err != nil {
 		return err
 	}
-	s.base += to - s.index
+	s.base += to - s.index // base is the sum of all jumps
 	s.index, s.floor, s.restoreFloor = to, to, to
+	// held counts the leases with holders, and blocked counts those of them that are from before a jump: now all.
 	s.blocked = s.held
-	s.ready.Scan(func(d due) bool { // none of them can be granted any more
+	// s.ready lists the queue heads that could be granted their lease, and the jump has ended their waits. touch marks
+	// each of those leases (d.key), and updateReady then takes their heads off the list.
+	s.ready.Scan(func(d due) bool {
 		s.touch(d.key)
 		return true
 	})
@@ -136,9 +149,12 @@ func (s *State) holderSinceJump(l *Lease, token uint64) *Holder {
 	return l.holder(token)
 }
 
-// graceUntil is the cluster time until which nobody is granted the name; 0: no
-// grace runs. A lease has holders from before a jump or from after it, never
-// both, since the former keep the latter out.
+// graceUntil returns the cluster time until which nobody is granted the lease, or 0 if no grace is running. If the
+// lease has holders from before a jump, the time in which they block its name counts as a grace. It lasts until each of
+// those holders has passed its deadline plus its own grace.
+//
+// Checking the token of the oldest holder (firstToken) is enough. While a lease has holders from before a jump, it is
+// not granted again, so it never has holders from both before and after.
 func (s *State) graceUntil(l *Lease) uint64 {
 	until := l.GraceUntilMS
 	if s.before(l.firstToken()) {
@@ -149,7 +165,8 @@ func (s *State) graceUntil(l *Lease) uint64 {
 	return until
 }
 
-// asGrace is the lease as others see it: one from before a jump has no holders.
+// asGrace returns the lease as readers should see it. If its holders are from before a jump, the result is a copy that
+// has a grace in place of those holders.
 func (s *State) asGrace(l *Lease) *Lease {
 	if !s.before(l.firstToken()) {
 		return l
@@ -169,7 +186,7 @@ func (s *State) whyWaitEnded(w *Waiter) fsmpb.Reason {
 
 // hasWaitersBeforeJump reports whether any waiter is from before the newest jump.
 func (s *State) hasWaitersBeforeJump() bool {
-	ticket, _, ok := s.tickets.Min()
+	ticket, _, ok := s.tickets.Min() // s.tickets maps each waiter's ticket to the name of its lease
 	return ok && s.before(ticket)
 }
 
@@ -179,7 +196,7 @@ func (s *State) dropWaitersBeforeJump(limit int) (remaining int) {
 	for remaining = limit; remaining > 0 && s.hasWaitersBeforeJump(); remaining-- {
 		ticket, name, _ := s.tickets.Min()
 		w, _ := s.waiters.Get(waiterAt(name, ticket))
-		s.leave(w, fsmpb.Reason_REASON_RESTORED)
+		s.leave(w, fsmpb.Reason_REASON_RESTORED) // removes the waiter, and answers its acquire as cancelled
 	}
 	return remaining
 }

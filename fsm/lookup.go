@@ -6,7 +6,16 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Remembered is the outcome under a request's key, whatever its digest; nil: there is none.
+// This file has read-only queries by which a node learns, without proposing an entry, what has happened to earlier
+// requests, or how an acquire would be refused.
+//
+// A parameter named id identifies a request: Key is its idempotency key, and Path its HTTP method and path.
+// State.requests has the remembered requests, sorted by request key. A request key joins the idempotency key, the path
+// and the principal in that order, with zero bytes between them. It is stored compressed (shorten), and the method long
+// decompresses it. The remembered requests are stored packed, and the method record unpacks one.
+
+// Remembered returns the remembered outcome of the principal's request with id's idempotency key and path, or nil if
+// there is none. It does not compare the request digests, so the remembered request may have had different content.
 func (s *State) Remembered(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 	if !hasIdempotencyKey(id) {
 		return nil
@@ -14,8 +23,8 @@ func (s *State) Remembered(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 	return s.findRequest(principal, id).GetOutcome()
 }
 
-// RememberedByPrefix lists the outcomes of a principal's requests to the path of id, whose keys begin
-// like its key. It looks at no more than limit requests, whoever has sent them.
+// RememberedByPrefix returns the remembered outcomes of the principal's requests to id.Path whose idempotency keys
+// begin with id.Key. It examines at most limit records, including those of other principals and paths.
 func (s *State) RememberedByPrefix(principal string, id *fsmpb.Request, limit int) (outcomes []*fsmpb.Outcome) {
 	s.requests.Ascend(shorten(id.Key), func(key shortKey, r request) bool {
 		limit--
@@ -30,12 +39,15 @@ func (s *State) RememberedByPrefix(principal string, id *fsmpb.Request, limit in
 	return outcomes
 }
 
-// RememberedFor lists the principals that have a record of this request's key and path. It looks at
-// no more than limit records under the key itself, and as many of the key's lane.
+// RememberedFor returns the principals that have a remembered request with id's idempotency key and path. It examines
+// at most limit ordinary records, and at most limit records of lanes.
 func (s *State) RememberedFor(id *fsmpb.Request, limit int) (principals []string) {
 	if !hasIdempotencyKey(id) {
 		return nil
 	}
+	// Search twice: among the requests that have a record of their own, and among the records of lanes. In both kinds
+	// of request key, the principal comes last. So the key for the empty principal ("") is a prefix of the keys for all
+	// principals.
 	for _, prefix := range []shortKey{requestKey("", id), laneKey("", id.Key)} {
 		remaining := limit
 		s.requests.Ascend(prefix, func(key shortKey, r request) bool {
@@ -52,7 +64,8 @@ func (s *State) RememberedFor(id *fsmpb.Request, limit int) (principals []string
 	return principals
 }
 
-// AcquireKey is the Idempotency-Key that the holder's client has chosen; "": none.
+// AcquireKey returns the client-chosen idempotency key of the holder's acquire, or "" if the acquire had none. If the
+// acquire was remembered in a lane, the result is only the name of the lane.
 func (h *Holder) AcquireKey() string {
 	key, _, _ := strings.Cut(h.requestKey.long(), "\x00")
 	return key

@@ -6,16 +6,18 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// setNode writes a member. The first one names the cluster; one that speaks of
-// another cluster is refused.
+// setNode adds or updates the record of a member. The first such command also sets the cluster id. setNode refuses a
+// command with another cluster id, and a member that does not support the recorded log format.
 func (s *State) setNode(c *fsmpb.SetNode) *fsmpb.Outcome {
 	n := c.Node
 	if n.GetName() == "" || n.GetId() == "" {
-		return invalid("node")
+		return invalid("node") // refuses the command, and names its invalid field
 	}
+	// The command must have a cluster id. If the state already has one, the two must be equal.
 	if c.ClusterId == "" || s.clusterID != "" && s.clusterID != c.ClusterId {
 		return invalid("cluster_id")
 	}
+	// Understands is the newest log format that the member supports, and s.format is the one that the cluster uses.
 	if n.Understands < s.format {
 		return invalid("understands")
 	}
@@ -24,7 +26,8 @@ func (s *State) setNode(c *fsmpb.SetNode) *fsmpb.Outcome {
 	return &fsmpb.Outcome{}
 }
 
-// removeNode removes that incarnation of the name; another one stays.
+// removeNode removes the record of a member, if both its name and its id match. A node that has joined under the same
+// name with a new data directory has another id, and stays.
 func (s *State) removeNode(c *fsmpb.RemoveNode) *fsmpb.Outcome {
 	n, ok := s.nodes.Get(c.Name)
 	if !ok || n.Id != c.Id {
@@ -34,6 +37,8 @@ func (s *State) removeNode(c *fsmpb.RemoveNode) *fsmpb.Outcome {
 	return &fsmpb.Outcome{}
 }
 
+// putNode stores a copy of a member's record, or removes the record if n is nil. It also updates s.sum, the sum of the
+// records' hashes from which the state digest is computed.
 func (s *State) putNode(name string, n *fsmpb.Node) {
 	if old, ok := s.nodes.Get(name); ok {
 		s.sum -= nodeDigest(old)

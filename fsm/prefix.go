@@ -7,14 +7,21 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// These bound the work of one DeletePrefix, so that it holds up no renewal. They are part of the log's format.
+// This file applies DeletePrefix, by which an admin deletes all keys with a prefix, whoever owns them. One command
+// handles a limited number of keys, and its outcome says where the next command continues.
+
+// These limit the work of one DeletePrefix, so that it delays no renewal. All replicas must stop at the same key, so
+// changing these limits would change the log format.
 const (
-	MaxDeletionLimit = 1000    // records, those of deleted keys too
-	deletionBytes    = 8 << 20 // of values, after which it stops
+	MaxDeletionLimit = 1000    // the most records that a command may examine, including tombstones
+	deletionBytes    = 8 << 20 // a command stops once it has deleted this many bytes of values
 )
 
-// PlanDeletion returns the keys that the command would delete now, and its outcome. It changes
-// nothing. The caller must not change the keys.
+// PlanDeletion returns the keys that the command would delete now, and its outcome, without changing the state. The
+// caller must not change the keys.
+//
+// The command examines up to c.Limit records whose names have c.Prefix and sort after c.After. It keeps the values that
+// were written after the index c.AsOf. If c.AsOf is 0, the current index is used.
 func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outcome) {
 	switch {
 	case c.Prefix == "":
@@ -27,17 +34,18 @@ func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outco
 		return nil, invalid("as_of")
 	}
 	d := &fsmpb.Deletion{AsOf: cmp.Or(c.AsOf, s.index)}
-	seen, last := uint32(0), ""
+	seen, last := uint32(0), "" // how many records were examined, and the name of the last one
+	// Start at the prefix, or at the first possible name after c.After, whichever sorts later.
 	s.keys.Ascend(max(c.Prefix, c.After+"\x00"), func(name string, k *Key) bool {
 		switch {
 		case !strings.HasPrefix(name, c.Prefix):
 			return false
 		case seen == c.Limit || d.Bytes >= deletionBytes:
-			d.Next = strings.Clone(last)
+			d.Next = strings.Clone(last) // the next command passes this as its After
 			return false
-		case k.Version > d.AsOf:
+		case k.Version > d.AsOf: // a version is the index at which the value was written
 			d.Kept++
-		case k.Present:
+		case k.Present: // the key has a value, and is not a tombstone
 			keys = append(keys, k)
 			d.Keys++
 			d.Bytes += uint64(len(k.Value))
@@ -48,8 +56,8 @@ func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outco
 	return keys, &fsmpb.Outcome{Deletion: d}
 }
 
-// deletePrefix deletes values without a token. Each key keeps its watermark (P5) and its owner
-// (P16), so the same tokens can write it as before.
+// deletePrefix deletes values without a token. Each key keeps its watermark (P5) and its owner (P16), so the same
+// tokens can write it as before.
 func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
 	// checkRetry returns nil for a new request. Otherwise it returns the remembered outcome, or a refusal.
 	if o, _ := s.checkRetry(c.Principal, c.Request); o != nil {
@@ -57,13 +65,16 @@ func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
 	}
 	keys, o := s.PlanDeletion(c)
 	for _, k := range keys {
-		// The names are parts of the packed row, and would keep its value in memory.
+		// A key is stored with its value in one packed string, of which k.Key and k.Lease may be substrings. Without a
+		// copy, the tombstone would keep the deleted value in memory.
 		name, lease := strings.Clone(k.Key), strings.Clone(k.Lease)
+		// Replace the key with a tombstone. keepOwner makes that stay while any token that the owner has now can write.
 		deleted := &Key{Key: name, Lease: lease, Watermark: k.Watermark}
 		s.keepOwner(deleted)
 		s.replaceKey(name, k, deleted)
 		s.emit(Event{Kind: EventDeleted, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: lease})
 	}
+	// Keep the outcome for retries. false: the request neither holds a lease nor waits for one.
 	s.remember(c.Principal, c.Request, o, false)
 	return o
 }

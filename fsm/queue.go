@@ -7,23 +7,37 @@ import (
 	"fencepost/fsm/internal/table"
 )
 
-// A Waiter has a place in the queue of a lease: its ticket, which is the index
-// of the entry that queued it (P12). It is never changed once it is in a State.
+// This file keeps the queues of waiters, and applies the Cancel command. Only the head of a queue, the waiter with the
+// lowest ticket, can be granted the lease. State.ready lists the heads that can be granted now, so that Advance need
+// not search for them.
+//
+// It uses these names from other files:
+//
+//   - State.sum is the sum of the records' hashes (digest), from which the state digest is computed.
+//   - A due is an item of pending work: {sort order, kind, lease name, ticket}. State.expiries has one for the timeout
+//     of each wait, and State.ready has one for each head that can be granted, sorted by its ticket.
+//   - before reports whether a ticket or token is from before the newest jump, which has ended its wait or holder.
+//   - remember stores the outcome of a request for its retries. Its last argument is true if the request now holds a
+//     lease or waits for one. updateOutcome replaces a remembered outcome. Its last argument is the time at which the
+//     request is forgotten, and KeepRequestMS is the usual delay until then.
+
+// A Waiter is an acquire in the queue of a lease. Its ticket, the index of the entry that queued it, determines its
+// place (P12). A Waiter is never changed once it is in a State.
 type Waiter struct {
 	Ticket uint64
-	// UntilMS is the cluster time at which its wait is over.
+	// UntilMS is the cluster time at which the wait times out.
 	UntilMS uint64
-	Acquire *fsmpb.Acquire // what it asked for
+	Acquire *fsmpb.Acquire // the queued request
 
-	hash uint64
+	hash uint64 // the cached result of digest
 }
 
 func (w *Waiter) requestKey() shortKey { return requestKey(w.Acquire.Principal, w.Acquire.Request) }
 
-// queue is what is known of all the waiters of one name.
+// A queue summarizes the waiters of one lease. The waiters themselves are in State.waiters.
 type queue struct {
 	length int
-	ready  uint64 // the ticket under which its head stands in State.ready; 0: it does not
+	ready  uint64 // the ticket under which the head is listed in State.ready; 0 if it is not listed
 }
 
 func newWaiterTree() table.Tree[*Waiter] {
@@ -45,7 +59,7 @@ func (s *State) Waiters(name string, limit int) (waiters []*Waiter) {
 	return waiters
 }
 
-// Waiter is the one with this ticket, if it still waits for the name.
+// Waiter returns the waiter with this ticket, if it still waits for the lease.
 func (s *State) Waiter(name string, ticket uint64) (*Waiter, bool) {
 	return s.waiters.Get(waiterAt(name, ticket))
 }
@@ -53,7 +67,7 @@ func (s *State) Waiter(name string, ticket uint64) (*Waiter, bool) {
 // AllWaiters calls visit for each waiter of each lease, until visit returns false.
 func (s *State) AllWaiters(visit func(*Waiter) bool) { s.waiters.Scan(visit) }
 
-// QueueLength is how many wait for the name.
+// QueueLength returns the number of waiters of a lease.
 func (s *State) QueueLength(name string) int {
 	q, _ := s.queues.Get(name)
 	return q.length
@@ -62,11 +76,13 @@ func (s *State) QueueLength(name string) int {
 // GrantableCount returns how many leases have a waiter that an Advance can grant now.
 func (s *State) GrantableCount() int { return s.ready.Len() }
 
+// waiterAt returns a placeholder with which to search State.waiters for a lease name and ticket.
 func waiterAt(name string, ticket uint64) *Waiter {
 	return &Waiter{Ticket: ticket, Acquire: &fsmpb.Acquire{Name: name}}
 }
 
-// setWaiter is the only way a waiter enters the state.
+// setWaiter adds a waiter, or replaces the one with the same ticket, and updates all indexes. It is the only way in
+// which a waiter enters the state.
 func (s *State) setWaiter(w *Waiter) {
 	name := w.Acquire.Name
 	old, existed := s.waiters.Set(w)
@@ -74,7 +90,7 @@ func (s *State) setWaiter(w *Waiter) {
 		s.sum -= old.hash
 		s.expiries.Delete(due{old.UntilMS, dueWait, name, old.Ticket})
 	} else {
-		s.tickets.Set(w.Ticket, name)
+		s.tickets.Set(w.Ticket, name) // the index from tickets to lease names
 		q, _ := s.queues.Get(name)
 		q.length++
 		s.queues.Set(name, q)
@@ -85,7 +101,7 @@ func (s *State) setWaiter(w *Waiter) {
 	s.touch(name)
 }
 
-// removeWaiter takes one out of its queue.
+// removeWaiter removes a waiter from its queue and from all indexes.
 func (s *State) removeWaiter(w *Waiter) {
 	name := w.Acquire.Name
 	s.waiters.Delete(w)
@@ -98,8 +114,8 @@ func (s *State) removeWaiter(w *Waiter) {
 	s.touch(name)
 }
 
-// touch notes that something about a name has changed that may let the head of
-// its queue in, or keep it out.
+// touch records that a lease or its queue has changed, so that updateReady checks again whether the head of the queue
+// can be granted.
 func (s *State) touch(name string) {
 	if _, ok := s.queues.Get(name); ok {
 		s.touched = append(s.touched, name)
@@ -116,6 +132,7 @@ func (s *State) updateReady() {
 		}
 		wasReady := q.ready // the ticket that was listed so far, or 0
 		q.ready = 0
+		// The head is ready if no jump has ended its wait, and the lease has room for it.
 		if w := s.head(name); w != nil && !s.before(w.Ticket) && s.fits(name, w.Acquire) {
 			q.ready = w.Ticket
 		}
@@ -134,7 +151,7 @@ func (s *State) updateReady() {
 	s.touched = s.touched[:0]
 }
 
-// head is the waiter with the lowest ticket.
+// head returns the waiter of a lease that has the lowest ticket, or nil if the lease has no waiters.
 func (s *State) head(name string) (w *Waiter) {
 	if _, ok := s.queues.Get(name); !ok {
 		return nil
@@ -148,13 +165,15 @@ func (s *State) head(name string) (w *Waiter) {
 	return w
 }
 
-// fits says whether the lease has room for the request, whoever waits.
+// fits reports whether the lease could be granted to the request if nobody waited ahead of it. No grace may be running,
+// and the name must not be blocked. If the lease has holders, the request must state the same number of slots as the
+// lease, and enough of those must be free.
 func (s *State) fits(name string, c *fsmpb.Acquire) bool {
 	l, ok := s.leases.Get(name)
 	switch {
 	case !ok:
 		return true
-	case l.GraceUntilMS != 0 || s.before(l.firstToken()):
+	case l.GraceUntilMS != 0 || s.before(l.firstToken()): // a grace is running, or the holders are from before a jump
 		return false
 	case !l.HasHolders():
 		return true
@@ -167,6 +186,8 @@ func (s *State) CanGrant(c *fsmpb.Acquire) bool {
 	return s.QueueLength(c.Name) == 0 && s.fits(c.Name, c)
 }
 
+// slotsOf returns how many slots the request wants the lease to have, and takeOf how many of them it takes. Both
+// default to 1.
 func slotsOf(c *fsmpb.Acquire) uint64 { return max(c.Slots, 1) }
 func takeOf(c *fsmpb.Acquire) uint64  { return max(c.Take, 1) }
 
@@ -203,6 +224,7 @@ func (s *State) resumeWait(c *fsmpb.Acquire, o *fsmpb.Outcome) *fsmpb.Outcome {
 func (s *State) dropEndedWaits(name string) {
 	for {
 		w := s.head(name)
+		// Stop if the queue is empty, or if its head still waits: it has not timed out, and no jump has ended its wait.
 		if w == nil || w.UntilMS > s.clockMS && !s.before(w.Ticket) {
 			return
 		}
@@ -210,7 +232,8 @@ func (s *State) dropEndedWaits(name string) {
 	}
 }
 
-// leave takes a waiter out of its queue without a grant, and decides its request.
+// leave removes a waiter from its queue without a grant. It remembers and returns the final outcome of the acquire,
+// which is lease_held after a timeout, and cancelled otherwise.
 func (s *State) leave(w *Waiter, why fsmpb.Reason) *fsmpb.Outcome {
 	s.removeWaiter(w)
 	o := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: w.Acquire.Name}
@@ -225,20 +248,23 @@ func (s *State) leave(w *Waiter, why fsmpb.Reason) *fsmpb.Outcome {
 	return o
 }
 
+// queueEvent emits the event for a waiter that joins or leaves a queue. o is the final outcome of a waiter that leaves,
+// and nil for one that joins.
 func (s *State) queueEvent(kind EventKind, w *Waiter, why fsmpb.Reason, o *fsmpb.Outcome) {
 	c := w.Acquire
 	e := Event{
 		Kind: kind, Name: c.Name, Holder: c.Holder, Ticket: w.Ticket, Reason: why,
 		Slots: slotsOf(c), Take: takeOf(c), QueueLength: s.QueueLength(c.Name),
 	}
+	// Decided passes the final outcome to the node, at which the client's request may still be open.
 	if o != nil {
 		e.Decided = &Decision{string(w.requestKey()), o, c}
 	}
 	s.emit(e)
 }
 
-// grantHead grants the head of a queue if there is room for it, and nobody else:
-// an entry grants one (P2, P12).
+// grantHead grants the lease to the head of its queue, if the lease has room for it. It grants to no further waiter,
+// because an entry makes at most one grant (P2, P12).
 func (s *State) grantHead(name string) {
 	s.dropEndedWaits(name)
 	w := s.head(name)
@@ -249,7 +275,10 @@ func (s *State) grantHead(name string) {
 	s.grant(w.Acquire, w)
 }
 
-// cancel ends a wait, or a grant that nobody picked up.
+// cancel undoes the acquire that c.Request identifies: it removes its waiter, or releases its grant.
+//
+// A client's cancel has Attempt 0, and always applies. The leader cancels by itself when a client has disconnected, and
+// sets Attempt to the attempt that was abandoned. Such a cancel does nothing if the client has retried since.
 func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 	switch {
 	case !nameOK(c.Name):
@@ -257,17 +286,17 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 	case !hasIdempotencyKey(c.Request):
 		return invalid("request")
 	}
-	s.expireDue(c.Name) // removes the lease's expired holders
-	defer s.grantHead(c.Name)
+	s.expireDue(c.Name)       // removes the lease's expired holders
+	defer s.grantHead(c.Name) // an expiry or this cancel may make room for a waiter
 	o := &fsmpb.Outcome{Name: c.Name}
 	r := s.findRequest(c.Principal, c.Request) // the remembered acquire, or nil
 	switch {
 	case r == nil && c.Attempt != 0:
-		return o // the leader's own, of what is forgotten
+		return o // the leader's cancel, of an acquire that has been forgotten: nothing to undo
 	// The acquire is not remembered. Also, its idempotency key is outside its time of validity, or its lane has moved
 	// on to a later request.
 	case r == nil && (!s.idempotencyKeyUsable(c.Request) || s.laneOf(c.Principal, c.Request).passed()):
-		return keyExpired() // what it has, if it has anything, cannot be found by it
+		return keyExpired() // the acquire may have been applied and forgotten, so its grant can't be found
 	case r == nil:
 		// The cancel has arrived before its acquire. Remember the acquire as cancelled, so that it is refused when it
 		// arrives.
@@ -275,7 +304,7 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 		s.remember(c.Principal, &fsmpb.Request{Key: c.Request.Key, Path: c.Request.Path, UntilMs: c.Request.UntilMs}, cancelled, false)
 		o.Cancelled = true
 		return o
-	case c.Attempt != 0 && r.Attempt > c.Attempt:
+	case c.Attempt != 0 && r.Attempt > c.Attempt: // the leader's cancel, but the client has retried since
 		return o
 	}
 	switch r.Outcome.Code {
@@ -291,7 +320,9 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 		if !ok {
 			break
 		}
-		granted := r.Outcome.Token == r.Outcome.Index // the outcome of a write or a release can name a live token, too
+		// c.Request might identify a write or release instead of an acquire, and their outcomes can have a token too.
+		// Only a grant has a token that equals the index of its own entry.
+		granted := r.Outcome.Token == r.Outcome.Index
 		// If the request was a grant whose token is still on record, release that token. releaseHolder returns false if
 		// the holder had already expired, and the acquire then does not count as cancelled.
 		if h := s.canWrite(l, r.Outcome.Token); h != nil && granted && s.releaseHolder(l, h) {

@@ -7,48 +7,53 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// keyOverheadBytes is what a key counts against the data quota beside its name
-// and value: the record and its place in the trees.
+// This file defines the records of leases, holders and keys. The package comment defines "live", "on record" and
+// "former holder".
+
+// keyOverheadBytes is what each key counts against the quota on the size of stored data, in addition to its strings and
+// value. It stands for the memory of the Key struct and of its place in the state's B-trees.
 const keyOverheadBytes = 64
 
-// A Lease is a name that is held, or was. It is never changed once it is in a
-// State; a change replaces it, and so with its Holders.
+// A Lease is the record of a lease that has holders, or recently had some. Neither it nor its Holders are changed once
+// it is in a State: a change replaces the record.
 type Lease struct {
 	Name string
-	// Slots is how many there are to be taken, by the holders or the last ones.
+	// Slots is the total number of slots, as its current or last holders have requested it.
 	Slots     uint64
-	Holders   []*Holder // live, in token order
-	LastToken uint64    // newest granted for the name
-	// GraceUntilMS is the cluster time until which nobody is granted the name.
+	Holders   []*Holder // in token order; includes expired holders that no entry has removed yet
+	LastToken uint64    // the newest token granted for this lease
+	// GraceUntilMS is the cluster time until which nobody is granted the lease. It is 0 if there is no grace.
 	GraceUntilMS uint64
 
-	former *Holder      // the one that ended last
-	ended  fsmpb.Reason // why it did
-	goneMS uint64       // when a name without holders leaves the record
+	former *Holder      // the holder that was removed last; reset to nil when a lease without holders is granted
+	ended  fsmpb.Reason // why former ended
+	goneMS uint64       // the cluster time at which this record is removed, if it has no holders
 }
 
-// A Holder has a lease, or some of its slots. It is never changed once it is in
-// a State.
+// A Holder is one acquisition of a lease, or of some of its slots. It is never changed once it is in a State: a renewal
+// replaces it.
 type Holder struct {
 	*Grant
 	TTLMS uint64
-	// DeadlineMS is the cluster time at which the holder's time is over.
+	// DeadlineMS is the cluster time at which the holder expires.
 	DeadlineMS uint64
-	GraceMS    uint64
-	Renewals   uint64
+	GraceMS    uint64 // how long nobody is granted the lease after this holder has expired
+	Renewals   uint64 // how often the holder has renewed
 }
 
-// A Grant is what a holder was given. Renewals don't change it.
+// A Grant is the part of a Holder that renewals don't change.
 type Grant struct {
-	Lease     string
-	Holder    string
+	Lease     string // the name of the lease
+	Holder    string // the label that the client gave, for people to read
 	Principal string
 	Token     uint64
-	Take      uint64        // slots
-	Previous  uint64        // the token issued for the name before; 0: none on record
+	Take      uint64        // how many slots the holder takes
+	Previous  uint64        // the token granted for this lease before this one; 0 if none is known
 	Metadata  []*fsmpb.Pair // sorted by key
 
-	requestKey shortKey // of the remembered request that acquired it; "": none that lives as long
+	// requestKey is the (compressed) request key under which the acquire is remembered for as long as this holder
+	// lasts. It is set only if the acquire had a client-chosen idempotency key.
+	requestKey shortKey
 }
 
 // ExpiresInMS returns the time until the holder expires, or 0 if it has expired.
@@ -61,7 +66,8 @@ func remainingMS(untilMS, clockMS uint64) uint64 { return max(untilMS, clockMS) 
 // until a later entry removes it.
 func (l *Lease) HasHolders() bool { return len(l.Holders) > 0 }
 
-// principal is whose the lease is, or was last; of several holders, that of the first.
+// principal returns the principal against whose quota the lease counts: that of its oldest holder, or else of its
+// former one.
 func (l *Lease) principal() string {
 	switch {
 	case l.HasHolders():
@@ -72,7 +78,7 @@ func (l *Lease) principal() string {
 	return ""
 }
 
-// Used is how many slots are taken.
+// Used returns how many slots the holders take.
 func (l *Lease) Used() (n uint64) {
 	for _, h := range l.Holders {
 		n += h.Take
@@ -80,7 +86,7 @@ func (l *Lease) Used() (n uint64) {
 	return n
 }
 
-// firstToken is the oldest of the holders'; 0: there is none.
+// firstToken returns the token of the oldest holder, even if that has expired, or 0 if there are no holders.
 func (l *Lease) firstToken() uint64 {
 	if l.HasHolders() {
 		return l.Holders[0].Token
@@ -110,7 +116,7 @@ func (l *Lease) oldestLiveToken(clockMS uint64) uint64 {
 
 func byToken(h *Holder, token uint64) int { return cmp.Compare(h.Token, token) }
 
-// holder finds a live holder by its token.
+// holder returns the holder in Holders that has this token, even if it has expired, or nil if there is none.
 func (l *Lease) holder(token uint64) *Holder {
 	i, ok := slices.BinarySearchFunc(l.Holders, token, byToken)
 	if !ok {
@@ -119,22 +125,27 @@ func (l *Lease) holder(token uint64) *Holder {
 	return l.Holders[i]
 }
 
-// onRecord is the holder with this token, if the token may still write under
-// guard latest: a live one, or of a lease with one slot the last one, if its time
-// ran out. One that was released never writes again.
+// onRecord returns the holder with this token if the token is on record, and nil otherwise. The holder is either one of
+// Holders, or the former holder.
+//
+// The expired token of an exclusive lease stays on record for ten minutes (KeepEndedMS) after its deadline, whether or
+// not its holder has been removed from Holders, unless the lease is acquired again. A released token is never on
+// record.
 func (l *Lease) onRecord(token, clockMS uint64) *Holder {
 	h := l.holder(token)
 	switch {
 	case h != nil && l.Slots == 1 && clockMS >= h.DeadlineMS+KeepEndedMS:
-		return nil // its Advance is late
+		return nil // still in Holders, but it expired more than ten minutes ago
 	case h != nil:
 		return h
-	case l.formerOnRecord() && l.former.Token == token && clockMS < l.goneMS:
+	case l.formerOnRecord() && l.former.Token == token && clockMS < l.goneMS: // goneMS is ten minutes after former ended
 		return l.former
 	}
 	return nil
 }
 
+// formerOnRecord reports whether the former holder's token stays on record until goneMS: the lease is exclusive, the
+// holder has expired without being released, and nobody has acquired the lease since.
 func (l *Lease) formerOnRecord() bool {
 	return l.Slots == 1 && !l.HasHolders() && l.former != nil && l.ended == fsmpb.Reason_REASON_EXPIRED
 }
@@ -148,9 +159,9 @@ func (l *Lease) previousToken(clockMS uint64) uint64 {
 	return 0
 }
 
-// withHolder is the lease with one more holder, which has the newest token.
+// withHolder returns a copy of the lease with h added. h must have the newest token.
 func (l Lease) withHolder(h *Holder) *Lease {
-	l.Holders = append(slices.Clip(l.Holders), h)
+	l.Holders = append(slices.Clip(l.Holders), h) // Clip makes append copy the array, which the original lease still uses
 	l.LastToken = h.Token
 	return &l
 }
@@ -176,21 +187,24 @@ func (l Lease) withoutHolder(h *Holder, why fsmpb.Reason, goneMS uint64) *Lease 
 	return &l
 }
 
-// A Key is a guarded key: a value and a watermark, or only a watermark. It is
-// never changed once it is in a State.
+// A Key is the record of a stored key, or the tombstone of a deleted one. It is never changed once it is in a State.
 type Key struct {
 	Key         string
-	Present     bool // false: deleted or only fenced
+	Present     bool // whether the key has a value; false for a tombstone
 	Value       []byte
 	ContentType string
-	Version     uint64 // index of the write that put the value; 0 without a value
-	Token       uint64 // that put the value
+	Version     uint64 // the index of the entry that put the value; 0 without a value
+	Token       uint64 // the token that put the value; 0 without a value
 	Watermark   uint64
-	Lease       string // that the key belongs to (P16); "": it is open to any
+	Lease       string // the name of the lease that owns the key (P16); "" if the key is open
 
-	ownerToken uint64 // see keepOwner
+	// ownerToken is set only in a tombstone. It is the owner's newest token at the time of the tombstone's last change,
+	// if that token was on record and above the watermark, and otherwise 0. The tombstone stays until the floor reaches
+	// it, so that the owner keeps the key while that token can write.
+	ownerToken uint64
 }
 
+// bytes returns the size of the key as the data quota counts it.
 func (k *Key) bytes() uint64 {
 	return uint64(len(k.Key)+len(k.Value)+len(k.ContentType)+len(k.Lease)) + keyOverheadBytes
 }

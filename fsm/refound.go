@@ -1,30 +1,30 @@
 package fsm
 
-// Refound gives the state a new cluster id and removes all members, so that the lost members
-// can't act for the recovered cluster. Recovery calls it on a stopped node's state, after Jump
-// and between two calls of Apply.
+// Refound turns the state of a cluster's surviving node into that of a new cluster, as part of a recovery. It gives the
+// state a new cluster id and removes all members, so that the lost members can't act for the recovered cluster.
+// Recovery calls it on a stopped node's state, after it has made the index jump, and between two calls of Apply.
 func (s *State) Refound(clusterID string) {
 	for _, n := range s.Nodes() {
-		s.putNode(n.Name, nil)
+		s.putNode(n.Name, nil) // nil removes the member's record
 	}
 	s.clusterID = clusterID
 }
 
-// LongestTTLMS returns the longest TTL and the longest grace among all holders, recorded former
-// holders and waiters. It scans all of them.
+// LongestTTLMS returns the longest TTL and the longest grace among all holders, former holders and waiters, for the
+// report of a recovery. It scans all of them.
 func (s *State) LongestTTLMS() (ttl, grace uint64) {
-	note := func(t, g uint64) { ttl, grace = max(ttl, t), max(grace, g) }
+	consider := func(t, g uint64) { ttl, grace = max(ttl, t), max(grace, g) }
 	s.leases.Scan(func(_ string, l *Lease) bool {
 		for _, h := range l.Holders {
-			note(h.TTLMS, h.GraceMS)
+			consider(h.TTLMS, h.GraceMS)
 		}
 		if l.former != nil {
-			note(l.former.TTLMS, l.former.GraceMS)
+			consider(l.former.TTLMS, l.former.GraceMS)
 		}
 		return true
 	})
 	s.AllWaiters(func(w *Waiter) bool {
-		note(w.Acquire.TtlMs, w.Acquire.GraceMs)
+		consider(w.Acquire.TtlMs, w.Acquire.GraceMs)
 		return true
 	})
 	return ttl, grace

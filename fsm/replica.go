@@ -6,18 +6,19 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// A Replica is one node's copy of the state. It keeps the digests of its last states, and compares
-// them with those of the leader, which Ticks carry (P14).
+// A Replica is one node's copy of the state, with a check that it has not diverged (P14). It keeps the state digests of
+// its most recent indexes. The leader sends one of its own digests in each Tick command, and the replica compares that
+// with its digest for the same index.
 type Replica struct {
 	*State
-	digests [1 << 16]struct{ index, digest uint64 }
+	digests [1 << 16]struct{ index, digest uint64 } // a ring buffer: a public index modulo its length is the position
 }
 
-// NewReplica makes a replica of a state, which belongs to it from then on.
+// NewReplica returns a replica that takes ownership of s.
 func NewReplica(s *State) *Replica { return &Replica{State: s} }
 
-// Apply applies an entry with Raft's index. An error means that this replica must not go on: it
-// cannot apply the entry, or differs from the leader's.
+// Apply is like State.Apply, but takes the entry's Raft index. An error means that this replica must stop: it can't
+// apply the entry, or its state differs from the leader's.
 func (r *Replica) Apply(raftIndex, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []Event, error) {
 	if tick := c.GetTick(); tick != nil {
 		if err := r.compare(tick); err != nil {
@@ -32,9 +33,10 @@ func (r *Replica) Apply(raftIndex, term uint64, c *fsmpb.Command) (*fsmpb.Outcom
 	return o, events, nil
 }
 
-// Tick is a command that only moves the clock, and carries a digest for the other replicas to
-// compare.
+// Tick returns a command that only moves the cluster clock. It carries this replica's current digest, if that is
+// known, for the other replicas to compare.
 func (r *Replica) Tick() *fsmpb.Command {
+	// DigestVersion identifies the way in which this code computes digests.
 	t := &fsmpb.Tick{DigestVersion: DigestVersion}
 	if digest, ok := r.digestAt(r.Index()); ok {
 		t.Digest, t.DigestIndex = digest, r.Index()
@@ -47,11 +49,15 @@ func (r *Replica) storeDigest(index, digest uint64) {
 	d.index, d.digest = index, digest
 }
 
+// digestAt returns the digest of the state at an index. ok is false if the ring buffer does not have it.
 func (r *Replica) digestAt(index uint64) (digest uint64, ok bool) {
 	d := r.digests[index%uint64(len(r.digests))]
+	// The position may hold the digest of another index. Index 0 means "no digest", and would match an unused position.
 	return d.digest, index != 0 && d.index == index
 }
 
+// compare returns an error if the leader's digest differs from this replica's for the same index. It skips the check if
+// the leader computes digests in another way, or if this replica has no digest for that index.
 func (r *Replica) compare(t *fsmpb.Tick) error {
 	if t.DigestVersion != DigestVersion {
 		return nil

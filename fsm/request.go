@@ -11,24 +11,51 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// request is a remembered mutation. There can be millions of them, and few are asked for again, so each is one text: when
-// it leaves, the hash of its record, the length of its key, the key, and an fsmpb.RequestRecord. That lacks what the key tells
-// (principal, path and the client's key), and gone_ms. The key of a lane's record tells none of these, and its
-// sequence number comes first.
+// This file remembers the outcomes of requests, so that a retry gets the first outcome and is not applied again (P11).
+// A command calls checkRetry before it does anything for the request, and remember afterwards. Advance removes a record
+// when its time to be forgotten (goneMS) has come.
+//
+// Most requests have a record of their own, under their request key (shortkey.go). The exceptions share a record: the
+// requests of a lane (lane.go), and the writes of one entry that had no idempotency key (entrykeys.go).
+//
+// A parameter named id identifies a request by its idempotency key (Key), path and request digest. id.UntilMs is the
+// cluster time at which an expiring idempotency key expires, and 0 for a client-chosen one.
+//
+// A shortKey is a compressed request key, and its method long decompresses it. Uncompressed, it is the idempotency key,
+// the path and the principal, with zero bytes between them. State.requests maps these keys to the records, and
+// State.requestRemovals sorts the records by goneMS. KeepRequestMS, ten minutes, is how long a request with a
+// client-chosen key is remembered.
+
+// A request is a remembered request in its packed form. There can be millions, and few are ever read again, so each is
+// a single string:
+//
+//	8 bytes    goneMS
+//	8 bytes    the record's hash, for the state digest
+//	4 bytes    the length of the request key
+//	...        the request key, as a shortKey
+//	...        the rest: an encoded fsmpb.RequestRecord
+//
+// To save memory, the encoded record omits what the string already has: gone_ms, and the principal, path and
+// idempotency key, which are in the request key.
+//
+// The record of a lane differs in two ways. It keeps the principal, path and idempotency key, because a lane's request
+// key does not have them all. And it begins with the field sequence, the request's number in its lane, so that this
+// number can be read without decoding the other fields.
 type request string
 
-const requestHeader = 8 + 8 + 4 // bytes before the key
+const requestHeader = 8 + 8 + 4 // the bytes before the request key
 
-// sequenceTag begins the field sequence of an fsmpb.RequestRecord.
+// sequenceTag is the protobuf tag of the field sequence (number 7) of an fsmpb.RequestRecord.
 const sequenceTag = 7<<3 | byte(protowire.VarintType)
 
-// requestEncoder has the memory that encoding a request needs, to use it again.
+// A requestEncoder packs requests. It reuses its fields between calls, to avoid allocations.
 type requestEncoder struct {
 	rest fsmpb.RequestRecord // the part of the record that is encoded with protobuf
-	id   fsmpb.Request
+	id   fsmpb.Request       // rest.Request, without the idempotency key and path
 	buf  [1024]byte
 }
 
+// encode packs the record r, which is filed under key.
 func (e *requestEncoder) encode(key shortKey, r *fsmpb.RequestRecord) request {
 	e.rest = fsmpb.RequestRecord{Attempt: r.Attempt, Outcome: r.Outcome, Asked: r.Asked, KeepUntilMs: r.KeepUntilMs}
 	// Store the principal, path and idempotency key only if they can't be recovered from the request key: if this is
@@ -47,16 +74,17 @@ func (e *requestEncoder) encode(key shortKey, r *fsmpb.RequestRecord) request {
 	}
 	b, err := proto.MarshalOptions{}.MarshalAppend(b, &e.rest)
 	if err != nil {
-		panic(err) // all of it was decoded from the log
+		panic(err) // can't happen: the record's strings were decoded from the log
 	}
 	return request(b)
 }
 
-// goneMS is the cluster time at which it leaves; 0: not while its lease lives.
+// goneMS returns the cluster time at which the request is forgotten. It is 0 for an acquire that is remembered for as
+// long as it waits or holds its lease.
 func (r request) goneMS() uint64 { return binary.LittleEndian.Uint64([]byte(r[:8])) }
 func (r request) hash() uint64   { return binary.LittleEndian.Uint64([]byte(r[8:16])) }
 
-// parts are the key, as requestKey gives it, and the rest of the record.
+// parts returns the request key and the encoded fields that follow it.
 func (r request) parts() (key shortKey, rest string) {
 	end := requestHeader + int(binary.LittleEndian.Uint32([]byte(r[16:requestHeader])))
 	return shortKey(r[requestHeader:end]), string(r[end:])
@@ -67,7 +95,7 @@ func (r request) key() shortKey {
 	return key
 }
 
-// sequence is the number of the request in its lane; 0: the record is no lane's.
+// sequence returns the request's sequence number in its lane, or 0 if this is not the record of a lane.
 func (r request) sequence() uint64 {
 	_, rest := r.parts()
 	if rest[0] != sequenceTag {
@@ -77,16 +105,18 @@ func (r request) sequence() uint64 {
 	return n
 }
 
-// record is the whole request.
+// record unpacks the request.
 func (r request) record() *fsmpb.RequestRecord {
 	all := new(fsmpb.RequestRecord)
 	if err := proto.Unmarshal(r.encoded(nil), all); err != nil {
-		panic(err) // encode has made it
+		panic(err) // can't happen: encode has produced these bytes
 	}
 	return all
 }
 
-// encoded appends the whole record. What is there twice is read from the rest.
+// encoded appends the complete fsmpb.RequestRecord to b, in protobuf encoding. It writes the fields that encode has
+// omitted, and then the stored ones. So the field request can occur twice: first with the idempotency key and path, and
+// then with its other parts. Protobuf merges the two when it decodes them.
 func (r request) encoded(b []byte) []byte {
 	short, rest := r.parts()
 	key, pathAndPrincipal, _ := strings.Cut(short.long(), "\x00")
@@ -103,7 +133,7 @@ func (r request) encoded(b []byte) []byte {
 	return append(b, rest...)
 }
 
-// appendText appends a field, unless it is empty.
+// appendText appends a protobuf string field to b, unless the string is empty.
 func appendText(b []byte, field protowire.Number, text string) []byte {
 	if text == "" {
 		return b
@@ -127,7 +157,7 @@ func (s *State) checkRetry(principal string, id *fsmpb.Request) (o *fsmpb.Outcom
 	switch {
 	case o == nil && !s.idempotencyKeyUsable(id):
 		return keyExpired(), 0
-	case o == nil, o.Code == fsmpb.Code_CODE_KEY_REUSED, o.Code == fsmpb.Code_CODE_KEY_EXPIRED:
+	case o == nil, o.Code == fsmpb.Code_CODE_KEY_REUSED, o.Code == fsmpb.Code_CODE_KEY_EXPIRED: // new, or refused
 		return o, 0
 	}
 	r := s.findRequest(principal, id)
@@ -147,22 +177,25 @@ func (s *State) idempotencyKeyUsable(id *fsmpb.Request) bool {
 
 func keyExpired() *fsmpb.Outcome { return &fsmpb.Outcome{Code: fsmpb.Code_CODE_KEY_EXPIRED} }
 
-// Decided is the remembered outcome of this request; nil if it is new, key_reused if
-// it is another request under a key that was used, and key_expired if nobody can tell
-// any more whether it is new.
+// Decided returns the remembered outcome of a request, or nil if the request is new or has no idempotency key. It
+// returns key_reused if the idempotency key was used for a different request. It returns key_expired if the state can't
+// tell any more whether the request is new, because its key has expired or its lane has moved on.
 func (s *State) Decided(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 	if !hasIdempotencyKey(id) {
 		return nil
 	}
 	l := s.laneOf(principal, id)
 	r := s.findRequestWithLane(l, principal, id)
+	// There is no record, but there may have been one: the idempotency key has expired, or the request's lane has moved
+	// on to a later request.
 	if r == nil && (id.UntilMs != 0 && id.UntilMs <= s.clockMS || l.passed()) {
 		return keyExpired()
 	}
 	if r == nil {
 		return nil
 	}
-	// Cancelled before it came, it has no digest yet, and needs none.
+	// If the request digests differ, the idempotency key is being reused. But a record without a request digest matches
+	// any request. A cancel stores such a record if it arrives before the acquire that it cancels.
 	if !bytes.Equal(r.Request.Digest, id.Digest) && len(r.Request.Digest) > 0 {
 		return &fsmpb.Outcome{Code: fsmpb.Code_CODE_KEY_REUSED}
 	}
@@ -172,7 +205,7 @@ func (s *State) Decided(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 // outcomeToStore returns the part of an outcome that must be remembered. For a grant, that is only the index and the
 // token, because a retry finds the rest in the lease.
 func outcomeToStore(o *fsmpb.Outcome) *fsmpb.Outcome {
-	if granted := o.Take > 0; granted {
+	if granted := o.Take > 0; granted { // Take is the number of slots granted, which only a grant has
 		return &fsmpb.Outcome{Index: o.Index, Token: o.Token}
 	}
 	return o
@@ -199,7 +232,7 @@ func (s *State) remember(principal string, id *fsmpb.Request, o *fsmpb.Outcome, 
 	case !holdsOrWaits:
 		r.GoneMs = s.clockMS + KeepRequestMS
 	}
-	key = s.enterLane(r)
+	key = s.enterLane(r) // the lane's request key if r becomes the record of a lane, and otherwise its own
 	s.setRequest(key, r)
 	return key
 }
@@ -224,7 +257,7 @@ func (s *State) expiringKeyGoneMS(id *fsmpb.Request) uint64 {
 func (s *State) updateOutcome(principal string, id *fsmpb.Request, o *fsmpb.Outcome, goneMS uint64) shortKey {
 	r := s.findRequest(principal, id)
 	if r == nil {
-		return "" // a key that the server made, of a lease that has outlived it
+		return "" // the lease has outlived its acquire's expiring idempotency key
 	}
 	o.Index, o.Attempt = s.index, r.Attempt
 	r.Outcome, r.GoneMs = outcomeToStore(o), goneMS
@@ -272,7 +305,7 @@ func (s *State) findRequestWithLane(l lane, principal string, id *fsmpb.Request)
 	return s.requestInEntry(principal, id)
 }
 
-// recordKey is where a record is kept.
+// recordKey returns the request key under which a record is filed. For the record of a lane, that is the lane's key.
 func recordKey(r *fsmpb.RequestRecord) shortKey {
 	if r.Sequence != 0 {
 		return laneKey(r.Principal, r.Request.Key)
@@ -280,18 +313,22 @@ func recordKey(r *fsmpb.RequestRecord) shortKey {
 	return requestKey(r.Principal, r.Request)
 }
 
+// setRequest adds or replaces the record of a request, and updates the indexes and the state digest.
 func (s *State) setRequest(key shortKey, record *fsmpb.RequestRecord) {
+	// A lane's record must also stay for as long as the lane's earlier requests would have been remembered.
 	if record.Sequence != 0 && record.GoneMs != 0 {
 		record.GoneMs = laneGoneMS(record)
 	}
 	r := s.encoder.encode(key, record)
-	s.sum += r.hash()
+	s.sum += r.hash() // the state digest is computed from this sum of the records' hashes
 	if old, ok := s.requests.Set(r.key(), r); !ok {
 		s.countRequest(key, 1)
 	} else {
 		s.sum -= old.hash()
 		if old.goneMS() == r.goneMS() {
-			return // leaving is ordered by time and key, so the old record can stand for the new one there
+			// requestRemovals is used only for the time and the request key. Neither has changed, so the old record can
+			// stay there.
+			return
 		}
 		if old.goneMS() != 0 {
 			s.requestRemovals.Delete(old)
@@ -313,19 +350,21 @@ func (s *State) removeRequest(listed request) {
 // countRequest updates the counters when a record is added (delta 1) or removed (delta -1).
 func (s *State) countRequest(key shortKey, delta int) {
 	s.addUse(key.principal(), 0, delta) // adds to the principal's counts: 0 leases, and delta requests
+	// laneMark occurs in each idempotency key that names a lane, but not in the request key of a lane's record. So this
+	// is a request that may name a lane, but has a record of its own.
 	if strings.Contains(string(key), laneMark) {
 		s.outsideLanes += delta
 	}
 }
 
-// RequestKey is how a Decision names a request.
+// RequestKey returns a request's request key. The event that ends a wait identifies the acquire by this string
+// (Decision.RequestKey).
 func RequestKey(principal string, id *fsmpb.Request) string {
 	return string(requestKey(principal, id))
 }
 
-// Attempt is the number of the latest attempt of an acquire, and whether it is
-// in a queue, or else was granted; ok is false if it has nothing that a Cancel
-// would end.
+// Attempt returns the number of the latest attempt of an acquire, and whether the acquire is queued. ok is false unless
+// the acquire is remembered as queued or granted, because otherwise a Cancel would have nothing to undo.
 func (s *State) Attempt(principal string, id *fsmpb.Request) (attempt uint64, queued, ok bool) {
 	r := s.findRequest(principal, id)
 	if r == nil || !bytes.Equal(r.Request.Digest, id.Digest) {
@@ -336,8 +375,8 @@ func (s *State) Attempt(principal string, id *fsmpb.Request) (attempt uint64, qu
 	return r.Attempt, queued, queued || code == fsmpb.Code_CODE_OK
 }
 
-// Remembers says whether the outcome of this request is known: then it is
-// answered even where a new one would be refused for want of room.
+// Remembers reports whether the request is remembered. The leader lets the retry of such a request through even when a
+// quota would refuse a new one.
 func (s *State) Remembers(principal string, id *fsmpb.Request) bool {
 	if !hasIdempotencyKey(id) {
 		return false

@@ -5,22 +5,27 @@ import (
 	"fencepost/fsm/internal/table"
 )
 
-// maxStagingTTLMS bounds how long a staging waits for its next chunk.
+// This file applies the three commands that restore a backup, which may be too large for one entry. RestoreBegin opens
+// a staging, each RestoreChunk adds some of the backup's keys to it, and RestoreCommit replaces the current keys with
+// the staged ones. Until that commit, clients see no change.
+
+// maxStagingTTLMS, about 35 years, limits how long a staging may wait for its next chunk.
 const maxStagingTTLMS = 1 << 40
 
-// staging is a backup that is being restored: its keys, gathered beside those that
-// are served. It is a part of the state, and so of its snapshots and digests.
+// A staging collects the keys of a backup that is being restored. It is part of the state, so Raft snapshots and the
+// state digest include it.
 type staging struct {
-	id          string
-	backupIndex uint64
-	ttlMS       uint64
-	deadlineMS  uint64 // cluster time at which it is dropped
+	id          string // identifies one attempt to restore; each of its commands carries it
+	backupIndex uint64 // the index at which the backup was taken
+	ttlMS       uint64 // how long the staging waits for its next chunk
+	deadlineMS  uint64 // the cluster time at which it is dropped, unless a chunk arrives
 
+	// At the commit, these fields replace their counterparts in State.
 	keys       *table.Table[Key]
-	tombstones table.Tree[due]
-	sum        uint64 // of the hashes of keys
-	dataBytes  uint64
-	owners     owners
+	tombstones table.Tree[due] // the tombstones among the keys, sorted by watermark
+	sum        uint64          // the sum of the keys' hashes (digest), which is the backup's checksum; becomes State.keySum
+	dataBytes  uint64          // the size of the keys, as the data quota counts it
+	owners     owners          // how many values each lease owns
 }
 
 func newStaging(id string, backupIndex, ttlMS, deadlineMS uint64) *staging {
@@ -30,7 +35,7 @@ func newStaging(id string, backupIndex, ttlMS, deadlineMS uint64) *staging {
 	}
 }
 
-// restoreBegin opens a staging in the place of any older one.
+// restoreBegin opens a staging, and drops any earlier one.
 func (s *State) restoreBegin(c *fsmpb.RestoreBegin) *fsmpb.Outcome {
 	switch {
 	case c.Id == "":
@@ -50,7 +55,8 @@ func (s *State) activeStaging(id string) *staging {
 	return nil
 }
 
-// restoreChunk adds keys to a staging; all, or none.
+// restoreChunk adds either all keys of a chunk to the staging, or none. c.First must equal the number of keys staged so
+// far, so that no chunk is skipped or added twice.
 func (s *State) restoreChunk(c *fsmpb.RestoreChunk) *fsmpb.Outcome {
 	g := s.activeStaging(c.Id)
 	if g == nil {
@@ -66,8 +72,8 @@ func (s *State) restoreChunk(c *fsmpb.RestoreChunk) *fsmpb.Outcome {
 	return &fsmpb.Outcome{}
 }
 
-// add puts keys behind those that are there. It names what is wrong with them, if
-// anything, and then has added none.
+// add appends keys, which must sort after those already staged. If any key is invalid, it adds none, and returns the
+// name of the command's invalid field. Otherwise it returns "".
 func (g *staging) add(records []*fsmpb.KeyRecord) (field string) {
 	last := g.keys.Last()
 	for _, r := range records {
@@ -77,18 +83,18 @@ func (g *staging) add(records []*fsmpb.KeyRecord) (field string) {
 		last = r.Key
 	}
 	for _, r := range records {
-		g.put(keyOf(r))
+		g.put(keyOf(r)) // keyOf converts the protobuf message to a Key
 	}
 	return ""
 }
 
-// put adds a key that is not there yet.
+// put adds a key that is not staged yet.
 func (g *staging) put(k *Key) {
 	g.keys.Set(k.Key, k)
-	g.owners.replace(nil, k)
+	g.owners.replace(nil, k) // nil: k replaces no earlier record
 	g.sum += k.digest()
 	g.dataBytes += k.bytes()
-	if !k.Present {
+	if !k.Present { // the key has no value, so it is a tombstone
 		g.tombstones.Set(due{at: k.Watermark, kind: dueTombstone, key: k.Key})
 	}
 }
@@ -101,12 +107,13 @@ func (g *staging) put(k *Key) {
 // all these numbers being below the new floor (P5).
 func badBackupKey(r *fsmpb.KeyRecord, name, previousKey string, backupIndex uint64) string {
 	switch {
-	case !nameOK(name) || r.Lease != "" && !nameOK(r.Lease):
+	case !nameOK(name) || r.Lease != "" && !nameOK(r.Lease): // r.Lease is the key's owner, if it has one
 		return "a key without a proper name, or of a lease without one"
 	case r.Key <= previousKey:
 		return "keys that are not in order"
 	case max(r.Version, r.Token, r.Watermark) > backupIndex:
 		return "a key with a number above its index"
+	// Every key has a watermark. A key with a value also has a version and a token, and a tombstone has neither.
 	case r.Watermark == 0 || r.Present != (r.Version != 0) || r.Present != (r.Token != 0):
 		return "a key with a number missing, or too many"
 	case !r.Present && (len(r.Value) > 0 || r.ContentType != ""):
@@ -115,10 +122,13 @@ func badBackupKey(r *fsmpb.KeyRecord, name, previousKey string, backupIndex uint
 	return ""
 }
 
-// restoreCommit is the restore: in one entry, on every node at the same index, the
-// staged keys are served, and everything from before is over. Everything that it
-// names must be so, or nothing changes.
+// restoreCommit completes a restore in one entry, and so at the same index on every node. It makes the index jump,
+// which ends all leases and waits, and replaces the current keys with the staged ones.
+//
+// The command states what it expects: the staging's key count, checksum and backup index, and the state's base, which
+// is the sum of all earlier jumps. If any of these differs, nothing changes.
 func (s *State) restoreCommit(c *fsmpb.RestoreCommit) *fsmpb.Outcome {
+	// A retry gets the remembered outcome. Restores are remembered under the empty principal ("").
 	if o := s.Decided("", c.Request); o != nil {
 		return o
 	}
@@ -136,24 +146,25 @@ func (s *State) restoreCommit(c *fsmpb.RestoreCommit) *fsmpb.Outcome {
 		return invalid("checksum")
 	}
 	if err := s.Jump(JumpOf(c)); err != nil {
-		return invalid("above")
+		return invalid("above") // Above is the operator's lower bound for the new index; any refused jump is blamed on it
 	}
 	s.keys, s.tombstones, s.keySum, s.dataBytes = g.keys, g.tombstones, g.sum, g.dataBytes
 	s.owners = g.owners
-	s.ownerSum = 0
+	s.ownerSum = 0 // this part of the state digest covers Key.ownerToken, which backups don't store
 	s.staging = nil
 	s.emit(Event{Kind: EventRestored})
 	o := &fsmpb.Outcome{}
-	s.remember("", c.Request, o, false)
+	s.remember("", c.Request, o, false) // false: the request neither holds a lease nor waits for one
 	return o
 }
 
-// JumpOf is the jump that the entry makes, if it restores.
+// JumpOf returns the jump that a RestoreCommit makes if it succeeds. A very long jump needs the operator's
+// confirmation, but the leader checks that before it proposes the restore. So here the jump always counts as confirmed.
 func JumpOf(c *fsmpb.RestoreCommit) Jump {
 	return Jump{SinceMS: c.SinceMs, BackupIndex: c.BackupIndex, Above: c.Above, Confirmed: true}
 }
 
-// Staged says how many keys are staged, and whether a backup is being restored.
+// Staged returns how many keys are staged, and whether a backup is being restored.
 func (s *State) Staged() (keys int, restoring bool) {
 	if s.staging == nil {
 		return 0, false
@@ -168,16 +179,19 @@ func (s *State) dropExpiredStaging() {
 	}
 }
 
-// copy is for a snapshot, which writes only keys.
+// copy returns a read-only copy for a Snapshot, or nil if g is nil. It omits the index of tombstones, which a snapshot
+// does not write.
 func (g *staging) copy() *staging {
 	if g == nil {
 		return nil
 	}
 	c := *g
+	// The copied table unpacks each of its keys into this one new Key, to save allocations.
 	c.keys, c.tombstones = g.keys.Copy(new(Key).read), nil
 	return &c
 }
 
+// write writes the staging and its keys to a Raft snapshot. It writes nothing if g is nil.
 func (g *staging) write(out *frameWriter) {
 	if g == nil {
 		return
@@ -185,9 +199,10 @@ func (g *staging) write(out *frameWriter) {
 	out.record(stagingField, &fsmpb.StagingRecord{
 		Id: g.id, BackupIndex: g.backupIndex, TtlMs: g.ttlMS, DeadlineMs: g.deadlineMS,
 	})
-	out.keys(stagedField, g.keys, (*Key).record)
+	out.keys(stagedField, g.keys, (*Key).record) // one record for each key; Key.record converts it to its message
 }
 
+// stagingOf returns the staging that a record of a Raft snapshot describes, still without its keys.
 func stagingOf(r *fsmpb.StagingRecord) *staging {
 	return newStaging(r.Id, r.BackupIndex, r.TtlMs, r.DeadlineMs)
 }

@@ -6,29 +6,38 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// requestKey tells requests apart by their key, what they were sent to, and
-// whose they are. No part can contain the separator: principals and paths have
-// no control characters, keys are visible ASCII. The key comes first, so that requests
-// whose keys we made are sorted by time. The result is kept for as long as a lease is held,
-// and so it is shortened.
+// This file builds request keys, under which the state files remembered requests, and compresses them to save memory.
+
+// requestKey joins a request's idempotency key, path and principal, separated by zero bytes. No part can contain the
+// separator: principals and paths have no control characters, and idempotency keys are visible ASCII.
+//
+// The idempotency key comes first, because a generated one begins with its expiry time. New requests then sort next to
+// each other, in memory that the processor has cached. The result is compressed, because it can stay in memory for as
+// long as a lease is held.
 func requestKey(principal string, r *fsmpb.Request) shortKey {
 	return shorten(r.Key + "\x00" + r.Path + "\x00" + principal)
 }
 
-// ServerKeyMark is in all keys that servers make (and our client), between what is random and until when
-// the key can be used.
+// ServerKeyMark occurs in every expiring idempotency key, whether a node or our client has generated it. It stands
+// between the key's random part and the time until which the key can be used.
 const ServerKeyMark = ".fencepost-until-"
 
-// A shortKey has one byte in the place of what keys and paths are mostly made of: 1 for the
-// first of commonParts, and so on. Nobody else sees it, so nodes may have different lists.
+// A shortKey is a compressed request key, in which single bytes replace common substrings: byte 1 stands for the first
+// of commonParts, byte 2 for the second, and so on. These codes are control bytes (below ' '), so they can't be
+// mistaken for text.
+//
+// Raft snapshots and the state digest use the uncompressed form, so nodes may have different lists of parts.
 type shortKey string
 
 func commonParts() [6]string {
 	return [...]string{ServerKeyMark, "POST /v1/leases/", "/acquire\x00", "/release\x00", "PUT /v1/kv/", "DELETE /v1/kv/"}
 }
 
+// shorten compresses a request key. It goes through commonParts in order, and replaces the first occurrence of each
+// part in the rest of the key, that is, after the previous replacement.
 func shorten(long string) shortKey {
-	if !strings.Contains(long, "/") && !strings.Contains(long, ".") { // it has none of the parts, like a lane's key
+	// A shortcut: every common part has a "/" or a ".", so a key with neither has nothing to replace.
+	if !strings.Contains(long, "/") && !strings.Contains(long, ".") {
 		return shortKey(long)
 	}
 	short := make([]byte, 0, 128)
@@ -40,6 +49,7 @@ func shorten(long string) shortKey {
 	return shortKey(append(short, long...))
 }
 
+// long undoes shorten.
 func (short shortKey) long() string {
 	long, parts := make([]byte, 0, 256), commonParts()
 	for i := range len(short) {
@@ -52,7 +62,8 @@ func (short shortKey) long() string {
 	return string(long)
 }
 
-// principal is the last part: what is behind the last separator, or what stands for one.
+// principal returns the principal, which is the last part of the request key. It begins after the last control byte.
+// That byte is either the zero separator, or the code of a part that includes the separator, such as "/acquire\x00".
 func (short shortKey) principal() string {
 	i := len(short)
 	for i > 0 && short[i-1] >= ' ' {
@@ -71,6 +82,9 @@ func forgottenBefore(a, b request) bool {
 		return x < y
 	}
 	first, second := a.key(), b.key()
+	// Try to avoid decompressing. Find the first position at which the compressed keys differ. If both have ordinary
+	// text there, those two bytes decide the order. If either has a control byte, it may be a code, so the uncompressed
+	// keys must be compared.
 	for i := range min(len(first), len(second)) {
 		if x, y := first[i], second[i]; x != y && min(x, y) >= ' ' {
 			return x < y

@@ -10,31 +10,40 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// A snapshot is the magic, then frames, then a checksum:
+// This file writes the whole state as a Raft snapshot, and builds a state from one. A frameWriter writes the records
+// with their lengths and the checksum, and a frameReader reads them (frames.go).
+//
+// At the end of the file are the conversions between the state's types and their protobuf messages. The methods named
+// record convert to a message, and leaseOf, holderOf and keyOf convert back.
+
+// A Raft snapshot consists of a magic string, frames, and a checksum:
 //
 //	"FENCEPOST\n"
-//	frame*                 uvarint length, then a fsmpb.Record
+//	frame*                 uvarint length, then an fsmpb.Record
 //	uvarint 0, SHA-256     of everything before the checksum
 //
-// The first record is the header, the last the trailer, which has the digest
-// of the state; so a reader knows that what it built is what was written. It is
-// written and read record by record: the state is never held twice.
+// The first record is the header. The last is the trailer, which has the state digest, so that a reader can verify that
+// it has rebuilt the state that was written. Both sides work record by record, so neither needs a second copy of the
+// state in memory.
 const (
 	snapshotMagic   = "FENCEPOST\n"
 	snapshotVersion = 1
 )
 
-// ErrBadSnapshot is wrapped by every error that is the snapshot's own fault.
+// ErrBadSnapshot is wrapped by every error that the content of a Raft snapshot or backup causes, as opposed to a
+// failure to read it.
 var ErrBadSnapshot = errors.New("damaged or foreign snapshot")
 
-// A Snapshot is the state at one index. It may be written while the state that
-// it was taken from goes on applying.
+// A Snapshot is a copy-on-write view of the state at one index. A Raft snapshot or a backup can be written from it
+// while the state applies further entries.
 type Snapshot struct{ s *State }
 
-// Snapshot takes one in constant time: the trees are copied on write.
-// Like Apply, it must not run beside readers.
+// Snapshot returns a view of the current state. It takes constant time, because the trees are copied on write. Like
+// Apply, it must not run concurrently with readers.
 func (s *State) Snapshot() *Snapshot {
 	c := *s
+	// Leases and keys are stored packed, and a copied table unpacks them with the function passed here. These functions
+	// reuse one piece of memory, so a lease or key from the view is valid only until the next one is read.
 	c.leases, c.keys = s.leases.Copy(new(leaseParts).read), s.keys.Copy(new(Key).read)
 	c.waiters, c.requests, c.nodes = s.waiters.Copy(), s.requests.Copy(), s.nodes.Copy()
 	// Drop the indexes and the working memory. A snapshot does not store them, and the state will go on changing them.
@@ -44,20 +53,22 @@ func (s *State) Snapshot() *Snapshot {
 	return &Snapshot{&c}
 }
 
-// Index is the public index that the snapshot is at.
+// Index returns the public index of the last entry that the snapshot includes.
 func (p *Snapshot) Index() uint64 { return p.s.index }
 
-// WriteTo writes the snapshot. It may be called from any goroutine, by one at a time.
+// WriteTo writes a Raft snapshot. It may be called from any goroutine, but by only one at a time.
 func (p *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	buffered := bufio.NewWriterSize(w, 256<<10)
 	out := &frameWriter{w: buffered, sum: sha256.New()}
 	out.raw([]byte(snapshotMagic))
 	s := p.s
+	// The first argument of out.record says which kind of record it writes. It returns false after an error, which
+	// stops a Scan, and out.end then reports the error.
 	out.record(headerField, s.header())
 	s.nodes.Scan(func(_ string, n *fsmpb.Node) bool {
 		return out.record(nodeField, n)
 	})
-	var lease fsmpb.LeaseRecord // one message for all: the garbage of millions would keep the collector busy
+	var lease fsmpb.LeaseRecord // reused, because millions of new messages would keep the garbage collector busy
 	var holder fsmpb.HolderRecord
 	s.leases.Scan(func(_ string, l *Lease) bool {
 		ok := out.record(leaseField, l.record(&lease))
@@ -71,10 +82,12 @@ func (p *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	})
 	out.keys(keyField, s.keys, (*Key).snapshotRecord)
 	s.requests.Scan(func(_ shortKey, r request) bool {
+		// Remembered requests are stored as protobuf already, so they are written without decoding them. out.message is
+		// a reused buffer.
 		out.message = r.encoded(out.message[:0])
 		return out.encoded(requestField, out.message)
 	})
-	s.staging.write(out)
+	s.staging.write(out) // writes nothing unless a restore is in progress
 	out.record(trailerField, &fsmpb.Trailer{Records: out.records, Digest: s.Digest(), DigestVersion: DigestVersion})
 	if err := out.end(buffered); err != nil {
 		return out.n, fmt.Errorf("write snapshot: %w", err)
@@ -82,9 +95,8 @@ func (p *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return out.n, nil
 }
 
-// ReadSnapshot builds a state from what WriteTo wrote. It reads to the end, and
-// fails, with ErrBadSnapshot in the chain, unless every byte is as it was
-// written and none follows.
+// ReadSnapshot builds a state from a Raft snapshot that WriteTo has written. It reads r to its end. If any byte is
+// changed, missing or added, it returns an error that wraps ErrBadSnapshot.
 func ReadSnapshot(r io.Reader) (*State, error) {
 	in := &frameReader{r: bufio.NewReaderSize(r, 256<<10), sum: sha256.New()}
 	s, err := in.state()
@@ -94,18 +106,19 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	return s, nil
 }
 
-// ReadSnapshotHeader reads the beginning of a snapshot, and says nothing of
-// whether the rest is whole. Its errors are those of ReadSnapshot.
+// ReadSnapshotHeader reads only the header of a Raft snapshot, and does not verify the rest. Its errors are like those
+// of ReadSnapshot.
 func ReadSnapshotHeader(r io.Reader) (*fsmpb.Header, error) {
 	in := &frameReader{r: bufio.NewReader(r), sum: sha256.New()}
 	load := loader{s: New()}
 	err := in.magic(snapshotMagic)
 	if err == nil {
 		var rec *fsmpb.Record
+		// Read the first record, which is nil if there are no records, and load it as the header.
 		if rec, err = in.record(); err == nil && rec == nil {
 			err = badSnapshot("it is empty")
 		} else if err == nil {
-			err = load.record(rec, true)
+			err = load.record(rec, true) // true: this is the first record
 		}
 	}
 	if err != nil {
@@ -114,6 +127,7 @@ func ReadSnapshotHeader(r io.Reader) (*fsmpb.Header, error) {
 	return load.s.header(), nil
 }
 
+// state reads a whole Raft snapshot, and returns the verified state.
 func (r *frameReader) state() (*State, error) {
 	if err := r.magic(snapshotMagic); err != nil {
 		return nil, err
@@ -127,7 +141,7 @@ func (r *frameReader) state() (*State, error) {
 		if err != nil {
 			return nil, err
 		}
-		if rec == nil {
+		if rec == nil { // no record is left
 			break
 		}
 		if trailer != nil {
@@ -145,26 +159,30 @@ func (r *frameReader) state() (*State, error) {
 	if err := r.end(); err != nil {
 		return nil, err
 	}
+	// There must be a trailer, its count must match the records before it, and there must be at least the header.
 	if trailer == nil || trailer.Records != records || records == 0 {
 		return nil, badSnapshot("it is not complete")
 	}
 	if err := load.finishLease(); err != nil {
 		return nil, err
 	}
-	s.updateReady()                                                             // rebuilds the list of queue heads that can be granted their lease
-	if trailer.DigestVersion == DigestVersion && trailer.Digest != s.Digest() { // the checksum is of every version
+	s.updateReady() // rebuilds the list of queue heads that can be granted their lease
+	// Compare the state digests, unless the writer computed its digest in another way (DigestVersion). Even then, r.end
+	// has verified the checksum of the bytes.
+	if trailer.DigestVersion == DigestVersion && trailer.Digest != s.Digest() {
 		return nil, badSnapshot("the state built from it has another digest than the one it was written from")
 	}
 	return s, nil
 }
 
-// loader builds a state from records.
+// A loader builds a state from records. The record of a lease is followed by one record for each of its holders, so the
+// loader keeps the lease pending until it has read those.
 type loader struct {
 	s     *State
-	lease *Lease // whose holders may follow
+	lease *Lease // the pending lease; nil if there is none
 }
 
-// finishLease puts a lease whose holders are all there into the state.
+// finishLease stores the pending lease, if there is one. It is called once no more of its holders can follow.
 func (p *loader) finishLease() error {
 	l := p.lease
 	if l == nil {
@@ -178,11 +196,13 @@ func (p *loader) finishLease() error {
 	return nil
 }
 
+// holder adds a holder to the pending lease.
 func (p *loader) holder(r *fsmpb.HolderRecord) error {
 	if p.lease == nil {
 		return badSnapshot("a holder without a lease")
 	}
 	h := holderOf(p.lease.Name, r)
+	// The holders must come in ascending order of their tokens.
 	if n := len(p.lease.Holders); n > 0 && p.lease.Holders[n-1].Token >= h.Token {
 		return badSnapshot("the holders of a lease out of order")
 	}
@@ -190,6 +210,8 @@ func (p *loader) holder(r *fsmpb.HolderRecord) error {
 	return nil
 }
 
+// record loads one record into the state. first says whether it is the snapshot's first record, which must be the only
+// header.
 func (p *loader) record(rec *fsmpb.Record, first bool) error {
 	s := p.s
 	if h, ok := rec.Record.(*fsmpb.Record_Holder); ok {
@@ -198,6 +220,7 @@ func (p *loader) record(rec *fsmpb.Record, first bool) error {
 	if err := p.finishLease(); err != nil {
 		return err
 	}
+	// The first record must be a header, and no other record may be one.
 	if h, ok := rec.Record.(*fsmpb.Record_Header); ok != first {
 		return badSnapshot("its header is missing or repeated")
 	} else if ok {
@@ -216,19 +239,19 @@ func (p *loader) record(rec *fsmpb.Record, first bool) error {
 		s.setWaiter(w)
 	case *fsmpb.Record_Key:
 		k := keyOf(r.Key)
-		k.ownerToken = r.Key.OwnerToken
+		k.ownerToken = r.Key.OwnerToken // keyOf omits it, because it also reads backups, which don't have it
 		s.setKey(k.Key, k)
 	case *fsmpb.Record_Request:
 		if r.Request.Request == nil || r.Request.Outcome == nil {
 			return badSnapshot("a request without a key or an outcome")
 		}
-		s.setRequest(recordKey(r.Request), r.Request)
+		s.setRequest(recordKey(r.Request), r.Request) // recordKey returns the request key under which it is filed
 	case *fsmpb.Record_Staging:
 		if s.staging != nil {
 			return badSnapshot("two staged backups")
 		}
 		s.staging = stagingOf(r.Staging)
-	case *fsmpb.Record_Staged:
+	case *fsmpb.Record_Staged: // a key of the staging
 		if s.staging == nil {
 			return badSnapshot("a staged key without a staging")
 		}
@@ -243,6 +266,7 @@ func (s *State) loadHeader(h *fsmpb.Header) error {
 	if h.Version != snapshotVersion {
 		return badSnapshot("format %d is %w", h.Version, ErrUnsupported)
 	}
+	// Refuse the snapshot if the cluster uses a log format that is too new for this version.
 	if err := checkFormat(h.LogFormat); err != nil {
 		return badSnapshot("%w", err)
 	}
@@ -273,7 +297,7 @@ func (s *State) header() *fsmpb.Header {
 	}
 }
 
-// record puts the lease into r, without those who hold it.
+// record fills r with the lease, and returns r. It omits the current holders, which get records of their own.
 func (l *Lease) record(r *fsmpb.LeaseRecord) *fsmpb.LeaseRecord {
 	r.Name, r.Slots, r.Ended, r.GoneMs, r.LastToken, r.GraceUntilMs = l.Name, l.Slots, l.ended, l.goneMS, l.LastToken, l.GraceUntilMS
 	r.Former = nil
@@ -297,7 +321,7 @@ func leaseOf(r *fsmpb.LeaseRecord) *Lease {
 func (h *Holder) record(r *fsmpb.HolderRecord) *fsmpb.HolderRecord {
 	r.Holder, r.Principal, r.Token, r.Take, r.PreviousToken = h.Holder, h.Principal, h.Token, h.Take, h.Previous
 	r.TtlMs, r.DeadlineMs, r.GraceMs, r.Renewals = h.TTLMS, h.DeadlineMS, h.GraceMS, h.Renewals
-	r.Metadata, r.RequestKey = h.Metadata, h.requestKey.long()
+	r.Metadata, r.RequestKey = h.Metadata, h.requestKey.long() // long decompresses the request key; shorten undoes that
 	return r
 }
 
@@ -312,13 +336,15 @@ func (w *Waiter) record() *fsmpb.WaiterRecord {
 	return &fsmpb.WaiterRecord{Ticket: w.Ticket, UntilMs: w.UntilMS, Acquire: w.Acquire}
 }
 
+// record fills r with the key as a backup stores it, and returns r.
 func (k *Key) record(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
 	r.Key, r.Present, r.Value, r.ContentType = k.Key, k.Present, k.Value, k.ContentType
 	r.Version, r.Token, r.Watermark, r.Lease = k.Version, k.Token, k.Watermark, k.Lease
 	return r
 }
 
-// snapshotRecord is record, with what a backup leaves out.
+// snapshotRecord is like record, but adds ownerToken: a token of a deleted key's owner, which keeps the tombstone from
+// being removed while that token can write. Only Raft snapshots store it, because a restore ends all tokens.
 func (k *Key) snapshotRecord(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
 	r.OwnerToken = k.ownerToken
 	return k.record(r)

@@ -7,30 +7,34 @@ import (
 	"fencepost/fsm/internal/table"
 )
 
-// How long records outlive what they describe, in milliseconds of cluster clock.
+// This file defines the State, the methods that read it, and the setters that keep its indexes up to date when a lease
+// or key changes. The package comment defines "on record", "floor", "jump" and "tombstone".
+
+// How long the state keeps records that are no longer active, in milliseconds of cluster time.
 const (
-	KeepEndedMS      = 10 * 60 * 1000 // an ended lease, and so its token
-	KeepRequestMS    = 10 * 60 * 1000 // a request whose key the client chose
-	KeepServerMadeMS = 30 * 1000      // a request whose key a server made, or longer: until the key expires
+	KeepEndedMS      = 10 * 60 * 1000 // the record of an ended lease; also how long an expired token stays on record
+	KeepRequestMS    = 10 * 60 * 1000 // a remembered request with a client-chosen idempotency key
+	KeepServerMadeMS = 30 * 1000      // a request with an expiring idempotency key; longer if the key is still valid
 )
 
-// due is an item of the trees that are ordered by a number.
+// A due is a piece of pending work for the Advance command, such as a holder to expire or a record to remove. The state
+// keeps dues in trees that are sorted by dueBefore, so that the next one is always first.
 type due struct {
-	at    uint64
+	at    uint64 // sort order: a cluster time, unless the kind says otherwise
 	kind  dueKind
-	key   string
-	token uint64 // of the holder, ticket of the waiter
+	key   string // the name of the lease, or the stored key of a tombstone
+	token uint64 // the holder's token or the waiter's ticket; 0 for the other kinds
 }
 
 type dueKind uint8
 
 const (
-	dueHolder    dueKind = iota // its time is over
-	dueGrace                    // the same
-	dueWait                     // the same
-	dueLease                    // a name leaves the record
-	dueTombstone                // a watermark may go
-	dueGrant                    // the head of a queue can be granted
+	dueHolder    dueKind = iota // a holder expires
+	dueGrace                    // a grace ends
+	dueWait                     // a wait times out
+	dueLease                    // the record of an ended lease is removed
+	dueTombstone                // a tombstone is removed; due.at is the floor that allows it
+	dueGrant                    // the head of a queue can be granted; due.at is its ticket
 )
 
 func dueBefore(a, b due) bool {
@@ -51,53 +55,55 @@ func newDueTree() table.Tree[due] { return table.NewTree(dueBefore) }
 // State is everything that the replicas agree on.
 type State struct {
 	clusterID    string
-	base         uint64 // public index = base + Raft's index
-	index        uint64 // public index of the last entry applied
-	clockMS      uint64
-	floor        uint64
+	base         uint64 // the sum of all jumps: public index = base + Raft index
+	index        uint64 // the public index of the entry that was applied last, or is being applied
+	clockMS      uint64 // the cluster clock
+	floor        uint64 // tokens up to this one are refused for every key
 	restoreFloor uint64 // the index to which the newest jump led; 0 if there was none
-	lastToken    uint64 // newest token ever granted
+	lastToken    uint64 // the newest token ever granted
 	totals       Totals
 
-	backupSavedMS uint64 // see BackupSavedUnixMS
-	format        uint32 // see Format
+	backupSavedMS uint64 // the wall-clock time of the last backup, in Unix milliseconds; 0 if there was none
+	format        uint32 // the log format that the cluster has recorded; 0 if it has recorded none
 
 	leases   *table.Table[Lease]
 	keys     *table.Table[Key]
-	waiters  table.Tree[*Waiter] // by name and ticket
-	requests table.Map[shortKey, request]
-	nodes    table.Map[string, *fsmpb.Node]
-	staging  *staging // nil: no backup is being restored
+	waiters  table.Tree[*Waiter]            // ordered by lease name, then by ticket
+	requests table.Map[shortKey, request]   // the remembered requests, packed, by compressed request key
+	nodes    table.Map[string, *fsmpb.Node] // the members, by name
+	staging  *staging                       // nil unless a backup is being restored
 
-	// Derived from the above, and rebuilt when a snapshot is read.
-	tokens          tokens                    // on record
-	deadlines       deadlines                 // of live holders
-	expiries        table.Tree[due]           // of graces and waits
-	leaseRemovals   table.Tree[due]           // when the record of each ended lease is removed
-	requestRemovals table.Tree[request]       // the remembered requests that have a time to be forgotten, earliest first
-	tombstones      table.Tree[due]           // watermarks of keys without a value
-	tickets         table.Map[uint64, string] // of waiters, with the lease's name
-	queues          table.Map[string, queue]  // of the names that somebody waits for
-	ready           table.Tree[due]           // heads that can be granted, by ticket
-	held            int
-	blocked         int                         // those of held that are from before the newest jump
+	// These indexes and counters are derived from the fields above. They are rebuilt when a snapshot is read.
+	tokens          tokens                      // the lease name of each token on record
+	deadlines       deadlines                   // when each holder expires
+	expiries        table.Tree[due]             // when each grace and each wait ends
+	leaseRemovals   table.Tree[due]             // when the record of each ended lease is removed
+	requestRemovals table.Tree[request]         // the remembered requests that have a time to be forgotten, earliest first
+	tombstones      table.Tree[due]             // ordered by the floor at which they can be removed
+	tickets         table.Map[uint64, string]   // the lease name of each waiter's ticket
+	queues          table.Map[string, queue]    // the length of each queue, by lease name; only leases that have waiters
+	ready           table.Tree[due]             // the queue heads that can be granted now, ordered by ticket
+	held            int                         // how many leases have holders
+	blocked         int                         // how many of those leases have holders from before a jump
 	outsideLanes    int                         // how many requests seem to name a lane, but are not stored in its record
-	uses            map[string]Use              // by principal
-	principals      table.Map[string, struct{}] // the keys of uses, in order
-	owners          owners
-	dataBytes       uint64
-	sum             uint64 // of the hashes of all records but keys; see digest.go
-	keySum          uint64 // of those, as a backup has them
-	ownerSum        uint64 // of what a backup leaves out of them
+	uses            map[string]Use              // how many leases and requests each principal has
+	principals      table.Map[string, struct{}] // the map keys of uses, for iterating in a fixed order
+	owners          owners                      // how many values each lease owns
+	dataBytes       uint64                      // the size of all key records, as the data quota counts it
 
-	// Of the entry being applied.
-	events    []Event
-	touched   []string // names with a queue that it changed
-	openLanes bool
-	encoder   *requestEncoder
+	// The state digest is computed from these three running sums of hashes. A record's method digest returns its hash.
+	sum      uint64 // of all records but keys
+	keySum   uint64 // of the keys, as a backup stores them; it is also the backup's checksum
+	ownerSum uint64 // of the one field of keys that a backup leaves out (Key.ownerDigest)
+
+	// These fields are working memory for the entry that is being applied.
+	events    []Event         // the events that Apply will return
+	touched   []string        // leases that have changed (see touch), so that their place in ready must be checked again
+	openLanes bool            // the command's OpenLanes: whether its requests may start new lanes
+	encoder   *requestEncoder // reused buffers for packing remembered requests
 }
 
-// New is the state before the first entry.
+// New returns the empty state, before the first entry.
 func New() *State {
 	return &State{
 		leases:          newLeases(),
@@ -121,32 +127,35 @@ func New() *State {
 	}
 }
 
-// Totals count what has happened since the cluster was made.
+// Totals count what has happened since the cluster was created.
 type Totals struct {
 	Grants, Renewals, Expirations, Releases uint64
-	// Refused guarded writes, by reason.
+	// Refused guarded writes, by what was wrong with the token. In this order: it was below the key's watermark; its
+	// lease has had a newer token since; it was not on record for another reason; it was of the wrong lease; it had to
+	// be live but was not; it has not been issued yet.
 	BelowWatermark, NewerIssued, NotOnRecord, WrongLease, NotHeld, NotIssued uint64
 }
 
-// Counts say how full the state is.
+// Counts describe the size of the state.
 type Counts struct {
-	Leases    int // live and ended
-	Held      int // live
-	Blocked   int // those of Held that a restore or recovery has ended, and that only block their names
+	Leases    int // all lease records, including those of ended leases
+	Held      int // leases that have holders, including expired holders that no entry has removed yet
+	Blocked   int // those among Held that a restore or recovery has ended, and that only block their names
 	Waiters   int
-	Keys      int // with a value
-	Records   int // keys, also those with only a watermark
-	Requests  int // remembered
-	DataBytes uint64
+	Keys      int    // keys that have a value
+	Records   int    // all key records, including tombstones
+	Requests  int    // records of remembered requests
+	DataBytes uint64 // the size of all key records, as the data quota counts it
 }
 
-// Use is how much of the state is one principal's.
+// Use is the part of the state that belongs to one principal.
 type Use struct {
-	Leases   int // live and ended
-	Requests int // remembered
+	Leases   int // lease records, including those of ended leases
+	Requests int // records of remembered requests
 }
 
-// UseOf is what a principal uses; nothing is counted for "", which is everybody without permissions.
+// UseOf returns what a principal uses. Nothing is counted for the empty principal, which all clients have in a cluster
+// without permissions.
 func (s *State) UseOf(principal string) Use { return s.uses[principal] }
 
 // addUse adds to a principal's counts of leases and requests. Negative numbers subtract.
@@ -175,10 +184,11 @@ func (s *State) Floor() uint64     { return s.floor }
 func (s *State) LastToken() uint64 { return s.lastToken }
 func (s *State) Totals() Totals    { return s.totals }
 
-// BackupSavedUnixMS is when a client last confirmed that it had stored a backup; 0: never.
+// BackupSavedUnixMS returns the wall-clock time at which a client last confirmed that it had stored a backup, or 0 if
+// none has.
 func (s *State) BackupSavedUnixMS() uint64 { return s.backupSavedMS }
 
-// Counts says how full the state is.
+// Counts returns the size of the state.
 func (s *State) Counts() Counts {
 	return Counts{
 		Leases:    s.leases.Len(),
@@ -192,32 +202,36 @@ func (s *State) Counts() Counts {
 	}
 }
 
-// Lease is the lease of that name, live or ended and on record. The caller
-// must not change it. One from before a restore is shown as the grace that it is.
+// Lease returns the lease of that name, even if it has ended, as long as its record is still in the state. A lease from
+// before a jump is returned without holders, and with a grace for as long as it blocks its name. The caller must not
+// change the lease.
 func (s *State) Lease(name string) (*Lease, bool) {
 	l, ok := s.leases.Get(name)
 	if ok {
-		l = s.asGrace(l)
+		l = s.asGrace(l) // replaces holders from before a jump with that grace
 	}
 	return l, ok
 }
 
-// LastHolder is who was granted the lease last, live or not, if its token can still write; else nil.
+// LastHolder returns the holder that was granted the lease last, even if it has expired. It returns nil if that
+// holder's token can no longer write.
 func (s *State) LastHolder(name string) *Holder {
 	l, ok := s.leases.Get(name)
 	if !ok {
 		return nil
 	}
-	return s.writer(l.LastToken).holder
+	return s.writer(l.LastToken).holder // writer finds a holder only if its token is on record
 }
 
-// LeaseOf is the lease that a token on record is of; "": the token is not on record.
+// LeaseOf returns the name of the lease that a token on record belongs to, or "" for an unknown token. It may still
+// know a token that can no longer write, until an entry removes it.
 func (s *State) LeaseOf(token uint64) string {
 	name, _ := s.tokens.Get(token)
 	return name
 }
 
-// HolderOf is who was granted a token that LeaseOf knows, even if the token can't write any more; "": unknown.
+// HolderOf returns the label of the holder that was granted a token, even if the token can no longer write. It returns
+// "" if LeaseOf does not know the token.
 func (s *State) HolderOf(token uint64) string {
 	if l, ok := s.leases.Get(s.LeaseOf(token)); ok {
 		return l.holderOf(token)
@@ -225,12 +239,11 @@ func (s *State) HolderOf(token uint64) string {
 	return ""
 }
 
-// Key is the record of that key, which may be only a watermark. The caller
-// must not change it.
+// Key returns the record of a key, which may be a tombstone. The caller must not change it.
 func (s *State) Key(key string) (*Key, bool) { return s.keys.Get(key) }
 
-// Leases lists those whose name has the prefix and comes after "after", in
-// name order, at most limit. more says that others follow.
+// Leases returns up to limit leases whose names have the prefix and sort after "after", in name order. more reports
+// whether further ones follow.
 func (s *State) Leases(prefix, after string, limit int) (page []*Lease, more bool) {
 	page, more = scan(s.leases, prefix, after, limit, func(*Lease) bool { return true })
 	for i, l := range page {
@@ -239,7 +252,7 @@ func (s *State) Leases(prefix, after string, limit int) (page []*Lease, more boo
 	return page, more
 }
 
-// Keys lists those that have a value, as Leases does.
+// Keys returns a page of the keys that have a value. Its parameters and results are those of Leases.
 func (s *State) Keys(prefix, after string, limit int) (page []*Key, more bool) {
 	return scan(s.keys, prefix, after, limit, func(k *Key) bool { return k.Present })
 }
@@ -247,14 +260,14 @@ func (s *State) Keys(prefix, after string, limit int) (page []*Key, more bool) {
 // Nodes lists the members in name order. The caller must not change them.
 func (s *State) Nodes() []*fsmpb.Node { return s.nodes.Values() }
 
-// Node is the member of that name.
+// Node returns the member of that name.
 func (s *State) Node(name string) (*fsmpb.Node, bool) { return s.nodes.Get(name) }
 
 // scan returns a page of the records of t, as Leases describes it. It skips records for which include returns false.
 func scan[T any](t *table.Table[T], prefix, after string, limit int, include func(*T) bool) (page []*T, more bool) {
 	start := prefix
 	if after != "" && after >= start {
-		start = after + "\x00"
+		start = after + "\x00" // the first possible name that sorts after it
 	}
 	t.Ascend(start, func(name string, v *T) bool {
 		if !strings.HasPrefix(name, prefix) {
@@ -273,8 +286,8 @@ func scan[T any](t *table.Table[T], prefix, after string, limit int, include fun
 	return page, more
 }
 
-// setLease is the only way a lease enters the state; it keeps every index of
-// it. Nil removes the name.
+// setLease stores a lease, or removes it if l is nil, and updates all indexes. Every change of a lease goes through it,
+// except a renewal (see replaceHolder).
 func (s *State) setLease(name string, l *Lease) {
 	var before, after []*Holder
 	if old, ok := s.leases.Get(name); ok {
@@ -291,7 +304,7 @@ func (s *State) setLease(name string, l *Lease) {
 		// has expired and its token stays on record, indexLease adds the token again.
 		s.indexLease(l)
 	}
-	s.touch(name)
+	s.touch(name) // adds the lease to s.touched, if it has a queue
 }
 
 // replaceHolder stores a renewed holder. Renewals are the most common change, so they skip most of the work of
@@ -318,13 +331,13 @@ func (s *State) indexLease(l *Lease) {
 	}
 	if l.HasHolders() {
 		s.held++
-		if s.before(l.firstToken()) {
+		if s.before(l.firstToken()) { // its oldest holder is from before the newest jump
 			s.blocked++
 		}
 	} else {
 		s.leaseRemovals.Set(due{at: l.goneMS, kind: dueLease, key: l.Name}) // goneMS is when to remove it
 	}
-	if l.formerOnRecord() {
+	if l.formerOnRecord() { // the former holder has expired, but its token can still write
 		s.tokens.Set(l.former.Token, l.Name)
 	}
 }
@@ -354,19 +367,19 @@ func (s *State) unindexLease(l *Lease) {
 func (s *State) reindexHolders(before, after []*Holder) {
 	for len(before) > 0 || len(after) > 0 {
 		switch {
-		case len(after) > 0 && (len(before) == 0 || after[0].Token < before[0].Token):
+		case len(after) > 0 && (len(before) == 0 || after[0].Token < before[0].Token): // added
 			h := after[0]
 			s.sum += h.digest()
 			s.tokens.Set(h.Token, h.Lease)
 			s.deadlines.Set(h)
 			after = after[1:]
-		case len(after) == 0 || before[0].Token < after[0].Token:
+		case len(after) == 0 || before[0].Token < after[0].Token: // removed
 			h := before[0]
 			s.sum -= h.digest()
 			s.tokens.Delete(h.Token)
 			s.deadlines.Delete(h)
 			before = before[1:]
-		default:
+		default: // in both lists
 			if old, updated := before[0], after[0]; old != updated {
 				s.reindexRenewal(old, updated)
 			}
@@ -375,14 +388,14 @@ func (s *State) reindexHolders(before, after []*Holder) {
 	}
 }
 
-// setKey is the only way a key enters the state. Nil removes it, watermark and
-// all, which only the floor allows (P5).
+// setKey stores a key, or removes its record if k is nil, and updates all indexes. A removal also drops the watermark,
+// so it is allowed only once the floor has reached that watermark (P5).
 func (s *State) setKey(key string, k *Key) {
 	old, _ := s.keys.Get(key)
 	s.replaceKey(key, old, k)
 }
 
-// replaceKey is setKey for a caller that has read the old record already; nil: there was none.
+// replaceKey is setKey for a caller that has already read the old record. old is nil if there was none.
 func (s *State) replaceKey(key string, old, k *Key) {
 	s.keys.Set(key, k)
 	s.owners.replace(old, k)
@@ -406,8 +419,8 @@ func (s *State) replaceKey(key string, old, k *Key) {
 	}
 }
 
-// raiseFloor follows the oldest token on record. Tokens leave the record or
-// join it at the top, so the floor never falls (P5).
+// raiseFloor raises the floor to one below the oldest token on record. If no token is on record, it raises it to the
+// newest token ever granted. A new token is greater than all earlier ones, so the floor never has to fall (P5).
 func (s *State) raiseFloor() {
 	floor := s.lastToken
 	// Look only at the first token. Skip those from before the newest jump, which are still indexed but not on record.

@@ -8,7 +8,14 @@ import (
 	"fencepost/fsm/internal/table"
 )
 
-// cachedRecords is how many changed records a table keeps unpacked.
+// This file defines how leases, keys, tokens and deadlines are stored in internal/table. To save memory, that package
+// packs each record into a row: a string of fields, filed under a name. A record for which the pack function writes
+// nothing is kept as an ordinary Go value.
+//
+// A pack function appends fields to a table.Packed. The matching read method takes them from a table.Fields, and must
+// do so in the same order: each call of Flag, Number or Text consumes the next field, also inside a struct literal.
+
+// cachedRecords is how many recently changed records a table keeps unpacked.
 const cachedRecords = 4096
 
 func newLeases() *table.Table[Lease] { return table.New(cachedRecords, packLease, readLease) }
@@ -17,7 +24,8 @@ func newKeys() *table.Table[Key]     { return table.New(cachedRecords, packKey, 
 func readLease(name, row string) *Lease { return new(leaseParts).read(name, row) }
 func readKey(key, row string) *Key      { return new(Key).read(key, row) }
 
-// packLease packs a lease that has one slot, and one holder or a former one. It packs no other.
+// packLease packs an exclusive lease that has exactly one Holder to store: either a current holder, or a former one. It
+// writes nothing for any other lease.
 func packLease(p *table.Packed, l *Lease) {
 	var h *Holder
 	switch holders := len(l.Holders); {
@@ -37,7 +45,7 @@ func packLease(p *table.Packed, l *Lease) {
 	}
 }
 
-// leaseParts are what a packed lease consists of: one piece of memory instead of four.
+// leaseParts has all the structs of an unpacked lease, so that unpacking needs one allocation instead of four.
 type leaseParts struct {
 	lease   Lease
 	holders [1]*Holder
@@ -55,7 +63,7 @@ func (parts *leaseParts) read(name, row string) *Lease {
 		Lease: name, Token: f.Number(), Take: f.Number(), Previous: f.Number(),
 		Holder: f.Text(), Principal: f.Text(), requestKey: shortKey(f.Text()),
 	}
-	for f != "" {
+	for f != "" { // the rest of the row is the metadata
 		g.Metadata = append(g.Metadata, &fsmpb.Pair{Key: f.Text(), Value: f.Text()})
 	}
 	if hasHolder {
@@ -67,7 +75,8 @@ func (parts *leaseParts) read(name, row string) *Lease {
 	return l
 }
 
-// maxPackedValue is the longest value that is copied whenever its key is looked at.
+// maxPackedValue is the length of the longest value that is packed into a row. A packed value is copied whenever its
+// key is read.
 const maxPackedValue = 512
 
 // packKey packs a key, unless its value is too long.
@@ -79,11 +88,12 @@ func packKey(p *table.Packed, k *Key) {
 	p.Numbers(k.Version, k.Token, k.Watermark)
 	p.Texts(k.Lease, k.ContentType)
 	if !k.Present {
-		p.Numbers(k.ownerToken)
+		p.Numbers(k.ownerToken) // only a tombstone has this field
 	}
-	*p = append(*p, k.Value...)
+	*p = append(*p, k.Value...) // the value is the rest of the row, so it needs no length
 }
 
+// read unpacks a row from packKey into k, and returns k. It reuses the memory of k.Value.
 func (k *Key) read(key, row string) *Key {
 	f, value := table.Fields(row), k.Value[:0]
 	*k = Key{
@@ -97,7 +107,8 @@ func (k *Key) read(key, row string) *Key {
 	return k
 }
 
-// tokens are those on record, each with the name of its lease.
+// tokens maps each token on record to the name of its lease. A token that can no longer write stays here until an entry
+// removes its holder or its lease.
 type tokens struct{ table.Rows }
 
 // tokenRowName encodes a token in big-endian order, so that the rows sort by token.
@@ -112,7 +123,8 @@ func (t *tokens) Ascend(from uint64, visit func(token uint64, lease string) bool
 	})
 }
 
-// deadlines are those of live holders, the earliest first; at one instant by name.
+// deadlines has a row for each holder, including expired holders that no entry has removed yet. The rows are empty: all
+// data is in their names.
 type deadlines struct{ table.Rows }
 
 // deadlineRowName returns the name of the holder's row in deadlines. It joins the deadline (8 bytes), the lease name
@@ -128,12 +140,14 @@ func (h *Holder) deadlineRowName() string {
 func (t *deadlines) Set(h *Holder)    { t.Rows.Set(h.deadlineRowName(), "") }
 func (t *deadlines) Delete(h *Holder) { t.Rows.Delete(h.deadlineRowName()) }
 
+// Min returns the earliest expiry as a due, which is an item of work for the Advance command: {deadline, kind, lease
+// name, token}. It returns false if there are no holders.
 func (t *deadlines) Min() (first due, ok bool) {
 	name := t.First()
 	if name == "" {
 		return first, false
 	}
-	end := len(name) - 8
+	end := len(name) - 8 // where the lease name ends and the token begins
 	at, token := binary.BigEndian.Uint64([]byte(name[:8])), binary.BigEndian.Uint64([]byte(name[end:]))
 	return due{at, dueHolder, strings.Clone(name[8:end]), token}, true
 }

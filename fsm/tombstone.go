@@ -1,36 +1,46 @@
 package fsm
 
-// The record of a deleted key, its tombstone, has two jobs: it keeps the watermark (P5) and the owner (P16).
-// The watermark is needed until the floor reaches it. But the owner may hold a newer token than
-// that: an admin deletes without a token, and a shared lease leaves its oldest one.
+// A tombstone is the record of a deleted key. It keeps the key's watermark (P5) and its owner (P16).
+//
+// A tombstone is normally removed once the floor reaches its watermark, because the floor then refuses the same tokens.
+// But the owner may have a token that is newer than the watermark, and must keep the key while that token can write.
+// This file makes the tombstone stay until the floor has reached that token too, by storing it in Key.ownerToken.
+//
+// The owner can have such a token in two cases. An admin's deletion by prefix leaves the watermark as it was. And a
+// write under a shared lease sets the watermark only to the lease's oldest live token.
 
-// keepOwner makes a tombstone last until every token that its owner has now is off the record.
-// Tokens that the owner gets later don't count, or a busy lease would keep its tombstones for ever.
-// The key must not be in the state yet.
+// keepOwner makes a tombstone stay until none of the tokens that its owner has now is on record. Tokens that the owner
+// gets later don't count, or a busy lease would keep its tombstones for ever.
+//
+// keepOwner changes k, so it must be called before k is stored. It does nothing if k has a value (Present). It also
+// does nothing until the cluster has recorded log format 4 (SinceUseFormat), which introduced ownerToken.
 func (s *State) keepOwner(k *Key) {
 	if !k.Present && s.format >= SinceUseFormat {
 		k.ownerToken = s.newerOwnerToken(k)
 	}
 }
 
-// newerOwnerToken is the newest token on record of the key's owner, if that is above the watermark; else 0.
+// newerOwnerToken returns the newest token of the lease that owns k, if that token is on record and above k's
+// watermark. Otherwise it returns 0.
 func (s *State) newerOwnerToken(k *Key) uint64 {
 	l, ok := s.leases.Get(k.Lease)
 	if !ok {
 		return 0
 	}
+	// Take the token of the newest holder. If there are no holders, take the last token granted for the lease.
 	token := l.LastToken
 	if l.HasHolders() {
 		token = l.Holders[len(l.Holders)-1].Token
 	}
-	if token <= k.Watermark || s.writer(token).holder == nil {
+	if token <= k.Watermark || s.writer(token).holder == nil { // writer finds no holder for a token that is not on record
 		return 0
 	}
 	return token
 }
 
-// LosesOwner says whether deleting the key by prefix could take it from an owner that can still write.
-// That is possible only until the cluster has recorded format 4.
+// LosesOwner reports whether deleting k by prefix could remove its tombstone too early, so that the key loses its owner
+// while the owner can still write. That is possible only until the cluster has recorded log format 4, which enables
+// keepOwner.
 func (s *State) LosesOwner(k *Key) bool {
 	return s.format < SinceUseFormat && s.newerOwnerToken(k) != 0
 }

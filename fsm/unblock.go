@@ -6,11 +6,14 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// MaxUnblock is how many names one Unblock may have.
+// A restore or recovery makes the index jump, and ends all leases. But their holders may still be working. So each of
+// those leases blocks its name: nobody can acquire it until the lease's TTL and grace would have ended. This file lists
+// such names, and applies the Unblock command, by which an admin ends the block early.
+
+// MaxUnblock is the greatest number of names in one Unblock command. It equals the limit on the work of one Advance.
 const MaxUnblock = maxAdvance
 
-// BlockedMS is how much longer a lease from before a restore or recovery keeps everybody from
-// the name; 0: none does.
+// BlockedMS returns how much longer a name is blocked, or 0 if it is not blocked.
 func (s *State) BlockedMS(name string) uint64 {
 	l, ok := s.leases.Get(name)
 	if !ok {
@@ -20,6 +23,7 @@ func (s *State) BlockedMS(name string) uint64 {
 }
 
 func (s *State) blockedMS(l *Lease) uint64 {
+	// Only a lease that was last granted before the newest jump blocks its name.
 	if !s.before(l.LastToken) {
 		return 0
 	}
@@ -27,14 +31,14 @@ func (s *State) blockedMS(l *Lease) uint64 {
 	return remainingMS(s.graceUntil(l), s.clockMS)
 }
 
-// A Block is a name that a lease from before a restore or recovery keeps from everybody.
+// A Block describes a name that nobody can acquire yet, because of a lease from before a restore or recovery.
 type Block struct {
 	Name   string
-	Holder string // who was granted it last
-	LeftMS uint64
+	Holder string // the label of the holder that was granted the lease last
+	LeftMS uint64 // how much longer the name is blocked
 }
 
-// BlockOf returns what blocks a name; none if nothing does.
+// BlockOf returns a slice with the name's Block, or nil if the name is not blocked.
 func (s *State) BlockOf(name string) []Block {
 	if l, ok := s.leases.Get(name); ok {
 		return s.blocks([]*Lease{l})
@@ -42,19 +46,21 @@ func (s *State) BlockOf(name string) []Block {
 	return nil
 }
 
-// Blocks returns those among the next limit leases after "after", in name order.
-// The search goes on after next; "": it is complete.
+// Blocks examines up to limit leases whose names sort after "after", and returns the blocked ones in name order. To
+// continue the search, pass next as "after". next is "" when no leases are left.
 func (s *State) Blocks(after string, limit int) (found []Block, next string) {
-	page, more := scan(s.leases, "", after, limit, func(*Lease) bool { return true })
+	page, more := scan(s.leases, "", after, limit, func(*Lease) bool { return true }) // any prefix (""), and no filter
 	if more {
 		next = page[len(page)-1].Name
 	}
 	return s.blocks(page), next
 }
 
+// blocks returns a Block for each of the leases that blocks its name.
 func (s *State) blocks(leases []*Lease) (found []Block) {
 	for _, l := range leases {
 		if ms := s.blockedMS(l); ms > 0 {
+			// Name the newest holder, or the former holder if none is left.
 			h := l.former
 			if l.HasHolders() {
 				h = l.Holders[len(l.Holders)-1]
@@ -65,8 +71,11 @@ func (s *State) blocks(leases []*Lease) (found []Block) {
 	return found
 }
 
-// unblock frees the names of one entry. With a request, it adds them to the remembered outcome
-// of that request's earlier entries. A finished request frees nothing more (P11).
+// unblock unblocks the names of one command.
+//
+// One request may need several commands, of which all but the last have More set. If the request has an idempotency
+// key, its remembered outcome adds up the names of all its commands. Once the last has been applied, a retry gets that
+// outcome and unblocks nothing more (P11).
 func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
 	if len(c.Names) > MaxUnblock {
 		return invalid("names")
@@ -82,23 +91,23 @@ func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
 	// earlier is nil for the request's first command. Otherwise it is the outcome so far, or a refusal if the
 	// idempotency key is reused or has expired.
 	earlier, _ := s.checkRetry(c.Principal, c.Request)
-	if earlier != nil && !earlier.Unblocking.GetMore() {
+	if earlier != nil && !earlier.Unblocking.GetMore() { // a finished request, or such a refusal
 		return earlier
 	}
-	total := &fsmpb.Unblocking{RestoreFloor: c.RestoreFloor}
+	total := &fsmpb.Unblocking{RestoreFloor: c.RestoreFloor} // what all commands of the request have done so far
 	if earlier != nil {
 		total = proto.CloneOf(earlier.Unblocking)
 	}
 	total.More = c.More
 	for _, b := range s.unblockNames(c.Names, total.RestoreFloor) {
 		total.Count++
-		if len(total.Names) < MaxUnblock {
+		if len(total.Names) < MaxUnblock { // all names are counted, but only the first ones are listed
 			total.Names = append(total.Names, &fsmpb.FreedName{Name: b.Name, Holder: b.Holder, BlockedMs: b.LeftMS})
 		}
 	}
 	o := &fsmpb.Outcome{Unblocking: total}
 	if earlier == nil {
-		s.remember(c.Principal, c.Request, o, false)
+		s.remember(c.Principal, c.Request, o, false) // false: the request neither holds a lease nor waits for one
 	} else {
 		s.updateOutcome(c.Principal, c.Request, o, s.clockMS+KeepRequestMS) // the last argument is when to forget it
 	}

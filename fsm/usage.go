@@ -8,10 +8,10 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// What this file computes is for admission control and for operators. No entry depends on it.
+// This file computes figures for admission control and for operators. The outcome of an entry never depends on them.
 
-// owners counts values by a 16-bit hash of their lease's name, which keeps it below 1 MiB however many
-// leases there are. Open keys are counted at 0.
+// owners counts how many keys with a value each lease owns. It identifies a lease by a 16-bit hash of its name, which
+// keeps the map below 1 MiB however many leases there are. Open keys are counted under 0.
 type owners map[uint16]int32
 
 func ownerHash(lease string) uint16 {
@@ -22,12 +22,12 @@ func ownerHash(lease string) uint16 {
 	for i := range len(lease) {
 		h = (h ^ uint32(lease[i])) * 16777619
 	}
-	return max(1, uint16(h^h>>16))
+	return max(1, uint16(h^h>>16)) // folds the hash to 16 bits, and avoids 0, which stands for open keys
 }
 
-// replace counts a key in place of its old record. Either may be nil.
+// replace updates the counts when k replaces the record old. Either may be nil.
 func (o owners) replace(old, k *Key) {
-	had, has := old != nil && old.Present, k != nil && k.Present
+	had, has := old != nil && old.Present, k != nil && k.Present // whether old and k have a value
 	if had && has && old.Lease == k.Lease {
 		return
 	}
@@ -43,13 +43,13 @@ func (o owners) replace(old, k *Key) {
 	}
 }
 
-// MayDeleteValues says whether a holder of the lease could delete any value: one of the lease's, or an
-// open one. It can give a false positive, but no false negative.
+// MayDeleteValues reports whether there is any value that a holder of the lease could delete: one that the lease owns,
+// or an open one. Hashes can collide, so it may return true although there is no such value, but never the reverse.
 func (s *State) MayDeleteValues(lease string) bool {
 	return s.owners[ownerHash(lease)] > 0 || s.owners[0] > 0
 }
 
-// LongestQueue is the lease with the most waiters.
+// LongestQueue returns the lease with the most waiters, and their number.
 func (s *State) LongestQueue() (lease string, waiters int) {
 	s.queues.Scan(func(name string, q queue) bool {
 		if q.length > waiters {
@@ -60,7 +60,8 @@ func (s *State) LongestQueue() (lease string, waiters int) {
 	return lease, waiters
 }
 
-// TopPrincipal is the principal with the highest count; of several, the first by name.
+// TopPrincipal applies count to each principal's Use, and returns the principal with the highest result, and that
+// result. In a tie, it returns the first principal by name.
 func (s *State) TopPrincipal(count func(Use) int) (principal string, most int) {
 	s.principals.Scan(func(name string, _ struct{}) bool {
 		if n := count(s.uses[name]); n > most {
@@ -71,7 +72,7 @@ func (s *State) TopPrincipal(count func(Use) int) (principal string, most int) {
 	return principal, most
 }
 
-// StagedBytes is Counts.DataBytes for the keys of an unfinished restore.
+// StagedBytes returns the size of the staged keys of an unfinished restore, measured like Counts.DataBytes.
 func (s *State) StagedBytes() uint64 {
 	if s.staging == nil {
 		return 0
@@ -80,18 +81,23 @@ func (s *State) StagedBytes() uint64 {
 }
 
 // KeyMemoryBytes estimates the memory that a key from ReadBackup takes once it is restored.
+//
+// The state packs each key into a string, called its row, and stores several rows in one block of a B-tree. The
+// constants 32, 112 and 176 are estimates of fixed overheads in bytes: for a row's numbers and lengths, for a
+// tombstone's item in an index, and for a key that is kept as a Go struct.
 func KeyMemoryBytes(k *fsmpb.KeyRecord) uint64 {
 	row := len(k.Key) + len(k.Lease) + len(k.ContentType) + 32
-	outside := 0 // of the row
+	outside := 0 // the memory that the key takes in addition to its row
 	switch {
-	case !k.Present:
-		outside = len(k.Key) + 112 // its tombstone
+	case !k.Present: // a tombstone
+		outside = len(k.Key) + 112 // its item in the index of tombstones
 	case len(k.Value) > maxPackedValue:
-		outside = len(k.Key) + cap(k.Value) + 176 // the capacity includes the allocator's rounding
+		// The value is too long for a row, so the key is kept as a Go struct. cap includes the allocator's rounding.
+		outside = len(k.Key) + cap(k.Value) + 176
 	default:
 		row += len(k.Value)
 	}
-	return uint64(row + row/4 + outside) // a quarter for the blocks and their tree
+	return uint64(row + row/4 + outside) // the blocks that hold the rows, and their tree, add a quarter
 }
 
 // PeekBackup reads only the header of a backup. No checksum is verified.

@@ -9,24 +9,32 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Understands is the newest command version that this code can apply. Members
-// announce it (fsmpb.Node), and a leader proposes nothing that one of them would
-// have to stop at. How a version is added: docs/internals/log-format.md.
+// This file says which log format introduced each command and field. During an upgrade, members run different versions,
+// and a node stops at an entry that it does not understand. So the leader uses only what all members support.
+
+// Understands is the newest log format that this code supports. Each member announces its value in fsmpb.Node, and the
+// leader proposes no command that needs a newer format than some member supports. docs/internals/log-format.md explains
+// how to add a format.
 const Understands = 4
 
-// The versions that brought what a leader can do without, for as long as a member is older.
+// The log formats that introduced optional features. While any member supports only an older format, the leader works
+// without the feature.
 const (
-	SinceLanes          = 2 // Command.OpenLanes
-	SinceSharedReleases = 2 // fsmpb.Releases
+	SinceLanes          = 2 // lanes, which Command.OpenLanes enables
+	SinceSharedReleases = 2 // several releases in one entry (fsmpb.Releases)
 	SinceLargeStates    = 3 // Terraform states that are stored compressed, or in several keys
-	SinceForcedRelease  = 3 // fsmpb.Release.Forced
-	SinceUseFormat      = 4 // fsmpb.UseFormat, and the requests of fsmpb.Unblock and fsmpb.BackupSaved
+	SinceForcedRelease  = 3 // marking a release as forced (fsmpb.Release.Forced)
+	// Format 4 added the command that records the cluster's log format (fsmpb.UseFormat). It also added idempotency
+	// keys for the commands Unblock and BackupSaved, and KeyRecord.owner_token.
+	SinceUseFormat = 4
 )
 
-// sinceUnblock brought fsmpb.Unblock, which is refused for as long as a member is older.
+// sinceUnblock is the log format that introduced fsmpb.Unblock. While any member supports only an older format, the
+// leader refuses that command.
 const sinceUnblock = 3
 
-// These, too, are refused for as long as a member is older.
+// The log formats that introduced the commands DeletePrefix and BackupSaved. While any member supports only an older
+// format, the leader refuses these commands too.
 const (
 	sinceDeletePrefix = 3
 	sinceBackupSaved  = 3
@@ -36,8 +44,7 @@ const (
 // A node that gets this error must stop, because it would diverge if it skipped the unknown part (P14).
 var ErrUnsupported = errors.New("unknown to this version of fencepost")
 
-// since tells in which version a command, field or enum value came, by its full
-// name in the schema.
+// since returns the log format that introduced a command, field or enum value, given its full name in fsm.proto.
 func since(name protoreflect.FullName) uint32 {
 	switch strings.TrimPrefix(string(name), "fencepost.fsm.v1.") {
 	case "Command.open_lanes", "RequestRecord.sequence", "RequestRecord.keep_until_ms":
@@ -59,10 +66,10 @@ func since(name protoreflect.FullName) uint32 {
 		"FreedName.name", "FreedName.holder", "FreedName.blocked_ms":
 		return SinceUseFormat
 	}
-	return 1
+	return 1 // everything else has existed since the first format
 }
 
-// Needs is the lowest version that a node must understand to apply the command.
+// Needs returns the oldest log format that a node must support to apply the command.
 func Needs(c *fsmpb.Command) uint32 {
 	// A UseFormat command needs the format that it records. For any other command, the getters return 0.
 	format := max(1, c.GetUseFormat().GetFormat())

@@ -6,10 +6,20 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// write is the fence: the checks of the tokens and the changes of the keys are one
-// entry (P4, P16). The order of the checks is part of the contract.
+// This file applies guarded writes. A write has one or more tokens and one or more operations, each on a different key.
+// An operation refers to tokens by their position in the write: By is the token that acts on the key, and To is a token
+// of the lease that a move gives the key to.
+//
+// The functions pass two slices around. ws[i] is the writer (holder and lease) of c.Tokens[i]. keys[i] is the current
+// record of the key of c.Ops[i], or nil if that key has no record.
+//
+// An operation is a put, delete, fence, move or check. A check only compares a key's version, and a fence only raises
+// its watermark. A move changes the key's owner, or makes the key open, which means that it has no owner.
+
+// write checks a guarded write, and then applies all of its operations or none. Both happen in one entry, so no new
+// holder can come between the checks and the changes (P4, P16).
 func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
-	if field := badWrite(c); field != "" {
+	if field := badWrite(c); field != "" { // the name of the first invalid field
 		return invalid(field)
 	}
 	// checkRetry returns nil for a new request. Otherwise it returns the remembered outcome, or a refusal.
@@ -20,14 +30,14 @@ func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
 	for i, t := range c.Tokens {
 		ws[i] = s.writer(t.Token)
 	}
-	keys := make([]*Key, len(c.Ops)) // which are all different; nil: there is none
+	keys := make([]*Key, len(c.Ops))
 	for i, op := range c.Ops {
 		keys[i], _ = s.keys.Get(op.Key)
 	}
 	o := s.refusal(c, ws, keys)
 	if o == nil {
 		o = s.accept(c, ws, keys)
-	} else if s.countRefusal(o) {
+	} else if s.countRefusal(o) { // only a refusal that a token has caused gets an event
 		key := c.Ops[o.OpIndex].Key
 		e := Event{
 			Kind: EventRefused, Name: key, Principal: c.Principal, Token: o.Token,
@@ -38,11 +48,16 @@ func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
 		}
 		s.emit(e)
 	}
+	// Keep the outcome for retries. false: the request neither holds a lease nor waits for one.
 	s.remember(c.Principal, c.Request, o, false)
 	return o
 }
 
-// writes decides each write of a shared entry as if the entry were its own.
+// writes applies several writes that share an entry. Each is accepted or refused separately.
+//
+// Writes without an idempotency key of their own get one that is derived from the entry's, c.Key. If possible, they are
+// all remembered in one shared record, which rememberWrites stores once their outcomes are known. Otherwise each is
+// given its derived key in advance, and is remembered separately (entrykeys.go).
 func (s *State) writes(c *fsmpb.Writes) *fsmpb.Outcome {
 	all := &fsmpb.Outcome{Writes: make([]*fsmpb.Outcome, len(c.Writes))}
 	if s.canShareRecord(c) {
@@ -52,7 +67,7 @@ func (s *State) writes(c *fsmpb.Writes) *fsmpb.Outcome {
 	}
 	for i, w := range c.Writes {
 		o := s.write(w)
-		if o.Index == 0 { // as in Apply
+		if o.Index == 0 { // the outcome of a retry keeps its original index
 			o.Index = s.index
 		}
 		all.Writes[i] = o
@@ -60,17 +75,21 @@ func (s *State) writes(c *fsmpb.Writes) *fsmpb.Outcome {
 	return all
 }
 
-// refusal is why the write may not happen; nil if it may.
+// refusal returns the outcome of the first check that the write fails, or nil if it passes all. The order of the checks
+// is part of the contract: see "Guarded writes" in docs/internals/architecture.md.
 func (s *State) refusal(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome {
+	// held says that the leases must be live. Guard mode held demands that, and so does any move.
 	held := c.Guard == fsmpb.Guard_GUARD_HELD
 	for _, op := range c.Ops {
 		held = held || op.Kind == fsmpb.WriteOp_KIND_MOVE
 	}
+	// 1. Each token must be valid in itself.
 	for i := range c.Tokens {
 		if o := s.badToken(c, i, ws[i], held); o != nil {
 			return o
 		}
 	}
+	// 2. Each key must be new, open, or owned by the acting lease. A check and a forced move are exempt.
 	for i, op := range c.Ops {
 		if changes(op) && !op.Force && !mayChange(keys[i], ws[op.By].lease) {
 			o := s.refuse(c, i, op.By, fsmpb.Code_CODE_WRONG_LEASE, fsmpb.Reason_REASON_WRONG_LEASE)
@@ -78,20 +97,26 @@ func (s *State) refusal(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome
 			return o
 		}
 	}
+	// 3. No token may be below its key's watermark.
 	for i, op := range c.Ops {
 		k := keys[i]
 		for _, token := range tokenPositions(op) { // token is a position in c.Tokens, and not the token itself
+			// open says whether the key counts as open for this token. It does if it has no owner, except for the token
+			// that receives the key in a move (To): that token is treated as if its lease owned the key already. mark
+			// returns the number to compare, which is usually the token.
 			open := k != nil && k.Lease == "" && (op.To == nil || token != *op.To)
 			if k != nil && ws[token].mark(open) < k.Watermark {
 				return s.refuse(c, i, token, fsmpb.Code_CODE_STALE_TOKEN, fsmpb.Reason_REASON_BELOW_WATERMARK)
 			}
 		}
 	}
+	// 4. If held is set, each token must be live.
 	for i, t := range c.Tokens {
 		if h := ws[i].lease.holder(t.Token); held && (h == nil || h.ExpiresInMS(s.clockMS) == 0) {
 			return s.refuseToken(c, i, fsmpb.Code_CODE_STALE_TOKEN, fsmpb.Reason_REASON_NOT_HELD)
 		}
 	}
+	// 5. Each key to move must have a record, and each expected version must match.
 	for i, op := range c.Ops {
 		k := keys[i]
 		if k == nil && op.Kind == fsmpb.WriteOp_KIND_MOVE {
@@ -108,31 +133,33 @@ func (s *State) refusal(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome
 	return nil
 }
 
-// badToken is what is wrong with a token of the write, whatever it acts on.
+// badToken makes the checks of the write's i-th token that don't depend on any key. It returns the refusal, or nil if
+// the token passes.
 func (s *State) badToken(c *fsmpb.Write, i int, w writer, held bool) *fsmpb.Outcome {
 	t := c.Tokens[i]
 	switch {
-	case t.Token >= s.index:
+	case t.Token >= s.index: // a token is the index of an earlier entry
 		return s.refuseToken(c, i, fsmpb.Code_CODE_TOKEN_NOT_ISSUED, fsmpb.Reason_REASON_NONE)
 	case w.holder == nil:
 		return s.notOnRecord(c, i)
 	case w.holder.Principal != c.Principal:
 		return &fsmpb.Outcome{Code: fsmpb.Code_CODE_FORBIDDEN}
-	case t.Lease != "" && w.lease.Name != t.Lease:
+	case t.Lease != "" && w.lease.Name != t.Lease: // the write states that the token is of another lease
 		o := s.refuseToken(c, i, fsmpb.Code_CODE_WRONG_LEASE, fsmpb.Reason_REASON_WRONG_LEASE)
-		o.Name, o.Key, o.Watermark = w.lease.Name, "", 0 // it is not about a key
+		o.Name, o.Key, o.Watermark = w.lease.Name, "", 0 // this refusal is not about a key
 		return o
-	case w.lease.Slots > 1 && !held:
+	case w.lease.Slots > 1 && !held: // a shared lease needs guard mode held
 		return invalid("guard")
 	}
 	return nil
 }
 
-// notOnRecord refuses the write for a token that is not on record, and tells what is
-// known of its end. Which lease it was of is forgotten by then, so it tells of the one
-// that the request names, or else the one that the key belongs to.
+// notOnRecord returns the refusal for the write's i-th token, which is not on record, with what is known about how it
+// ended. The state may no longer know the token's lease. So the refusal describes the lease that the request names, or
+// else the lease that owns the key.
 func (s *State) notOnRecord(c *fsmpb.Write, i int) *fsmpb.Outcome {
 	t, why := c.Tokens[i], fsmpb.Reason_REASON_NOT_ON_RECORD
+	// If the write states the token's lease, and that lease has been granted a newer token, give that as the reason.
 	if named, ok := s.leases.Get(t.Lease); ok && named.LastToken > t.Token {
 		why = fsmpb.Reason_REASON_NEWER_ISSUED
 	}
@@ -172,8 +199,8 @@ func TokenAt(c *fsmpb.Write, position uint32) uint64 {
 	return c.Tokens[position].Token
 }
 
-// changes says whether the operation does more than look at a version. One that only
-// looks needs no right to the key.
+// changes reports whether an operation can change its key. The only one that can't is a check, which compares a version
+// and therefore needs no right to the key.
 func changes(op *fsmpb.WriteOp) bool { return op.Kind != fsmpb.WriteOp_KIND_CHECK }
 
 // tokenPositions returns the positions in Write.Tokens of the tokens that an operation uses.
@@ -187,10 +214,10 @@ func tokenPositions(op *fsmpb.WriteOp) []uint32 {
 	return []uint32{op.By}
 }
 
-// mayChange is the scope of a lease (P16): its own keys, open ones, and new ones.
+// mayChange reports whether lease l may change key k: the key must be new (nil), open, or owned by l (P16).
 func mayChange(k *Key, l *Lease) bool { return k == nil || k.Lease == "" || k.Lease == l.Name }
 
-// owner is the lease that the key belongs to; "": none, or there is no such key.
+// owner returns the name of the lease that owns a key, or "" if the key is open or has no record.
 func (s *State) owner(key string) string {
 	if k, ok := s.keys.Get(key); ok {
 		return k.Lease
@@ -198,18 +225,20 @@ func (s *State) owner(key string) string {
 	return ""
 }
 
-// writer is who writes: the holder that a token names, if the token may write,
-// and its lease.
+// A writer is the holder and the lease that a token belongs to. holder is nil if the token is not on record.
 type writer struct {
 	lease  *Lease
 	holder *Holder
-	oldest uint64 // live token of the lease; 0: none is live
+	oldest uint64 // the lease's oldest live token; 0 if none is live
 }
 
-// mark is the number that a write to a key is compared by, and leaves as its watermark:
-// the writer's token. Holders who share a lease would lock each other out of its keys
-// by that, so there it is their oldest live token. That says nothing to other leases,
-// which write open keys as well.
+// mark returns the number that a write compares with the key's watermark, and then stores as the new watermark. open
+// says whether the key is open.
+//
+// The number is usually the writer's token. But under a shared lease, a write by a newer holder would then lock the
+// older holders out. So on the keys that a shared lease owns, all its holders use the lease's oldest live token. On an
+// open key they use their own tokens, because other leases write that key too, and the oldest token means nothing to
+// those.
 func (w writer) mark(open bool) uint64 {
 	if w.lease.Slots > 1 && w.oldest != 0 && !open {
 		return w.oldest
@@ -217,8 +246,9 @@ func (w writer) mark(open bool) uint64 {
 	return w.holder.Token
 }
 
+// writer looks up the holder and the lease of a token.
 func (s *State) writer(token uint64) (w writer) {
-	name, ok := s.tokens.Get(token)
+	name, ok := s.tokens.Get(token) // the name of the token's lease
 	if !ok || token <= s.floor {
 		return w
 	}
@@ -234,16 +264,16 @@ func (s *State) watermark(key string) uint64 {
 	return 0
 }
 
-// accept makes the changes; every check has passed. What a write leaves as watermark was
-// compared with the one that is there, so no watermark falls (P5).
+// accept applies the operations of a write that has passed every check. Those checks have compared the writers' marks
+// with the old watermarks, so no watermark falls (P5).
 func (s *State) accept(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome {
 	o := &fsmpb.Outcome{Version: s.index, Ops: make([]*fsmpb.OpOutcome, len(c.Ops))}
 	for i, op := range c.Ops {
-		k, done := keys[i], &fsmpb.OpOutcome{Kind: op.Kind, Key: op.Key}
+		k, done := keys[i], &fsmpb.OpOutcome{Kind: op.Kind, Key: op.Key} // done is the result of this operation
 		o.Ops[i] = done
 		if next := s.keyAfter(op, ws, k); next != nil {
 			done.Deleted = op.Kind == fsmpb.WriteOp_KIND_DELETE && k.Present
-			s.keepOwner(next)
+			s.keepOwner(next) // makes a tombstone stay while any token that its owner has now can write
 			s.replaceKey(op.Key, k, next)
 			s.keyEvent(op.Kind, ws[op.By], next, k)
 			k = next
@@ -260,34 +290,39 @@ func (s *State) accept(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome 
 func (s *State) keyAfter(op *fsmpb.WriteOp, ws []writer, old *Key) *Key {
 	w := ws[op.By]
 	switch {
+	// A check changes nothing. Neither does any operation but a put on a key that has no record.
 	case !changes(op) || old == nil && op.Kind != fsmpb.WriteOp_KIND_PUT:
 		return nil
-	case old == nil:
+	case old == nil: // a put creates the key, which the acting lease owns unless the put asks for an open key
 		old = &Key{Key: op.Key, Lease: w.lease.Name}
 		if op.Open {
 			old.Lease = ""
 		}
 	}
+	// next starts as a tombstone with the old owner and the new watermark. That is the result of a delete, and the
+	// other operations add to it.
 	next := &Key{Key: op.Key, Lease: old.Lease, Watermark: w.mark(old.Lease == "")}
 	switch op.Kind {
 	case fsmpb.WriteOp_KIND_PUT:
 		next.Present, next.Value, next.ContentType = true, op.Value, op.ContentType
 		next.Version, next.Token = s.index, w.holder.Token
-	case fsmpb.WriteOp_KIND_FENCE, fsmpb.WriteOp_KIND_MOVE:
+	case fsmpb.WriteOp_KIND_FENCE, fsmpb.WriteOp_KIND_MOVE: // these keep all of the old record but its watermark
 		watermark := next.Watermark
 		*next = *old
 		next.Watermark = watermark
 	}
 	switch {
-	case op.Kind != fsmpb.WriteOp_KIND_MOVE:
+	case op.Kind != fsmpb.WriteOp_KIND_MOVE: // only a move changes the owner
 	case op.To != nil:
-		next.Lease, next.Watermark = ws[*op.To].lease.Name, ws[*op.To].mark(false)
-	default: // whoever wrote it so far, its token is not above this
+		next.Lease, next.Watermark = ws[*op.To].lease.Name, ws[*op.To].mark(false) // false: the key is not open
+	default: // the move opens the key
+		// The watermark becomes the newest token of the acting lease, so no holder of that lease has had a greater one.
 		next.Lease, next.Watermark = "", w.lease.LastToken
 	}
 	return next
 }
 
+// keyEvent emits the event for an operation that has replaced the record old, which may be nil, with next.
 func (s *State) keyEvent(kind fsmpb.WriteOp_Kind, w writer, next, old *Key) {
 	e := Event{
 		Name: next.Key, Holder: w.holder.Holder, Token: w.holder.Token,
@@ -309,7 +344,8 @@ func (s *State) keyEvent(kind fsmpb.WriteOp_Kind, w writer, next, old *Key) {
 	s.emit(e)
 }
 
-// countRefusal says whether the fence refused the write, and counts it then.
+// countRefusal adds a refusal to the totals if a token was the cause, and reports whether it did. Other refusals, such
+// as a version mismatch, are not counted.
 func (s *State) countRefusal(o *fsmpb.Outcome) bool {
 	switch {
 	case o.Code == fsmpb.Code_CODE_TOKEN_NOT_ISSUED:

@@ -7,36 +7,42 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// blockBytes is how long a block can become before it is cut in two.
+// blockBytes is the length above which a block is split in two.
 const blockBytes = 512
 
-// Rows are texts in the order of their names. A cluster can have millions of them, and the
-// garbage collector visits every piece of memory, again and again. So neighbours share one:
-// a block has several rows, one behind the other.
+// Rows is a sorted map from names to rows, both of which are strings. A cluster can have millions of rows, and the
+// garbage collector visits every allocation in each cycle. So neighbouring rows share one allocation, called a block: a
+// string in which names and rows alternate, each prefixed with its length.
+//
+// Two types at the end of this file do that encoding. Packed appends strings to a buffer, and Fields reads them back:
+// each call of Fields.Text consumes the next string, so two calls consume a name and its row.
 type Rows struct {
-	blocks *btree.Map[string, string] // by the name of their first row
-	count  int
-	buf    Packed // a reused buffer for building a block
+	blocks *btree.Map[string, string] // each block, under the name of its first row
+	count  int                        // the number of rows
+	buf    Packed                     // a reused buffer for building a block
 }
 
-func NewRows() Rows { return Rows{blocks: btree.NewMap[string, string](0)} }
+func NewRows() Rows { return Rows{blocks: btree.NewMap[string, string](0)} } // 0 selects the B-tree's default degree
 
-// block finds the block that a row of that name is in, or would be.
+// block returns the block that has the row of that name, or into which that row belongs, and the name of the block's
+// first row. Both are "" if there are no rows.
 func (t *Rows) block(name string) (first, block string) {
+	// Find the last block whose first name is not greater than name.
 	t.blocks.Descend(name, func(f, b string) bool {
 		first, block = f, b
 		return false
 	})
-	if block == "" {
+	if block == "" { // name sorts before all rows, so it belongs into the first block
 		first, block, _ = t.blocks.Min()
 	}
 	return first, block
 }
 
-// seek finds a row in a block, or the place where it belongs.
+// seek searches a block for a name. If it finds the name, block[begin:end] holds the name and its row. Otherwise begin
+// and end are both the offset at which they would be inserted.
 func seek(block, name string) (begin, end int, row string, found bool) {
 	for f := Fields(block); f != ""; {
-		begin = len(block) - len(f)
+		begin = len(block) - len(f) // f is the unread rest of the block, so this is the offset of the next name
 		switch n, row := f.Text(), f.Text(); {
 		case n == name:
 			return begin, len(block) - len(f), row, true
@@ -50,10 +56,10 @@ func seek(block, name string) (begin, end int, row string, found bool) {
 func (t *Rows) Get(name string) (string, bool) {
 	_, block := t.block(name)
 	_, _, row, ok := seek(block, name)
-	return strings.Clone(row), ok // or whoever keeps a part of it would keep the block
+	return strings.Clone(row), ok // a substring would keep the whole block in memory
 }
 
-// Set puts a row, and returns what was there.
+// Set stores a row, and returns the row that it replaces, if any.
 func (t *Rows) Set(name, row string) (old string, existed bool) {
 	first, block := t.block(name)
 	begin, end, old, existed := seek(block, name)
@@ -63,12 +69,17 @@ func (t *Rows) Set(name, row string) (old string, existed bool) {
 	t.buf = append(t.buf, block[end:]...)
 	if !existed {
 		t.count++
-	} else if len(old) > 2*len(row)+32 { // a value was deleted
-		t.blocks.Delete(first) // the tree would keep its key, which is part of an old block
+	} else if len(old) > 2*len(row)+32 {
+		// The row has shrunk to less than half, as when a value is deleted. The name under which the tree files this
+		// block is a substring of an older version of the block, and would keep that large version in memory. So delete
+		// the block from the tree here, and let replace insert it under a new string.
+		t.blocks.Delete(first)
 	}
-	cut := 0
+	cut := 0 // the offset at which the block is split; 0 if it is not
 	if len(t.buf) > blockBytes && begin == len(block) {
-		cut = begin // names that come in their order fill the blocks
+		// The row is the last of its block, and starts a new block. So names that arrive in order leave full blocks
+		// behind, and not half-full ones.
+		cut = begin
 	} else if len(t.buf) > blockBytes {
 		cut = splitOffset(string(t.buf))
 	}
@@ -79,9 +90,10 @@ func (t *Rows) Set(name, row string) (old string, existed bool) {
 // splitOffset returns the offset at which to split a block between two rows: near its middle, or else before its last
 // row. It returns 0 if the block has only one row.
 func splitOffset(block string) (cut int) {
+	// Move cut forward row by row: at least once, and then while more than half of the block lies after it.
 	for f := Fields(block); cut == 0 || len(f) > len(block)/2; {
-		f.Text()
-		f.Text()
+		f.Text() // skip a name
+		f.Text() // and its row
 		if f == "" {
 			break
 		}
@@ -90,7 +102,7 @@ func splitOffset(block string) (cut int) {
 	return cut
 }
 
-// Delete removes a row, and returns what was there.
+// Delete removes a row, and returns it if it existed.
 func (t *Rows) Delete(name string) (old string, existed bool) {
 	first, block := t.block(name)
 	begin, end, old, existed := seek(block, name)
@@ -102,7 +114,7 @@ func (t *Rows) Delete(name string) (old string, existed bool) {
 	return old, existed
 }
 
-// replace puts blocks in the place of the one that begins with that name.
+// replace replaces the block that is filed under the name first with the given blocks. It skips empty ones.
 func (t *Rows) replace(first string, blocks ...Packed) {
 	overwritten := false // whether a new block is filed under first, and so has replaced the old block
 	for _, b := range blocks {
@@ -133,7 +145,7 @@ func (t *Rows) Ascend(from string, visit func(name, row string) bool) {
 	})
 }
 
-// First is the first name; "": there is none.
+// First returns the lowest name, or "" if there are no rows.
 func (t *Rows) First() string {
 	name, _, _ := t.blocks.Min()
 	return name
@@ -141,19 +153,20 @@ func (t *Rows) First() string {
 
 func (t *Rows) Len() int { return t.count }
 
-// Last is the last name; "": there is none.
+// Last returns the greatest name, or "" if there are no rows.
 func (t *Rows) Last() (name string) {
 	_, block, _ := t.blocks.Max()
-	for f := Fields(block); f != ""; f.Text() {
+	for f := Fields(block); f != ""; f.Text() { // the body reads a name, and the loop's f.Text() skips its row
 		name = f.Text()
 	}
 	return name
 }
 
-// Copy takes constant time: the tree is copied on write.
+// Copy returns a copy in constant time, because the tree is copied on write.
 func (t *Rows) Copy() Rows { return Rows{blocks: t.blocks.Copy(), count: t.count} }
 
-// Packed are the fields of a record, one behind the other. A table's rows are made of it.
+// Packed is a buffer to which the fields of a row or block are appended. Numbers and flags are written as uvarints, and
+// strings (Texts) as their length and their bytes.
 type Packed []byte
 
 func (p *Packed) Numbers(ns ...uint64) {
@@ -176,9 +189,11 @@ func (p *Packed) Flag(v bool) {
 	}
 }
 
-// Fields are what is left to be read of a row. The texts in it are parts of the row.
+// Fields reads what Packed has written. It is the unread part of a row or block, and each method consumes one field.
+// Text returns a substring, and not a copy.
 type Fields string
 
+// Number reads a uvarint: seven bits from each byte, lowest bits first, up to the first byte whose top bit is clear.
 func (f *Fields) Number() (n uint64) {
 	for i, rest := 0, *f; ; i++ {
 		b := rest[i]

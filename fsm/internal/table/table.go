@@ -1,5 +1,9 @@
-// Package table keeps millions of records in name order, in little memory: packed into rows, with a cache in front.
-// It is a part of the state machine, and as deterministic.
+// Package table keeps millions of records in name order, in little memory. It is part of the state machine, and must be
+// just as deterministic.
+//
+// A row is a record packed into a string (see Packed and Fields), and filed under the record's name. Rows stores rows,
+// several to a block. Table packs and unpacks records of one type, and caches those that have changed recently. Tree
+// and Map are plain B-trees, for data that is not packed.
 package table
 
 import "slices"
@@ -11,23 +15,23 @@ import "slices"
 // the record leaves the cache. Reads change nothing, so they can run concurrently.
 type Table[T any] struct {
 	rows     Rows
-	unpacked Map[string, *T]   // the few records that can't be packed; their rows are empty
-	pack     func(*Packed, *T) // adds nothing if it can't
-	read     func(name, row string) *T
-	buf      Packed // a reused buffer for packing a row
+	unpacked Map[string, *T]           // the few records that can't be packed; their rows are empty
+	pack     func(*Packed, *T)         // appends a record's fields, or nothing if the record can't be packed
+	read     func(name, row string) *T // unpacks a row
+	buf      Packed                    // a reused buffer for packing a row
 
-	cache  []cached[T]    // a ring: a new record replaces the oldest
-	slots  map[string]int // where each name is in the cache
-	oldest int            // slot
+	cache  []cached[T]    // a ring buffer: a new record replaces the oldest
+	slots  map[string]int // the slot (position in cache) of each cached name
+	oldest int            // the position in cache that is reused next
 }
 
 type cached[T any] struct {
 	name   string
-	record *T   // nil: the slot is free
-	dirty  bool // its row is out of date
+	record *T   // nil if this slot of the cache is free
+	dirty  bool // whether the record's row is out of date
 }
 
-// New makes a table that caches that many records, at least one.
+// New returns an empty table that caches up to cacheSize records. cacheSize must be at least 1.
 func New[T any](cacheSize int, pack func(*Packed, *T), read func(name, row string) *T) *Table[T] {
 	return &Table[T]{
 		rows: NewRows(), unpacked: NewMap[string, *T](), pack: pack, read: read,
@@ -35,7 +39,9 @@ func New[T any](cacheSize int, pack func(*Packed, *T), read func(name, row strin
 	}
 }
 
+// record returns the record that a row stands for, without looking at the cache.
 func (t *Table[T]) record(name, row string) *T {
+	// An empty row stands for a record that could not be packed.
 	if row == "" {
 		v, _ := t.unpacked.Get(name)
 		return v
@@ -43,7 +49,7 @@ func (t *Table[T]) record(name, row string) *T {
 	return t.read(name, row)
 }
 
-// Get is the record of that name, which the caller must not change.
+// Get returns the record of that name. The caller must not change it.
 func (t *Table[T]) Get(name string) (*T, bool) {
 	if i, ok := t.slots[name]; ok {
 		return t.cache[i].record, true
@@ -55,7 +61,7 @@ func (t *Table[T]) Get(name string) (*T, bool) {
 	return t.record(name, row), true
 }
 
-// Set puts a record, or removes it if that is nil.
+// Set stores a record, or removes it if v is nil.
 func (t *Table[T]) Set(name string, v *T) {
 	i, isCached := t.slots[name]
 	switch {
@@ -67,6 +73,8 @@ func (t *Table[T]) Set(name string, v *T) {
 		}
 	case isCached:
 		t.cache[i].record, t.cache[i].dirty = v, true
+	// The record is not cached. store writes its row, and returns true if the record could be packed. Only then is it
+	// also cached, in place of the oldest cached record.
 	case t.store(name, v):
 		t.evict(t.oldest)
 		t.cache[t.oldest], t.slots[name] = cached[T]{name: name, record: v}, t.oldest
@@ -74,8 +82,11 @@ func (t *Table[T]) Set(name string, v *T) {
 	}
 }
 
-// store writes the row of a record. It returns false if the record can't be packed and is kept whole.
-// Set does not add such a record to the cache: after its next change, two large versions would be in memory.
+// store writes the row of a record, and reports whether the record could be packed. If it could not, its row is empty,
+// and the record itself is kept in t.unpacked.
+//
+// Set does not add such a record to the cache. It is usually large, and after its next change it would be in memory
+// twice: the new version in the cache, and the old one in t.unpacked.
 func (t *Table[T]) store(name string, v *T) (isPacked bool) {
 	t.buf = t.buf[:0]
 	t.pack(&t.buf, v)
@@ -88,7 +99,7 @@ func (t *Table[T]) store(name string, v *T) (isPacked bool) {
 	return len(t.buf) > 0
 }
 
-// evict writes the record in a slot back, and frees the slot.
+// evict frees a slot of the cache, after writing its record's row if that is out of date.
 func (t *Table[T]) evict(slot int) {
 	if c := t.cache[slot]; c.dirty {
 		t.store(c.name, c.record)
@@ -118,11 +129,15 @@ func (t *Table[T]) Scan(visit func(string, *T) bool) { t.Ascend("", visit) }
 
 func (t *Table[T]) Len() int { return t.rows.Len() }
 
+// Last returns the greatest name, or "" if the table is empty.
 func (t *Table[T]) Last() string { return t.rows.Last() }
 
-// Copy returns a read-only copy. The trees are copied on write. Records whose rows are out of date come from
-// a clone of the cache: writing them back here would stop the node for milliseconds.
-// If read uses the same memory each time, a record of the copy is only valid until the next one is read.
+// Copy returns a read-only copy of the table. The rows and the unpacked records are shared copy-on-write. The rows of
+// dirty cached records are out of date, so the copy gets its own copy of the cache, and reads those records from there.
+// Writing their rows here instead would stop the node for milliseconds.
+//
+// The copy unpacks rows with read. If read reuses its memory, a record of the copy is valid only until the next one is
+// read.
 func (t *Table[T]) Copy(read func(name, row string) *T) *Table[T] {
 	slots := make(map[string]int, len(t.cache))
 	for i, c := range t.cache {

@@ -6,26 +6,28 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// Tree and Map are interfaces for the sake of build time. The compiler makes all methods of a generic
-// B-tree anew in each package that uses a type with such a field, which takes seconds for fsm.State.
+// Tree and Map wrap the B-trees of tidwall/btree. They are interfaces only to save build time. If fsm.State had fields
+// of the generic B-tree types, the compiler would instantiate all their methods again in each package that uses
+// fsm.State, which takes seconds.
 
-// A Tree is a set of items in order.
+// A Tree is a sorted set of items. Get and Delete find the item that sorts equal to their argument. Scan and Ascend
+// call visit in ascending order until it returns false.
 type Tree[T any] interface {
 	Get(like T) (T, bool)
-	GetAt(index int) (T, bool)
+	GetAt(index int) (T, bool) // returns the item at this position in the order, counting from 0
 	Set(item T) (replaced T, ok bool)
 	Delete(like T) (T, bool)
 	Min() (T, bool)
 	Len() int
 	Items() []T
-	Scan(see func(T) bool)
-	Ascend(from T, see func(T) bool)
-	Copy() Tree[T] // which shares its nodes until one of the two is changed
+	Scan(visit func(T) bool)
+	Ascend(from T, visit func(T) bool)
+	Copy() Tree[T] // the copy shares the tree's nodes until either of the two is changed
 }
 
-// NewTree makes a Tree that is not safe for concurrent changes.
-func NewTree[T any](before func(a, b T) bool) Tree[T] {
-	return tree[T]{btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})}
+// NewTree returns an empty Tree that is sorted by less. It is not safe for concurrent changes.
+func NewTree[T any](less func(a, b T) bool) Tree[T] {
+	return tree[T]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
 type tree[T any] struct{ *btree.BTreeG[T] }
@@ -41,12 +43,12 @@ type Map[K cmp.Ordered, V any] interface {
 	Len() int
 	Keys() []K
 	Values() []V
-	Scan(see func(K, V) bool)
-	Ascend(from K, see func(K, V) bool)
-	Copy() Map[K, V] // which shares its nodes until one of the two is changed
+	Scan(visit func(K, V) bool)
+	Ascend(from K, visit func(K, V) bool)
+	Copy() Map[K, V] // the copy shares the map's nodes until either of the two is changed
 }
 
-// NewMap makes a Map that is not safe for concurrent changes.
+// NewMap returns an empty Map. It is not safe for concurrent changes. The 0 selects the B-tree's default degree.
 func NewMap[K cmp.Ordered, V any]() Map[K, V] { return treeMap[K, V]{btree.NewMap[K, V](0)} }
 
 type treeMap[K cmp.Ordered, V any] struct{ *btree.Map[K, V] }
