@@ -9,27 +9,32 @@ import (
 	"fencepost/internal/peers"
 )
 
-// A LeaderCheck is what a follower has found at the recorded addresses of the leader of a term.
+// This file has three ways in which a node's addresses can be wrong: followers can't reach the leader at its
+// addresses, the leader refuses to record a node's addresses, or a new node can't reach its peers or itself.
+
+// A LeaderCheck is the result of a follower's attempt to reach the leader of a term at the leader's recorded
+// addresses. Followers report it in their PeerStatus, from which the leader learns whether it can be reached.
 type LeaderCheck struct {
 	Term      uint64 `json:"term"`
 	HTTPAddr  string `json:"http_addr"`
-	HTTPError string `json:"http_error,omitempty"` // "": the leader answers there
-	RaftError string `json:"raft_error,omitempty"`
-	TimedOut  bool   `json:"timed_out,omitempty"` // HTTPError is a timeout
+	HTTPError string `json:"http_error,omitempty"` // "" if the leader answers at HTTPAddr
+	RaftError string `json:"raft_error,omitempty"` // "" if the leader answers at its Raft address
+	TimedOut  bool   `json:"timed_out,omitempty"`  // HTTPError is a timeout
 }
 
-// addressFault says why the others can't use this node's addresses.
+// An addressFault is an unbroken series of refusals by the leader to record this node's addresses.
 type addressFault struct {
-	why         string
-	since, last time.Time // when it was first and last seen
+	why         string    // the latest reason
+	since, last time.Time // the times of the first and the latest refusal
 }
 
-// addresses is what a node knows about its own addresses.
+// addresses tracks whether the leader refuses to record this node's addresses. The leader refuses if the node does
+// not answer at them (moves.go). Such a node fails Node.Ready, and should not lead.
 type addresses struct {
-	unrecorded atomic.Pointer[addressFault] // why this node's record is refused; nil: it isn't
+	unrecorded atomic.Pointer[addressFault] // nil unless the addresses are being refused; register clears it
 }
 
-// noteRefusal notes why this node's addresses were not recorded.
+// noteRefusal records that the leader has just refused this node's addresses, and why.
 func (a *addresses) noteRefusal(why string) {
 	fault := &addressFault{why, time.Now(), time.Now()}
 	if before := a.unrecorded.Load(); before != nil {
@@ -38,7 +43,8 @@ func (a *addresses) noteRefusal(why string) {
 	a.unrecorded.Store(fault)
 }
 
-// refusal is why this node's addresses keep being refused; "": they aren't.
+// refusal returns why this node's addresses are refused, once the refusals have gone on for two seconds
+// (peers.UnreachableAfter). Otherwise it returns "".
 func (a *addresses) refusal() string {
 	if fault := a.unrecorded.Load(); fault != nil && fault.last.Sub(fault.since) >= peers.UnreachableAfter {
 		return fault.why
@@ -46,8 +52,11 @@ func (a *addresses) refusal() string {
 	return ""
 }
 
-// whyPeersAreMissing says why no cluster forms. A node knows itself by the id in its answer, because --peers
-// may spell its address in another way. Without that answer, one of the missing peers may be the node itself.
+// whyPeersAreMissing explains that no cluster can form, because the peers in missing have not answered.
+//
+// A node asks every address in --peers, including its own. It recognizes its own answer by ownID, because --peers may
+// spell its address differently. If its own answer is missing too, the node may be unable to reach itself, so the
+// text adds advice for that.
 func whyPeersAreMissing(ownID string, answers []PeerStatus, missing []string) string {
 	why := "no answer from " + strings.Join(missing, ", ") + ". A new cluster forms only when all --peers answer"
 	if slices.ContainsFunc(answers, func(s PeerStatus) bool { return s.ID == ownID }) {

@@ -10,12 +10,22 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// upkeepRequests is how many remembered requests an admin's upkeep may add to a table that is full even
-// for deletes and releases. So it works on a full cluster, and its retries still get the first outcome (P11).
+// This file has the maintenance requests, called upkeep here:
+//   - deleting keys by prefix;
+//   - unblocking lease names. A restore or recovery ends all leases, but blocks their names for as long as the former
+//     holders could still count on them. An admin can lift these blocks early;
+//   - recording that a backup was saved.
+//
+// In each command, the field Request has the idempotency key, and is nil if there is none. fsm.SinceUseFormat is log
+// format 4, the first that the leader can record in the state (logformat.go).
+
+// upkeepRequests is a last reserve of remembered requests, which only an admin's upkeep may use. It comes on top of
+// Config.MaxRequests and Config.ReservedRequests. So upkeep works on a full cluster, and its retries still get the
+// first outcome (P11).
 const upkeepRequests = 10_000
 
-// DeletePrefix proposes one step of a deletion by prefix. It makes room, so full data or memory
-// don't refuse it.
+// DeletePrefix proposes one step of a deletion by prefix, which deletes a limited number of keys. Deleting frees
+// space, so the quotas on data and memory don't apply.
 func (n *Node) DeletePrefix(ctx context.Context, received time.Time, c *fsmpb.DeletePrefix) (reply Reply[*fsmpb.Outcome], err error) {
 	command := &fsmpb.Command{Op: &fsmpb.Command_DeletePrefix{DeletePrefix: c}}
 	if err := n.proposer.mayPropose(command); err != nil {
@@ -30,14 +40,17 @@ func (n *Node) DeletePrefix(ctx context.Context, received time.Time, c *fsmpb.De
 	return n.proposer.propose(ctx, received, command)
 }
 
-// checkOwners refuses a step that could take a key from its owner (P16). That needs a member older than log format 4.
+// checkOwners refuses a step of a deletion that could make a key lose its owner while the owning lease can still
+// write (P16). Once the cluster has recorded log format 4, a deleted key keeps such an owner, and no check is needed.
+// So checkOwners first tries to record the format, which fails while a member runs an older version.
 func (n *Node) checkOwners(ctx context.Context, c *fsmpb.DeletePrefix) error {
 	if n.members.recordFormat(ctx) {
 		return nil
 	}
 	var atRisk *fsm.Key
 	n.machine.View(func(s *fsm.State) {
-		keys, _ := s.PlanDeletion(c)
+		keys, _ := s.PlanDeletion(c) // the keys that this step would delete
+		// A retry of a step that was already decided deletes nothing more, and so is safe.
 		if i := slices.IndexFunc(keys, s.LosesOwner); i >= 0 && s.Decided(c.Principal, c.Request) == nil {
 			atRisk = keys[i]
 		}
@@ -45,20 +58,21 @@ func (n *Node) checkOwners(ctx context.Context, c *fsmpb.DeletePrefix) error {
 	if atRisk == nil {
 		return nil
 	}
-	name, lowest := oldestMember(n.machine, n.life.member.Load())
+	name, lowest := oldestMember(n.machine, n.life.member.Load()) // the member with the lowest log format
 	if lowest >= fsm.SinceUseFormat {
-		return ErrNoLeader // recording the format has failed
+		return ErrNoLeader // no member is too old, so the proposal to record the format has failed
 	}
 	return fmt.Errorf("key %q would lose its owner while lease %q is in use, so release that lease, or: %w",
 		atRisk.Key, atRisk.Lease, &NotUnderstoodError{name, lowest, fsm.SinceUseFormat})
 }
 
-// Unblock proposes to free names that leases from before a restore or recovery block. Its request
+// Unblock proposes to free lease names that are blocked by leases from before a restore or recovery. The request
 // is remembered only if all members understand log format 4.
 func (n *Node) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock) (reply Reply[*fsmpb.Outcome], err error) {
 	if !n.proposer.allUnderstand(fsm.SinceUseFormat) {
+		// Leave out the fields that older members don't know. RestoreFloor says which restore or recovery is meant.
 		c = &fsmpb.Unblock{Names: c.Names, RestoreFloor: c.RestoreFloor}
-		if len(c.Names) == 0 {
+		if len(c.Names) == 0 { // nothing to unblock, so succeed without an entry
 			return Reply[*fsmpb.Outcome]{Outcome: &fsmpb.Outcome{}}, nil
 		}
 	}
@@ -68,14 +82,16 @@ func (n *Node) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock
 	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}})
 }
 
-// RecordBackup records that a client has just stored a whole backup, and sets the command's time. Its
-// request is remembered only if all members understand log format 4.
+// RecordBackup records that a client has just stored a complete backup. It sets the command's time from the wall
+// clock. The request is remembered only if all members understand log format 4.
 func (n *Node) RecordBackup(ctx context.Context, received time.Time, c *fsmpb.BackupSaved) (reply Reply[*fsmpb.Outcome], err error) {
 	if !n.proposer.allUnderstand(fsm.SinceUseFormat) {
+		// Leave out the fields that older members don't know.
 		c = &fsmpb.BackupSaved{}
 	}
 	n.machine.View(func(s *fsm.State) {
-		// It needs no admin, so it must not use up the room of an admin's upkeep.
+		// Refuse a new request with an idempotency key if even Config.ReservedRequests is used up. A caller need not
+		// be an admin to record a backup, so this request must not use upkeepRequests.
 		if c.Request != nil && n.quotas.reserveFull(s, c.Principal) && !s.Remembers(c.Principal, c.Request) {
 			err = n.quotas.requestsFull(s, c.Principal, c.Request)
 		}
@@ -87,12 +103,12 @@ func (n *Node) RecordBackup(ctx context.Context, received time.Time, c *fsmpb.Ba
 	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: c}})
 }
 
-// checkUpkeepRoom refuses an admin's request if its outcome can't be remembered.
+// checkUpkeepRoom refuses an admin's new request if the state has no capacity left to remember its outcome.
 func (n *Node) checkUpkeepRoom(principal string, id *fsmpb.Request) (err error) {
 	n.machine.View(func(s *fsm.State) {
 		full := s.Counts().Requests >= n.cfg.MaxRequests+n.cfg.ReservedRequests+upkeepRequests
 		if full && id != nil && !s.Remembers(principal, id) {
-			err = n.quotas.requestsFull(s, principal, id)
+			err = n.quotas.requestsFull(s, principal, id) // the QuotaError for remembered requests
 		}
 	})
 	return err

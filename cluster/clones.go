@@ -10,30 +10,40 @@ import (
 	"fencepost/cluster/internal/await"
 )
 
-// A clone with its original's flags may be unable to reach the original: its own name often resolves
-// to itself. So a node that hears no leader asks the other members, as witnesses, who answers at its
-// recorded address.
+// This file detects a clone: a copy of a node that also runs with the original's flags, and so advertises the same
+// addresses. A clone may be unable to probe its original, because their common host name often resolves to the clone
+// itself. So a node that hears no leader asks the other members, as witnesses, to probe its recorded address. If a
+// witness finds another process with that id there (a twin), the asking node marks itself as a copy, unless it
+// outranks the twin. A process outranks another if its log is newer, or if their logs are equal and only the other is
+// known to be a copy.
+//
+// Processes are told apart by their boot id, process.Boot, which is random and new at each start. The methods below
+// belong to copyGuard, the part of a node that keeps it out of elections if it is a copy.
 
-// witness remembers what this node has seen at the addresses of the members that have asked.
+// witness holds the latest twinCheck that this node has made for each member that asked for one.
 type witness struct {
 	mu   sync.Mutex // guards byID
 	byID map[raft.ServerID]twinCheck
 }
 
-// A twinCheck is the result of probing a member's recorded address for a process with that id.
+// A twinCheck is the result of probing a member's recorded address on behalf of a process with that member's id.
 type twinCheck struct {
-	askedBy string   // the process.Boot of that process
-	twin    *process // another process that has answered there; nil: none
-	ended   time.Time
-	probing bool // the next probe is under way
+	askedBy string    // boot id of the process that asked
+	twin    *process  // the other process that answered at the address; nil if there was none
+	ended   time.Time // when the probe finished
+	probing bool      // a probe is in progress, and the other fields are not set yet
 }
 
-// twinOf returns the other process that has answered at a member's address since the asking process
-// last asked, or nil. Both were then running at once, so they are not one node before and after a
-// restart. It does not block, and begins the probe for the next call.
+// twinOf answers a request to act as a witness. The parameters describe the asking process: id is its member id, from
+// is the Raft address that it advertises, and askedBy is its boot id.
+//
+// twinOf does not block. It starts a probe for the next call, and returns the twin that the previous probe found
+// for the same asking process, or nil. That twin answered between two requests of the asking process, so both ran
+// at the same time: they are not one node before and after a restart.
 func (g *copyGuard) twinOf(mb *member, id raft.ServerID, from raft.ServerAddress, askedBy string) *process {
 	server, member := mb.server(string(id))
-	if !member || from != server.Address { // the leader locates a process with an address of its own
+	// A process that advertises another address is no clone. The leader deals with such copies (locate.go).
+	if !member || from != server.Address {
 		return nil
 	}
 	g.witness.mu.Lock()
@@ -46,17 +56,19 @@ func (g *copyGuard) twinOf(mb *member, id raft.ServerID, from raft.ServerAddress
 		g.witness.byID = map[raft.ServerID]twinCheck{}
 	}
 	g.witness.byID[id] = twinCheck{probing: true}
-	go g.lookForTwin(mb, server, askedBy) // ends with the node
+	go g.lookForTwin(mb, server, askedBy) // returns at the latest when the node is closed
+	// Ignore a result that was for another process, or is older than ten seconds (noticeLife).
 	if last.askedBy != askedBy || time.Since(last.ended) > noticeLife {
 		return nil
 	}
 	return last.twin
 }
 
+// lookForTwin probes a member's recorded address, and stores the result for twinOf.
 func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) {
 	p, err := g.probe(g.life.closed, mb, server.ID, server.Address)
 	seen := twinCheck{askedBy: askedBy, ended: time.Now()}
-	if err == nil && p.described() && p.Boot != askedBy {
+	if err == nil && p.described() && p.Boot != askedBy { // described: p has sent a boot id, which old versions don't
 		seen.twin = &p
 	}
 	g.witness.mu.Lock()
@@ -64,7 +76,8 @@ func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) 
 	g.witness.byID[server.ID] = seen
 }
 
-// askWitnesses makes this node a copy if a member sees a process with the better claim at its address.
+// askWitnesses runs until ctx is done or the node is removed. Once a second (tendEvery), if this node neither leads
+// nor has heard from the leader in that time, it asks all other members to look for a twin at its address.
 func (g *copyGuard) askWitnesses(ctx context.Context, mb *member, timeout func() time.Duration) {
 	for await.Sleep(ctx, tendEvery) && !g.life.removed.Load() {
 		if mb.inTouch() {
@@ -82,12 +95,15 @@ func (g *copyGuard) askWitnesses(ctx context.Context, mb *member, timeout func()
 	}
 }
 
+// askWitness asks member s to look for a twin. If s has found one, this node marks itself as a copy, unless it
+// has the better claim to the id.
 func (g *copyGuard) askWitness(ctx context.Context, mb *member, s raft.Server) {
 	answer, err := mb.probe(ctx, s.ID, s.Address, probeNote{From: g.boot, FindTwin: true})
 	if err != nil || answer.Twin == nil {
 		return
 	}
 	if self := g.self(mb); !self.outranks(*answer.Twin) {
+		// The evidence is a sentence for the operator, which names the member's address as the twin knows it.
 		g.markCopy(mb, twinEvidence(answer.Twin.Recorded))
 	}
 }

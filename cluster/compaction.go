@@ -16,11 +16,13 @@ import (
 // compactCheckEvery is how often the node checks whether a snapshot is due.
 const compactCheckEvery = 5 * time.Second
 
-// MinTrailingEntries are the entries kept behind a snapshot however large they are, so
-// that a follower a moment behind does not need the snapshot. It replaces a smaller Config.TrailingEntries.
+// MinTrailingEntries is the least number of entries that the log keeps after a snapshot, however large they are,
+// so that a follower that is slightly behind does not need the snapshot. It overrides a smaller
+// Config.TrailingEntries.
 const MinTrailingEntries = 256
 
-// compactor keeps the log short.
+// compactor keeps the log short. It decides when Raft takes a snapshot, and how many entries Raft keeps when it
+// then truncates the log.
 type compactor struct {
 	cfg     *Config
 	machine *machine.Machine
@@ -28,32 +30,37 @@ type compactor struct {
 	propose proposeFunc
 }
 
-// compact takes a snapshot, after which Raft cuts the log. It does so after a number of entries, an
-// amount of log, or a time. Each snapshot writes the whole state, so the amount is at least three times
-// the last snapshot. On a full disk it does so at once, since that may make room.
-// It also replaces a deleted snapshot at once: without that, no follower that is far behind can catch up.
+// compact takes snapshots until ctx is done. A snapshot is taken:
+//   - after enough entries, bytes of log, or time (see Config.SnapshotEntries). Each snapshot writes the whole
+//     state, so the threshold in bytes is at least three times the size of the last snapshot.
+//   - immediately if the disk is full, because truncating the log may free space.
+//   - immediately if the newest snapshot was deleted, because followers that are far behind can't catch up
+//     without it.
 //
-// While the node's log or identity is gone, it takes one only to make room. A lone snapshot would keep the
-// node from starting empty, and would be missing in a directory that was only moved away.
+// If the node's log or identity file is missing, snapshots are skipped, unless the disk is full. There are two
+// reasons. If the data directory was emptied, a lone snapshot in it would keep the node from starting afresh. If the
+// directory was only moved away, the new snapshot would not be in the moved directory.
 //
-// Each snapshot comes at random after half to all of that. The nodes apply the same entries at the
-// same time, and would otherwise all be busy with a snapshot in the same second.
+// The thresholds for entries and bytes are lowered at random, by up to half, for each snapshot. All nodes apply
+// the same entries at the same time, and would otherwise all be busy with a snapshot in the same second.
 func (c *compactor) compact(ctx context.Context, mb *member) {
 	lastSnapshotAt := time.Now()
-	var missed missedSnapshots
-	warned := false
-	var lastEntries, lastBytes uint64 // as of the last snapshot
+	var missed missedSnapshots        // failed attempts, and the backoff before the next one
+	warned := false                   // the warning about --trailing-entries was logged
+	var lastEntries, lastBytes uint64 // the counters' values at the last snapshot
 	jitter := 1 + rand.Float64()      // between 1 and 2; divides the thresholds of the next snapshot
 	for ticks := time.Tick(compactCheckEvery); await.Next(ctx, ticks); {
 		logEntries := c.measureLog(mb)
+		// Both counters only grow: the entries applied, and the bytes written to the log.
 		nowEntries, nowBytes := c.machine.Entries.Load(), mb.store.Written()
-		entries, bytes := nowEntries-lastEntries, nowBytes-lastBytes
-		snapshotSize := c.machine.LastSnapshot.Load() // in bytes
+		entries, bytes := nowEntries-lastEntries, nowBytes-lastBytes // since the last snapshot
+		snapshotSize := c.machine.LastSnapshot.Load()                // in bytes
 		dueByTime := time.Since(lastSnapshotAt) >= c.cfg.SnapshotEvery
 		dueBySize := float64(entries)*jitter >= float64(c.cfg.SnapshotEntries) || float64(bytes)*jitter >= float64(max(c.cfg.SnapshotBytes, 3*snapshotSize))
 		diskFull := mb.store.Full() != nil
 		if !diskFull && missed.count == 0 {
-			missed.next = time.Time{} // the pause after a snapshot on a full disk
+			// End the pause that follows a snapshot on a full disk, because there is space again.
+			missed.next = time.Time{}
 		}
 		missingFiles, snapshotDeleted := mb.store.Missing()
 		if len(missingFiles) > 0 && !diskFull {
@@ -67,7 +74,8 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 			c.prepareReplacement(ctx)
 		}
 		meanEntrySize := bytes / max(entries, 1)
-		if lastEntries == 0 { // bytes has all of the log that there was when the node started
+		// Before the first snapshot, bytes also counts the log that existed at the start, so count its entries too.
+		if lastEntries == 0 {
 			meanEntrySize = bytes / max(entries, logEntries, 1)
 		}
 		keep := trailing(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, snapshotSize), meanEntrySize)
@@ -80,17 +88,18 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 			warned = true
 			c.cfg.Logger.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", c.cfg.TrailingEntries, "using", keep)
 		}
+		// The election backoff also changes Raft's settings. Going through it keeps the two from undoing each other.
 		if err := mb.backoff.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = keep }); err != nil {
 			c.cfg.Logger.Error("setting how much log is kept failed", "error", err)
 		}
 		began := time.Now()
 		// "Nothing new to snapshot" counts as a failure only if a deleted snapshot has to be replaced.
 		if err := mb.raft.Snapshot().Error(); err != nil && (snapshotDeleted || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
-			if ctx.Err() == nil && !errors.Is(err, raft.ErrRaftShutdown) { // it was removed
+			if ctx.Err() == nil && !errors.Is(err, raft.ErrRaftShutdown) { // Raft is shut down on a node that was removed
 				c.metrics.snapshotsMissed.Inc()
 				missed.note(time.Now(), c.cfg.Logger, err, entries)
 			}
-			continue // and try again
+			continue // retry after the backoff
 		}
 		missed = missed.reset(c.cfg.Logger)
 		if diskFull { // if this snapshot freed no space, another one right away would not either
@@ -101,11 +110,12 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 	}
 }
 
-// prepareReplacement has a leader commit a command. Raft takes no snapshot unless one has followed the
-// node's start and the last change of the members, and an idle cluster may never have one.
+// prepareReplacement tries to commit a Tick, so that the deleted snapshot can be replaced. Raft takes a snapshot
+// only if a command was applied since the node's start and since the last change of members. In an idle cluster,
+// that might never happen.
 func (c *compactor) prepareReplacement(ctx context.Context) {
 	c.cfg.Logger.Warn("the newest snapshot was deleted: taking another (a truncated one counts as deleted)")
-	_, _ = c.propose(ctx, time.Now(), c.machine.Tick()) // a follower can't, and its snapshot may not need it
+	_, _ = c.propose(ctx, time.Now(), c.machine.Tick()) // fails on a follower, whose snapshot may work without it
 }
 
 // trailing returns how many entries the log keeps after a snapshot: as many as both limits allow, but at least
@@ -114,11 +124,11 @@ func trailing(maxEntries, maxBytes, meanEntrySize uint64) uint64 {
 	return max(MinTrailingEntries, min(maxEntries, maxBytes/max(meanEntrySize, 1)))
 }
 
-// stoppableSnapshots is Raft's store of snapshots for a node that may be stopped: one
-// that is being written then is cancelled, since writing the rest of it can take minutes.
+// stoppableSnapshots wraps Raft's snapshot store, so that a snapshot that is being written is cancelled when the
+// node stops. Writing the rest of it could take minutes.
 type stoppableSnapshots struct {
 	raft.SnapshotStore
-	stopped context.Context
+	stopped context.Context // done when the node stops
 }
 
 func (s stoppableSnapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
@@ -134,7 +144,7 @@ type stoppableSink struct {
 	stopped context.Context
 }
 
-// Write fails once the node stops, and whoever writes cancels the snapshot.
+// Write fails once the node stops, which makes the caller cancel the snapshot.
 func (k stoppableSink) Write(b []byte) (int, error) {
 	if k.stopped.Err() != nil {
 		return 0, ErrShuttingDown
@@ -143,23 +153,23 @@ func (k stoppableSink) Write(b []byte) (int, error) {
 }
 
 const (
-	// A snapshot that failed is tried again, each time after twice as long: each
-	// try writes the whole state, onto a disk that may be full.
+	// The backoff after a failed snapshot doubles from snapshotRetry to snapshotRetryMax, because each attempt
+	// writes the whole state to a disk that may be full.
 	snapshotRetry    = 5 * time.Second
 	snapshotRetryMax = time.Minute
 	// snapshotFailureReminder is how often the log repeats that snapshots are failing.
 	snapshotFailureReminder = 10 * time.Minute
 )
 
-// missedSnapshots are the tries since the last snapshot that was taken.
+// missedSnapshots tracks the failed attempts since the last successful snapshot.
 type missedSnapshots struct {
 	count        int
-	next, logged time.Time // the earliest time of the next attempt, and when a failure was last logged
-	wait         time.Duration
+	next, logged time.Time     // the earliest time of the next attempt, and when a failure was last logged
+	wait         time.Duration // the current backoff
 }
 
-// note takes a failure. It is said at the first, and then every ten minutes:
-// without snapshots the log grows for ever.
+// note records a failed attempt, and doubles the backoff. It logs the first failure, and then one every ten
+// minutes, because without snapshots the log grows for ever.
 func (m *missedSnapshots) note(now time.Time, log hclog.Logger, err error, entries uint64) {
 	m.count++
 	m.wait = min(max(2*m.wait, snapshotRetry), snapshotRetryMax)

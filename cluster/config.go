@@ -19,75 +19,85 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Config says how a node runs. DefaultConfig has every field but the first
-// block.
+// Config holds a node's settings. Start from DefaultConfig, and set at least Name, DataDir, RaftAddr, HTTPAddr,
+// Peers and Exit.
 type Config struct {
-	Name     string   // of this node, for people; unique in the cluster
-	DataDir  string   // belongs to this node alone
+	Name     string   // this node's human-readable name; unique in the cluster
+	DataDir  string   // must not be shared with another node
 	RaftAddr string   // host:port on which Raft listens
 	HTTPAddr string   // host:port at which others reach this node's HTTP API
 	Peers    []string // URLs of all nodes that form the cluster, this one included
-	Expect   int      // how many nodes form it
+	Expect   int      // how many nodes are needed to form a new cluster
 
-	AdvertiseRaft string // host:port at which others reach Raft; "": RaftAddr
+	AdvertiseRaft string // host:port at which others reach Raft; "" means RaftAddr
 
-	RaftTLS *certs.Source // both ways, among members; nil: plain TCP
-	HTTPTLS *certs.Source // of this node's API, and for its calls of others'; nil: plain HTTP
-	// SignRequest proves to other nodes' APIs that a node sends the request; nil: they don't ask.
+	RaftTLS *certs.Source // mutual TLS between members; nil means plain TCP
+	HTTPTLS *certs.Source // TLS for this node's API, and for its calls to other nodes' APIs; nil means plain HTTP
+	// SignRequest signs a request to another node's API, to prove that the sender is a node. It is nil if the
+	// APIs require no such proof.
 	SignRequest func(*http.Request)
-	// Permissions is short, and equal on all nodes that use the same permissions; "": there are none.
+	// Permissions returns a short digest of the permissions in use, by which nodes can be compared. It returns ""
+	// if no permissions are configured.
 	Permissions func() string
-	// PermissionsRejected says why the permissions file on disk is not in use. It is nil without such a file.
+	// PermissionsRejected returns why the permissions file on disk could not be loaded, or nil. The field is nil
+	// if there is no such file.
 	PermissionsRejected func() error
-	// RaftSecret has to be the same on all nodes. Others are turned away from the Raft port; "":
-	// whoever knows the cluster's id is let in.
+	// RaftSecret must be the same on all nodes: the Raft port refuses connections without it. If it is "",
+	// anybody who knows the cluster's id may connect.
 	RaftSecret string
-	// RaftSecrets takes the place of RaftSecret, unless it is nil. They may change while the node runs.
+	// RaftSecrets, if it is set, is used instead of RaftSecret. Its secrets may change while the node runs.
 	RaftSecrets transport.Keyring
 
-	// LeaderLease <= Heartbeat <= Election must hold. One that is at its default is lowered to fit.
-	Heartbeat   time.Duration // a follower that hears nothing for so long stands for election
-	Election    time.Duration // an election that takes longer is started again
-	LeaderLease time.Duration // a leader that reaches no quorum for so long steps down
-	Commit      time.Duration // an idle leader tells the commit index this often
-	RPC         time.Duration // bound of one Raft connection attempt and exchange; a longer Election replaces it
-	DiskBound   time.Duration // a write to the log that takes longer ends the process
+	// LeaderLease <= Heartbeat <= Election must hold. If Heartbeat or LeaderLease is left at its default, it is
+	// lowered as far as that order requires.
+	Heartbeat   time.Duration // a follower that hears no leader for this long stands for election
+	Election    time.Duration // an election that takes longer is restarted
+	LeaderLease time.Duration // a leader that reaches no majority for this long steps down
+	Commit      time.Duration // an idle leader sends its commit index this often
+	RPC         time.Duration // timeout of one Raft dial or exchange; raised to Election if that is longer
+	DiskBound   time.Duration // the process exits if a write to the log takes longer than this
 
-	// MemoryUse is how much memory data takes, and how much it may take; limit 0: any.
+	// MemoryUse returns how many bytes of memory the node's data takes, and how many it may take. A limit of 0 means
+	// no limit.
 	MemoryUse func() (used, limit uint64)
-	// MeasureMemory brings MemoryUse up to date, which is expensive; nil: it always is.
+	// MeasureMemory updates what MemoryUse returns, which is expensive. It is nil if MemoryUse is always current.
 	MeasureMemory func()
 
-	MaxInFlightBytes int64 // commands that the leader has handed to Raft and not seen end
-	MaxLeases        int   // live and ended
-	MaxDataBytes     uint64
-	MaxRequests      int // remembered
-	ReservedRequests int // more than those, for deletes and releases: they make room
-	MaxWatchers      int // at a time
-	WatchHistory     int // events, and as many renewals, that are kept for watchers
-	MaxQueue         int // waiters for one lease
-	MaxWaiters       int // in all
+	MaxInFlightBytes int64  // total size of the commands that the leader has accepted, and Raft has not yet answered
+	MaxLeases        int    // leases in the state, including ended ones that it still keeps
+	MaxDataBytes     uint64 // total size of the stored keys and values
+	MaxRequests      int    // remembered requests
+	ReservedRequests int    // remembered requests beyond MaxRequests, for deletes and releases, which free capacity
+	MaxWatchers      int    // watches open on this node at a time
+	WatchHistory     int    // events kept for watchers; renewals are counted separately, with the same limit
+	MaxQueue         int    // waiters for one lease
+	MaxWaiters       int    // waiters for all leases together
 
-	MaxHistoryBytes uint64 // on disk, of past holders and refused writes; 0: none are kept
+	MaxHistoryBytes uint64 // disk space for the history of past holders and refused writes; 0 turns it off
 
-	// WaiterGrace is how long a waiter whose client has gone keeps its place,
-	// for the client to come back to.
+	// WaiterGrace is how long a waiter keeps its place in the queue after its client has disconnected, so that
+	// the client can retry.
 	WaiterGrace time.Duration
 
-	SnapshotEntries uint64        // entries after which the log is compacted,
-	SnapshotBytes   uint64        // or bytes of log, or three times as many as the last snapshot has if those are more,
-	SnapshotEvery   time.Duration // or time, if anything was applied
-	TrailingEntries uint64        // entries kept behind a snapshot for followers,
-	TrailingBytes   uint64        // but not more than about so many bytes, or as many as the snapshot has
+	// A Raft snapshot is due after this many entries, bytes of log, or time since the last one, whichever comes
+	// first. SnapshotBytes is raised to three times the size of the last snapshot, if that is more. SnapshotEvery
+	// counts only if an entry was applied.
+	SnapshotEntries uint64
+	SnapshotBytes   uint64
+	SnapshotEvery   time.Duration
+	// After a snapshot, the log keeps TrailingEntries entries for followers that are behind. It keeps fewer if they
+	// would exceed a budget in bytes. That budget is TrailingBytes or the snapshot's size, whichever is larger.
+	TrailingEntries uint64
+	TrailingBytes   uint64
 
-	Version string // of this program, for people
+	Version string // this program's human-readable version
 	Logger  hclog.Logger
-	// Exit ends the process at once; it is called from any goroutine when going
-	// on would be wrong: a stalled disk, an entry that cannot be applied.
+	// Exit must end the process immediately. It is called, from any goroutine, when continuing would be wrong:
+	// for example if the disk hangs, or an entry cannot be applied.
 	Exit func(why string)
 }
 
-// DefaultConfig is the starting point of every node.
+// DefaultConfig returns the default settings.
 func DefaultConfig() Config {
 	return Config{
 		Expect:           3,
@@ -120,19 +130,19 @@ func DefaultConfig() Config {
 	}
 }
 
-// ErrConfig marks the error of opening a node with a Config that is not valid.
+// ErrConfig is wrapped by the error for opening a node with an invalid Config.
 var ErrConfig = errors.New("configuration")
 
-// Validate says what is wrong before anything is opened.
+// Validate returns an error that lists every invalid setting, or nil. It opens nothing.
 func (c *Config) Validate() error {
-	c = new(c.withFittedTimeouts())
+	c = new(c.withFittedTimeouts()) // check a copy, with the default timeouts lowered as described at Heartbeat
 	var errs []error
 	need := func(ok bool, format string, args ...any) {
 		if !ok {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	badName := fsm.CheckName(c.Name, 128) // it goes into headers
+	badName := fsm.CheckName(c.Name, 128) // at most 128 bytes; the name is sent in HTTP headers
 	need(badName == nil, "--name %v", badName)
 	need(c.DataDir != "", "--data-dir is missing: the directory for this node's data")
 	need(c.RaftAddr != "" && c.HTTPAddr != "", "an HTTP and a Raft address are needed")
@@ -141,12 +151,14 @@ func (c *Config) Validate() error {
 	for _, addr := range []string{c.HTTPAddr, c.advertiseRaft()} {
 		host, port, err := net.SplitHostPort(addr)
 		ip := net.ParseIP(host)
+		// An advertised address needs a host and a port, and neither may be a wildcard such as 0.0.0.0 or port 0.
 		need(err == nil && host != "" && port != "" && port != "0" && (ip == nil || !ip.IsUnspecified()),
 			"others cannot reach this node at %q: advertise a host:port of its own", addr)
 	}
 	for _, p := range c.Peers {
 		u, err := url.Parse(p)
 		need(err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "", "peer %q is not a URL like http://host:port", p)
+		// A valid URL must be https if this node has a certificate for its API, and http otherwise.
 		need(err != nil || c.HTTPTLS != nil || u.Scheme == "http", "peer %q is https, but this node has no certificate to serve its API with, and all nodes do the same", p)
 		need(err != nil || c.HTTPTLS == nil || u.Scheme == "https", "peer %q is not https, but this node serves its API over TLS, and all nodes do the same", p)
 	}
@@ -164,11 +176,11 @@ func (c *Config) Validate() error {
 
 func (c *Config) advertiseRaft() string { return cmp.Or(c.AdvertiseRaft, c.RaftAddr) }
 
-// httpURL is where others reach this node's API.
+// httpURL returns the URL at which others reach this node's API.
 func (c *Config) httpURL() string { return c.url(c.HTTPAddr) }
 
-// url is where a node's API is that others reach at this host:port: all nodes of a
-// cluster serve it in the same way.
+// url returns the URL of the API at a host:port. It uses this node's scheme, because either all nodes of a
+// cluster use TLS, or none does.
 func (c *Config) url(address string) string {
 	if c.HTTPTLS != nil {
 		return "https://" + address
@@ -176,20 +188,21 @@ func (c *Config) url(address string) string {
 	return "http://" + address
 }
 
-// ownRecord is this node as it wants to be recorded.
+// ownRecord returns the member record that the state should have for this node.
 func (c *Config) ownRecord(id datadir.Identity) *fsmpb.Node {
 	return &fsmpb.Node{
 		Name: id.Name, Id: id.ID, RaftAddr: c.advertiseRaft(), HttpAddr: c.HTTPAddr,
+		// Every node asks to become a voter. Understands is the newest log format that this program can apply.
 		Voter: true, Version: c.Version, Understands: fsm.Understands,
 	}
 }
 
-// certificates are those that this node has.
+// certificates returns those of the Raft and HTTP certificates that are configured.
 func (c *Config) certificates() []*certs.Source {
 	return slices.DeleteFunc([]*certs.Source{c.RaftTLS, c.HTTPTLS}, func(s *certs.Source) bool { return s == nil })
 }
 
-// certificateError says that one of the node's certificates has expired, or is about to.
+// certificateError returns an error if one of the node's certificates has expired, or is about to.
 func (c *Config) certificateError() error {
 	for _, cert := range c.certificates() {
 		if err := cert.CheckValidity(); err != nil {
@@ -199,13 +212,13 @@ func (c *Config) certificateError() error {
 	return nil
 }
 
-// broken ends the process, since this replica must not go on.
+// broken logs an error after which this replica must not continue, and exits the process.
 func (c *Config) broken(err error) {
 	c.Logger.Error("this replica cannot continue", "error", err)
 	c.Exit(err.Error())
 }
 
-// warnOfOpenPort says once what anybody can do who reaches a Raft port without TLS.
+// warnOfOpenPort logs a warning if Raft listens without TLS on an address other than loopback.
 func (c *Config) warnOfOpenPort() {
 	host, _, err := net.SplitHostPort(c.RaftAddr)
 	if ip := net.ParseIP(host); err != nil || c.RaftTLS != nil || host == "localhost" || ip != nil && ip.IsLoopback() {

@@ -12,34 +12,43 @@ import (
 	"fencepost/cluster/datadir"
 )
 
-// copyKey is where a simulated node, which has no node.json, has Identity.Copy in its stable store.
+// copyKey is the key in Raft's stable store under which a simulated node keeps the evidence that it is a copy. A
+// simulated node has no data directory (identity.dir is nil). A real node keeps the evidence in its identity file,
+// node.json, as the field Copy.
 const copyKey = "copy"
 
-// copyGuard keeps this node out of elections once it is known to be a copy of a member's data.
+// copyGuard keeps this node out of elections once it is known to be a copy: a process that runs on a copy of a
+// member's data directory. It also sends and answers the probes by which copies are found (probes.go).
 //
-// A copy lacks what the member has acknowledged since it was made, so its vote could elect a leader
-// without those writes (P9). It may be unable to find that out later, when the member is down. So it
-// stores what it knows, and abstains until a leader has brought it up to date and recorded it.
+// A copy lacks the entries that the member has acknowledged since the copying, so its vote could elect a leader
+// without those writes (P9). Later, when the member is down, the copy may be unable to find out what it is. So it
+// stores the finding on disk, and abstains until a leader has brought it up to date and recorded it as the
+// member.
+//
+// Of two twins, the one that outranks the other has the better claim to the id: its log is newer, or the logs are
+// equal and only the other is known to be a copy.
 type copyGuard struct {
 	cfg      *Config
 	identity *identity
 	life     *lifecycle
-	notices  *notices
-	boot     string // see process.Boot
-	witness  witness
-	// hasMajority is peers.Monitor.HasMajority, which the answer to a probe carries.
+	notices  *notices // short-lived warnings about members, for the status
+	boot     string   // this process's boot id: random, and new at each start, so it tells twins apart
+	witness  witness  // the results of looking for other members' twins, at their request (clones.go)
+	// hasMajority reports whether this follower reaches a majority without the leader, or nil if that is unknown. Its
+	// result is included in the answers to probes.
 	hasMajority func() *bool
 
-	// storing holds one while why is changed and stored. A mutex would stop the simulator's fake time.
+	// storing is a lock, held while why is changed and saved. It is a channel, because waiting for a mutex would
+	// stop the simulator's fake clock.
 	storing chan struct{}
-	why     atomic.Pointer[string] // the evidence; nil: this node is no copy
+	why     atomic.Pointer[string] // the evidence that this node is a copy; nil if it is not one
 }
 
 func newCopyGuard(cfg *Config, id *identity, life *lifecycle, notices *notices) *copyGuard {
 	return &copyGuard{cfg: cfg, identity: id, life: life, notices: notices, boot: datadir.RandomHex(8), storing: make(chan struct{}, 1)}
 }
 
-// load must be called before Raft starts.
+// load reads whether an earlier run has marked this node as a copy. It must be called before Raft starts.
 func (g *copyGuard) load(store raft.StableStore) {
 	why := g.identity.get().Copy
 	if g.identity.dir == nil {
@@ -52,6 +61,7 @@ func (g *copyGuard) load(store raft.StableStore) {
 	}
 }
 
+// save stores the evidence that this node is a copy. "" clears it.
 func (g *copyGuard) save(mb *member, why string) error {
 	if g.identity.dir == nil {
 		return mb.store.Set([]byte(copyKey), []byte(why))
@@ -59,7 +69,7 @@ func (g *copyGuard) save(mb *member, why string) error {
 	return g.identity.update(func(id *datadir.Identity) { id.Copy = why })
 }
 
-// Abstains is nil unless this node is a copy.
+// Abstains returns an error that explains why this node takes no part in elections, or nil if it is not a copy.
 func (g *copyGuard) Abstains() error {
 	why := g.why.Load()
 	if why == nil {
@@ -69,7 +79,8 @@ func (g *copyGuard) Abstains() error {
 		"If it is meant to replace the other one, stop that: a leader then brings this one up to date and records it", *why)
 }
 
-// markCopy makes this node abstain. A leader doesn't: it has all writes, or is about to be deposed.
+// markCopy marks this node as a copy, with why as the evidence. A leader is never marked: either it has all
+// writes, or it is about to be deposed.
 func (g *copyGuard) markCopy(mb *member, why string) {
 	g.storing <- struct{}{}
 	defer func() { <-g.storing }()
@@ -83,7 +94,8 @@ func (g *copyGuard) markCopy(mb *member, why string) {
 	g.cfg.Logger.Error(g.Abstains().Error())
 }
 
-// markMember ends the abstention of a node that the leader has recorded, and that has caught up since.
+// markMember clears the mark of a copy. It is called once the leader has recorded this node as the member, and
+// the node has caught up.
 func (g *copyGuard) markMember(mb *member) {
 	g.storing <- struct{}{}
 	defer func() { <-g.storing }()
@@ -98,24 +110,28 @@ func (g *copyGuard) markMember(mb *member) {
 	g.cfg.Logger.Info("this node has caught up and is recorded, so it votes again")
 }
 
-// self describes this process.
+// self returns the description that this process gives in answer to a probe.
 func (g *copyGuard) self(mb *member) process {
 	server, _ := mb.server(g.identity.get().ID)
 	return process{Boot: g.boot, Log: mb.logEnd(), Recorded: server.Address, Copy: g.why.Load() != nil}
 }
 
-// AnswerProbe describes this process to another one, and learns what that knows about it.
+// AnswerProbe returns the description of this process, as JSON. id and from are the sender's member id and advertised
+// address. question is a probeNote with these fields:
+//   - From is the sender's boot id.
+//   - Copy, if set, is the boot id of a process that the sender has found to be a copy. Why is the evidence.
+//   - FindTwin asks this node to look for a twin of the sender (clones.go).
 func (g *copyGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, question []byte) ([]byte, error) {
 	mb := g.life.member.Load()
 	if mb == nil {
 		return nil, errors.New("this node is starting")
 	}
 	var note probeNote
-	_ = json.Unmarshal(question, &note) // older nodes send none
+	_ = json.Unmarshal(question, &note) // older nodes send no note
 	switch {
-	case note.Copy == g.boot:
+	case note.Copy == g.boot: // the sender has found this process to be a copy
 		g.markCopy(mb, note.Why[:min(len(note.Why), maxReasonBytes)])
-	case string(id) == g.identity.get().ID && note.From != "" && note.From != g.boot:
+	case string(id) == g.identity.get().ID && note.From != "" && note.From != g.boot: // the sender is a twin
 		g.notices.set(string(id), copyNotice(from))
 	}
 	answer := g.self(mb)
@@ -129,22 +145,23 @@ func (g *copyGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, quest
 	return json.Marshal(answer)
 }
 
-// probe asks the process at an address to describe itself.
+// probe asks the process at an address to describe itself. It fails unless that process has this member id.
 func (g *copyGuard) probe(ctx context.Context, mb *member, id raft.ServerID, at raft.ServerAddress) (process, error) {
 	return mb.probe(ctx, id, at, probeNote{From: g.boot})
 }
 
-// tellCopy tells another process that it is a copy. It returns whether that abstains now.
+// tellCopy tells process p that it is a copy, with why as the evidence. It reports whether p now abstains.
 func (g *copyGuard) tellCopy(ctx context.Context, mb *member, id raft.ServerID, p process, why string) bool {
-	if p.Copy || !p.described() {
+	if p.Copy || !p.described() { // p knows already, or runs a version too old to describe itself
 		return p.Copy
 	}
-	told, err := mb.probe(ctx, id, p.at, probeNote{From: g.boot, Copy: p.Boot, Why: why})
-	return err == nil && told.is(p) && told.Copy
+	// p.at is the address at which p has answered. The check below makes sure that the same process answers again.
+	answer, err := mb.probe(ctx, id, p.at, probeNote{From: g.boot, Copy: p.Boot, Why: why})
+	return err == nil && answer.is(p) && answer.Copy
 }
 
-// yieldsToTwin looks for another process with this node's id at its recorded address. If there is
-// one, one of the two becomes the copy. True: this one has.
+// yieldsToTwin probes this node's own recorded address for a twin: another process with the same id. If there is
+// one, the process with the weaker claim to the id is marked as a copy. It reports whether that is this process.
 func (g *copyGuard) yieldsToTwin(ctx context.Context, mb *member) bool {
 	id, recorded := raft.ServerID(g.identity.get().ID), g.self(mb).Recorded
 	if recorded == "" {
@@ -158,17 +175,21 @@ func (g *copyGuard) yieldsToTwin(ctx context.Context, mb *member) bool {
 		g.tellCopy(ctx, mb, id, twin, twinEvidence(raft.ServerAddress(g.cfg.advertiseRaft())))
 		return false
 	}
-	if !twin.described() && mb.inTouch() { // the logs can't be compared, and the leader has chosen this one
+	// A twin of an old version does not describe its log, so the claims can't be compared. If this process is in
+	// touch with the leader, the leader has chosen it.
+	if !twin.described() && mb.inTouch() {
 		return false
 	}
 	g.markCopy(mb, twinEvidence(recorded))
 	return true
 }
 
+// twinEvidence returns the reason that a copy is given for being one.
 func twinEvidence(at raft.ServerAddress) string {
 	return fmt.Sprintf("another node with its identity has answered at %s", at)
 }
 
+// copyNotice returns the warning that the status shows for a member whose copy is running.
 func copyNotice(at raft.ServerAddress) string {
 	return fmt.Sprintf("a copy of its data runs with the Raft address %s. Stop the copy and delete its data directory", at)
 }

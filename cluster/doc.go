@@ -1,88 +1,122 @@
-// Package cluster is a fencepost node: the state machine of package fsm on
-// hashicorp/raft, with everything around it that the promises need.
+// Package cluster is a fencepost node. It runs the state machine of package fsm on hashicorp/raft, and adds what
+// the promises need beyond Raft: membership, leadership, the cluster clock, quotas and backups. P1 to P16 refer
+// to docs/reference/promises.md.
+//
+// This package and those below it are internal to the server, and may change in any release.
 //
 // # What a caller sees
 //
-// A proposal ends in one of three ways, which are never mixed (P10): an
-// outcome, which an entry decided and a quorum has on disk; an error that says
-// that surely nothing was applied (ErrNoLeader, ErrShuttingDown, ErrOverloaded,
-// *QuotaError); or ErrOutcomeUnknown. A read is linearizable unless it asks to
-// be stale. Only the leader takes proposals and linearizable reads; forwarding
-// is the HTTP layer's work.
+// A proposal ends in exactly one of three ways (P10):
+//   - with an outcome, which an entry has decided and a majority has on disk;
+//   - with an error that means that nothing was applied (ErrNoLeader, ErrShuttingDown, ErrOverloaded,
+//     *QuotaError);
+//   - with ErrOutcomeUnknown: the command may have been applied, or may be applied later.
+//
+// A read is linearizable unless the caller asks for a stale one. Only the leader accepts proposals and
+// linearizable reads. Forwarding them to the leader is the job of package httpapi.
+//
+// A parameter named received is the time at which the request arrived at this node (see Reply.Waited). A variable
+// named mb is this node's running Raft, with its store and transport (type member). A method that returns a
+// "problem" returns a human-readable sentence for the status or the log, or "" if all is well.
 //
 // # Time
 //
-// The leader's clock is what it was at the last commit, plus the time since, but
-// two seconds at the most (internal/clock). So the
-// clock stands still while nothing can commit, and between leaders: a holder
-// whose renewals could not get through loses nothing by it (P7, P8).
+// The leader computes the cluster clock as its value at the last commit, plus the time since then, but at most
+// two seconds (internal/clock). So the clock stops while nothing can commit, and between leaders. A holder whose
+// renewals could not get through during such an outage loses nothing by it (P7, P8).
+//
+// # Words
+//
+//   - A node's id is its random Raft id. It belongs to the data directory, so a node whose directory was wiped
+//     keeps its name, but gets a new id.
+//   - The members are listed twice. Raft's configuration has their ids, Raft addresses and votes. The state has a
+//     member record (fsmpb.Node) for each, with its name, addresses and version. A node registers by asking the
+//     leader to write its record. A recorded address is one from either list.
+//   - A route is an address at which a member was found, and which the transport uses instead of the recorded
+//     one.
+//   - A copy is a process that runs on a copied data directory, and so has a member's id. Two processes with the
+//     same id are twins. The speaker is the one that the other nodes treat as the member (locate.go).
+//   - A probe asks the process at a Raft address to describe itself (probes.go). A node's API answers a similar
+//     question with a PeerStatus.
+//   - A node abstains when it holds back in elections. A former leader that has failed asks for no votes for a
+//     while, but still votes (leadrule.go). A copy neither asks for votes nor gives any (copies.go).
+//   - A leader hands over by passing leadership to a chosen voter (transfer.go). It resigns by stopping its
+//     heartbeats (yieldstall.go).
+//   - A leader is ready once it has applied all entries of earlier terms (leadership.go). Node.Ready is a wider
+//     check, for any node.
+//   - A Tick is a command that only moves the cluster clock. An Advance also removes expired holders and old
+//     records, and grants a lease to the next waiter.
+//   - The gate limits how many proposals Raft has at a time, and admits them by priority (internal/gate).
+//   - A remembered request is one whose outcome the state keeps, so that a retry is applied only once (P11).
+//   - The log format is the version number of the commands in the log. A node understands a format if it can
+//     apply its commands (upgrade.go).
+//   - A public index is a Raft index plus the offset that restores and recoveries have added. Clients see only
+//     public indexes.
 //
 // # Files
 //
 // A node's life:
 //
-//	config.go            settings, their defaults and what they must satisfy
-//	timeouts.go          the default timeout, and those that follow from it
-//	raftconfig.go        the settings that Raft is given
-//	node.go              wire the parts, open, serve, close
-//	lifecycle.go         who the node is, and how far it has come
-//	resolve.go           waiting for its own addresses to resolve
-//	standins.go          what a simulation has in place of disk, network and clock
-//	compaction.go        snapshots, and how much of the log stays behind them
+//	config.go            settings, their defaults and their validation
+//	timeouts.go          the default timeout, and the timeouts derived from the settings
+//	raftconfig.go        the configuration of the Raft library
+//	node.go              wiring the parts; opening, running and closing a node
+//	lifecycle.go         the node's phase, its identity, and its running Raft
+//	resolve.go           waiting for the node's own host names to resolve
+//	standins.go          running a node on a simulated disk, network and clock
+//	compaction.go        when to take Raft snapshots, and how much of the log to keep
 //	slowdisk.go          reporting a slow disk, committing without it, and retrying a full one
-//	lostfiles.go         reporting files that were deleted under it
+//	lostfiles.go         reporting files that were deleted under the running node
 //
 // Leading:
 //
-//	leadership.go        whether this node leads
-//	leader.go            what it does then
-//	transfer.go          handing leadership over, on request or by the rule
-//	yieldstall.go        a leader that cannot commit resigns
-//	leadrule.go          who should give way, may stand and may take over, and why
-//	eligibility.go       the facts for that rule, and the last failure of this node
-//	rafthooks.go         where Raft asks that rule, and tells of wins and failures
+//	leadership.go        whether this node is ready to lead; its cluster clock; pauses of the process
+//	leader.go            the leader's work: becoming ready, and proposing Ticks and Advances
+//	transfer.go          handing leadership over, on request or by the leadership rule
+//	yieldstall.go        making a leader resign that cannot commit
+//	leadrule.go          the leadership rule: who hands over, stands for election, or may take over
+//	eligibility.go       gathering the facts for that rule
+//	rafthooks.go         connecting that rule to the Raft library
 //
 // Members:
 //
-//	formation.go         finding a cluster, or making one
-//	registration.go      keeping this node's record up to date
-//	members.go           who is in the cluster; joining it; promotion
-//	remove.go            leaving it, and how a node finds out
+//	formation.go         finding or forming a cluster; PeerStatus; asking to join
+//	registration.go      keeping this node's member record up to date
+//	members.go           admitting, promoting and listing members
+//	remove.go            removing a member, and how the removed node finds out
 //	replaced.go          stopping when a recovery has replaced the cluster
 //	memberlists.go       finding a node whose member list differs from the leader's
-//	peers.go             what the peer monitor (internal/peers) gets from a node
-//	addresses.go         what is wrong with this node's own addresses
+//	peers.go             asking other nodes for their status; callbacks for the peer monitor (internal/peers)
+//	addresses.go         problems with this node's own addresses
 //	moves.go             what a member must prove before its new addresses are recorded
 //	locate.go            which process speaks for a member
-//	probes.go            what a probe tells of a process
-//	copies.go            a copy of a member's data stays out of elections
-//	clones.go            finding a copy that has the same addresses
+//	probes.go            asking a process to describe itself
+//	copies.go            keeping a copy of a member out of elections
+//	clones.go            detecting a copy that advertises the same addresses as its original
 //
 // Versions:
 //
 //	upgrade.go           which commands all members understand
 //	logformat.go         keeping out nodes that are older than the cluster's log format
-//	oldnodes.go          the nodes that were refused for that
-//	deprecated.go        former names
-//	contextoptions.go    the former way to pass the options of a request
+//	oldnodes.go          reporting the nodes that were refused as too old
 //
 // Requests:
 //
 //	requests.go          acquire, renew, release, cancel and write
 //	admin.go             delete by prefix, unblock, and record a backup
-//	propose.go           a command on its way through the log
-//	quota.go             what the leader refuses because the cluster is full, and how it counts memory
+//	propose.go           taking a command through the Raft log
+//	quota.go             refusing requests when the node is full; estimating memory use
 //	reads.go             linearizable and stale reads
 //	watch.go             watchers of events (package feed)
-//	history.go           what a node remembers of leases after their end
-//	restore.go           taking a backup, and putting one in the place of what is served
-//	restoreroom.go       whether a backup fits
+//	history.go           the history of past holders and refused writes
+//	restore.go           taking and restoring backups
+//	restoreroom.go       checking that a backup fits on every member
 //
 // Reports:
 //
-//	status.go            what a node knows of itself and of the others
-//	notices.go           what the status says of a member
-//	noleader.go          why there is no leader
-//	limits.go            each limit, its use and its way out; what a node reports of limits and files
-//	metrics.go           what it tells Prometheus
+//	status.go            the node's status, readiness and lag
+//	notices.go           short-lived warnings about members, for the status
+//	noleader.go          explaining why there is no leader
+//	limits.go            reporting each limit, its use and its remedy, and the reloaded files
+//	metrics.go           Prometheus metrics
 package cluster

@@ -16,91 +16,111 @@ import (
 )
 
 const (
-	// handOverFlush is the flush time from which a leader hands over. Commits bypass its disk, but a
-	// change of the members or a full queue holds them up for several flushes (P7).
+	// A leader hands over because of its slow disk only if a flush takes at least handOverFlush. Commits don't wait
+	// for the leader's disk, but a change of members or a full write queue still delays them by several flushes (P7).
 	handOverFlush = 500 * time.Millisecond
-	// slowerFactor is how many times faster a successor must be, so leadership can't go round in a circle.
+	// slowerFactor is how many times faster a successor's disk must be, so that leadership can't go round in a
+	// circle.
 	slowerFactor = 4
-	// voteFlushes must fit into the election timeout, or the hand-over would cost more than it saves.
+	// voteFlushes is how many of a successor's flushes must fit into the election timeout. Otherwise the
+	// hand-over would cost more than it saves.
 	voteFlushes = 6
-	// provenElections is for how many election timeouts a winner must lead, or else it has failed.
+	// provenElections is how many election timeouts a new leader must last to count as proven. If it loses
+	// leadership sooner, it counts as having failed.
 	provenElections = 25
-	// maxAbstention lets a node stand again although others keep beginning terms in vain.
+	// maxAbstention is how long a node abstains at most, even if other nodes keep starting elections without
+	// winning.
 	maxAbstention = time.Minute
 )
 
-// eligibility gathers the facts for the rule in leadrule.go, and remembers this node's last failure.
+// eligibility gathers the facts for the leadership rule in leadrule.go, which decides whether this node should
+// hand over, may stand for election, and may take over. It also remembers this node's last failure as leader.
+// After such a failure the node abstains for a while: it votes, but asks for no votes.
+//
+// The rule takes leadFacts, and returns a verdict. In both, a string describes a fault or a reason, and is "" if
+// there is none. The hooks in rafthooks.go set appendError, ownTerm and deposedIn.
 type eligibility struct {
 	cfg       *Config
 	identity  *identity
 	life      *lifecycle
-	addresses *addresses
-	copies    *copyGuard
-	monitor   *peers.Monitor
+	addresses *addresses     // whether the leader refuses to record this node's addresses
+	copies    *copyGuard     // whether this node is a copy; also sends probes
+	monitor   *peers.Monitor // whether the followers reach this node while it leads
 
 	differingLists listFindings            // nodes whose member list differs from the leader's
-	appendError    atomic.Pointer[error]   // of the last append; nil: none
-	appliedTerm    atomic.Uint64           // of the last command
-	ownTerm        atomic.Uint64           // the last one that this node has begun
-	deposedIn      atomic.Uint64           // the last term in which a follower has answered with a later one
-	unreached      atomic.Bool             // at its last failure, and by any candidate since
-	failed         atomic.Pointer[failure] // set before Raft starts
-	slowerSince    time.Time               // only the loop that hands over uses it
+	appendError    atomic.Pointer[error]   // the error of the last append to the log; nil if it succeeded
+	appliedTerm    atomic.Uint64           // the term of the last applied command
+	ownTerm        atomic.Uint64           // the last term in which this node asked for votes
+	deposedIn      atomic.Uint64           // the last term in which this node led, and a follower answered with a later term
+	unreached      atomic.Bool             // no follower reached this node when it last failed, and no vote request has arrived since
+	failed         atomic.Pointer[failure] // the last failure; set before Raft starts, so never nil
+	slowerSince    time.Time               // since when this leader's disk has been much slower; only isMuchSlower uses it
 }
 
-// A failure is the last term that this node has won and then given up or lost; 0: none.
+// A failure is a term that this node won, and then gave up or lost. If term is 0, there has been no failure.
 type failure struct {
 	term uint64
 	at   time.Time
 	why  string
 }
 
-// abstain has this node let the others go first after a term. It would often win again: its log
-// is the longest, its followers still refuse other candidates, and its disk may be quicker.
+// abstain records a failure in term, so that this node lets the others stand for election first. Otherwise it would
+// often win again: its log is the longest, its followers still refuse other candidates, and its disk may be quicker.
+// Term 0 records that there is no failure.
 func (e *eligibility) abstain(term uint64, why string) {
-	api, raftPort := e.monitor.Unreached()
+	api, raftPort := e.monitor.Unreached() // each is an error message, or "" if that address is not known to fail
 	e.unreached.Store(api != "" && raftPort != "")
 	e.failed.Store(&failure{term: term, at: time.Now(), why: why})
 }
 
-// noteStepDown spares a proven leader without a known fault, which may just have been cut off for a moment.
-// It also spares one that a rival's later term has deposed, or a sick rival would get every turn.
+// noteStepDown is called when this node stops leading in term, after leading for the duration led. The node
+// abstains if it can't append to its log, or if it led only briefly and no failure is recorded for the term yet.
+//
+// A proven leader without a known fault is spared, because it may just have been cut off for a moment. A leader
+// that was deposed by a rival's later term is spared too, or an unhealthy rival would get every turn.
 func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
 	spared := led >= provenElections*e.cfg.Election || e.deposedIn.Load() == term
 	why := e.appendProblem()
+	// Abstain if appends fail. Otherwise abstain unless the node is spared, or this term's failure is already
+	// recorded.
 	if why != "" || e.failed.Load().term != term && !spared {
 		e.abstain(term, cmp.Or(why, "it lost leadership soon after it had won"))
 	}
 }
 
-// noteRestart has this node abstain if it was a candidate or an unproven leader, since it may be in a crash loop.
+// noteRestart is called at the start. It makes this node abstain if it was a candidate or an unproven leader when
+// it stopped, because it may be in a crash loop. address is this node's Raft address, as stored with a vote.
 func (e *eligibility) noteRestart(store *storage.Store, address []byte) {
-	term := election.LastCandidacy(store, address)
-	if election.Lasted(store, term, provenElections*e.cfg.Election) {
-		term = 0
+	term := election.LastCandidacy(store, address)                    // the term of its last vote, if that was for itself; otherwise 0
+	if election.Lasted(store, term, provenElections*e.cfg.Election) { // the log shows that it led for that long
+		term = 0 // no failure
 	}
 	e.abstain(term, "it was a candidate, or had led only briefly, before its restart")
 }
 
-// verdict applies the rule to this node now. For giveWay, it lacks some facts: use whyGiveWay.
+// verdict applies the rule to the facts that are known without asking other nodes. Those are not enough for
+// verdict.giveWay, the reason to hand over, so call whyGiveWay for that.
 func (e *eligibility) verdict() verdict { return e.facts().decide() }
 
-// whyGiveWay says why this node should hand over if it leads. Only the loop that hands over calls it.
+// whyGiveWay returns why this node should hand over if it leads, or "". Only the hand-over loop (yieldWhenDue) may
+// call it, because it changes slowerSince without a lock.
 func (e *eligibility) whyGiveWay(ctx context.Context, mb *member) string {
 	f := e.facts()
 	f.muchSlower = e.isMuchSlower(mb)
+	// If no follower reaches either address of this leader, no successor can ask for its vote. So find out whether
+	// one would need that vote.
 	if f.apiUnreached != "" && f.raftUnreached != "" {
 		f.voteNeeded = !e.followersHaveMajority(ctx, mb)
 	}
 	return f.decide().giveWay
 }
 
-// followersHaveMajority reports whether the followers could elect a leader without this one. It asks
-// them, because a voter that is down looks from here like one whose link to this node is dead.
+// followersHaveMajority reports whether the followers could elect a leader without this node's vote. It asks
+// them, because this leader can't tell a voter that is down from one that is only cut off from the leader.
 func (e *eligibility) followersHaveMajority(ctx context.Context, mb *member) bool {
 	self := e.identity.get().ID
-	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) }
-	guess := mb.majorityWithout(self, healthy) // for followers of an older version
+	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) } // its last heartbeat has not failed
+	guess := mb.majorityWithout(self, healthy)                               // used if no follower can say, as in older versions
 	for _, s := range mb.configuration().Servers {
 		if s.Suffrage != raft.Voter || string(s.ID) == self || !healthy(s.ID) {
 			continue
@@ -117,6 +137,7 @@ func (e *eligibility) followersHaveMajority(ctx context.Context, mb *member) boo
 	return guess
 }
 
+// facts returns the facts that are known without asking other nodes. It leaves out muchSlower and voteNeeded.
 func (e *eligibility) facts() leadFacts {
 	mb := e.life.member.Load()
 	f := leadFacts{
@@ -126,7 +147,7 @@ func (e *eligibility) facts() leadFacts {
 	}
 	f.apiUnreached, f.raftUnreached = e.monitor.Unreached()
 	if full := mb.diskError(); full != nil {
-		state, _ := noroom.Describe(full)
+		state, _ := noroom.Describe(full) // a phrase such as "is full"
 		f.diskFull = "its disk " + state
 	}
 	if err := e.cfg.certificateError(); err != nil {
@@ -136,7 +157,7 @@ func (e *eligibility) facts() leadFacts {
 		f.isCopy = err.Error()
 	}
 	if mb != nil {
-		f.logFull = mb.store.OutOfRoom()
+		f.logFull = mb.store.OutOfRoom() // the log's preallocated space is used up, too
 		f.election = e.electionFacts(mb)
 	}
 	return f
@@ -151,7 +172,7 @@ func (e *eligibility) electionFacts(mb *member) electionFacts {
 		currentTerm: mb.raft.CurrentTerm(),
 		appliedTerm: e.appliedTerm.Load(),
 		ownTerm:     e.ownTerm.Load(),
-		idle:        mb.backoff.Idle(),
+		idle:        mb.backoff.Idle(), // no leader and no new term for so long that nobody else seems able to win
 		unreached:   e.unreached.Load(),
 	}
 }
@@ -162,6 +183,8 @@ func (e *eligibility) refusesHandOver() bool {
 	return mb != nil && e.differingLists.has(e.identity.get().ID, mb.memberList())
 }
 
+// appendProblem describes why the last append to the log failed. It returns "" if the append succeeded. It also
+// returns "" if the disk is full, which is a separate fact.
 func (e *eligibility) appendProblem() string {
 	if err := e.appendError.Load(); err != nil {
 		return fmt.Sprintf("it cannot append to its log (%v). Check its limit of open files", *err)
@@ -169,9 +192,12 @@ func (e *eligibility) appendProblem() string {
 	return ""
 }
 
-// isMuchSlower reports whether this leader's disk is very slow, and a majority without it is quick.
+// isMuchSlower reports whether this node leads with a very slow disk, while a majority of the voters without it
+// is quick. It must be called repeatedly: the first call that sees the difference only notes the time.
 func (e *eligibility) isMuchSlower(mb *member) bool {
 	flushes := mb.store.Flushes()
+	// A follower is quick if it keeps up with the log, and acknowledges entries fast enough for both slowerFactor and
+	// voteFlushes. flushes.Latest is how long this node's latest flush took.
 	quick := func(id raft.ServerID) bool {
 		took, known := mb.transport.AppendTime(id)
 		limit := min(flushes.Latest/slowerFactor, e.cfg.Election/voteFlushes)
@@ -182,7 +208,9 @@ func (e *eligibility) isMuchSlower(mb *member) bool {
 		e.slowerSince = time.Time{}
 	case e.slowerSince.IsZero():
 		e.slowerSince = time.Now()
-	// When all disks recover together, this one may be the last to show it. So only a later flush counts.
+	// When all disks recover together, this node's may be the last to show it. So the result is true only after
+	// another slow flush, begun after the difference was first seen. flushes.Slow is the median of the recent
+	// flushes, or 0 if the disk does not count as slow.
 	case flushes.Slow >= handOverFlush && flushes.LatestBegan.After(e.slowerSince):
 		return true
 	}

@@ -23,100 +23,116 @@ import (
 	"fencepost/internal/peers"
 )
 
-// formEvery is how often a node without a cluster asks its peers.
+// This file has the steps by which a node with an empty data directory joins an existing cluster or forms a new
+// one. Raft does not run yet at that point, so the nodes talk over their HTTP APIs.
+//
+// It also defines PeerStatus, and the request to join, which members later use to update their records.
+
+// formEvery is how often a node without a cluster polls its peers.
 const formEvery = 250 * time.Millisecond
 
-// PeerStatus is what nodes tell each other over HTTP, at PeerStatusPath, before
-// Raft can speak for them, and about their health after that.
+// PeerStatus is how a node describes itself to other nodes, over HTTP at PeerStatusPath. Nodes use it to form a
+// cluster before Raft runs, and later to check each other's health.
 type PeerStatus struct {
 	Name      string   `json:"name"`
 	ID        string   `json:"id"`
 	RaftAddr  string   `json:"raft_addr"`
 	HTTPAddr  string   `json:"http_addr"`
 	ClusterID string   `json:"cluster_id"`
-	Members   []string `json:"members"` // Raft ids
-	Index     uint64   `json:"index"`   // public, applied
+	Members   []string `json:"members"` // the ids in the node's Raft configuration
+	Index     uint64   `json:"index"`   // the public index of the last applied entry
 	// LastContactMS is how long ago the node heard from the leader.
 	LastContactMS int64 `json:"last_contact_ms"`
-	// NoLeaderYet says that the node has heard from no leader since its start, so LastContactMS proves no contact.
-	// Always false up to version 0.11.0.
+	// NoLeaderYet is true if the node has heard from no leader since it started. LastContactMS then counts from
+	// the start. Versions up to 0.11.0 never set it.
 	NoLeaderYet bool `json:"no_leader_yet,omitempty"`
-	// Unfit says that the node should not lead: its log can't grow, a certificate has expired,
-	// its addresses or its member list are wrong, or it is a copy.
+	// Unfit is true if the node should not lead: its log can't grow, a certificate has expired, its addresses or
+	// its member list are wrong, or it is a copy.
 	Unfit bool `json:"unfit,omitempty"`
-	// Removed says that its cluster does not have the node any more.
+	// Removed is true if the node was removed from its cluster.
 	Removed bool `json:"removed,omitempty"`
-	// Permissions is as in Config.
+	// Permissions is a digest of the permissions in use, by which nodes are compared. It is "" if there are none.
 	Permissions string `json:"permissions,omitempty"`
-	// Condition is nil from a node of version 0.1.0.
+	// Condition reports how much of each limit the node uses, and whether it could reload its permissions and TLS
+	// files. Version 0.1.0 leaves it nil.
 	Condition *Condition `json:"condition,omitempty"`
-	// Boot is random, and new at each start. It tells a node from a copy of it. Empty up to version 0.2.0.
+	// Boot is a random id that is new at each start, and so tells a node from a copy of it. Versions up to 0.2.0
+	// leave it empty.
 	Boot string `json:"boot,omitempty"`
-	// Problem is as in Member.
+	// Problem describes what is wrong with the node, for Member.Problem.
 	Problem string `json:"problem,omitempty"`
-	// LeaderCheck is nil until the node has checked a leader's addresses.
+	// LeaderCheck says whether the node reaches its leader's addresses. It is nil until the node has checked them.
 	LeaderCheck *LeaderCheck `json:"leader_check,omitempty"`
-	// Voters are those of Members that have a vote, and RaftAddrs their addresses by id. Both are nil up to version 0.4.0.
+	// Voters are the ids in Members that have a vote, and RaftAddrs maps all ids in Members to their addresses.
+	// Versions up to 0.4.0 leave both nil.
 	Voters    []string          `json:"voters,omitempty"`
 	RaftAddrs map[string]string `json:"raft_addrs,omitempty"`
-	// FormerClusterID and FormerID say which member of which cluster a recovery has made the node of.
+	// FormerClusterID and FormerID are set on a recovered node. They are its cluster id and member id from before
+	// the recovery (replaced.go).
 	FormerClusterID string `json:"former_cluster_id,omitempty"`
 	FormerID        string `json:"former_id,omitempty"`
-	// ReplacedBy is as in Status.
+	// ReplacedBy is the id of the new cluster, if the node has stopped serving because a recovery has replaced its
+	// own.
 	ReplacedBy string `json:"replaced_by,omitempty"`
 }
 
 const (
 	// PeerStatusPath answers GET with a PeerStatus.
 	PeerStatusPath = peers.StatusPath
-	// MembersPath takes a POST of a node that wants to join.
+	// MembersPath accepts a POST from a node that wants to join, or to update its member record.
 	MembersPath = "/v1/cluster/members"
 
-	// What the API answers ErrRemoved with, and where it tells whose answer it is.
+	// removedCode is the API's error code for ErrRemoved: the asking node is no longer a member. clusterHeader names
+	// the cluster that an answer is from.
 	removedCode   = "removed"
 	clusterHeader = "Fencepost-Cluster"
-	// What it answers ErrUnproven with, and where it tells the leader's index after a join.
+	// unprovenCode is the API's error code for ErrUnproven: the asking node does not answer at the addresses that it
+	// gave. indexHeader has the leader's index after a join.
 	unprovenCode = "unproven_address"
 	indexHeader  = "Fencepost-Index"
 )
 
-// PeerStatus is what this node tells the others.
+// PeerStatus returns the description of this node for other nodes.
 func (n *Node) PeerStatus() PeerStatus { return n.report.PeerStatus() }
 
 func (rp *reporter) PeerStatus() PeerStatus {
 	id, s := rp.identity.get(), rp.Status()
-	verdict := rp.rule.verdict()
-	f := PeerStatus{
+	verdict := rp.rule.verdict() // the leadership rule's reasons why this node should not lead; each is "" if none
+	status := PeerStatus{
 		Name: id.Name, ID: id.ID, RaftAddr: rp.cfg.advertiseRaft(), HTTPAddr: rp.cfg.HTTPAddr,
 		ClusterID: id.ClusterID, Index: s.Index, LastContactMS: s.LastContact.Milliseconds(),
 		Unfit: verdict.notTakeOver != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
 		FormerClusterID: rp.identity.formerClusterID, FormerID: rp.identity.formerID, ReplacedBy: s.ReplacedBy,
 	}
 	if s.Removed {
-		return f
+		return status
 	}
-	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
+	status.Boot, status.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
 	mb := rp.life.member.Load()
-	// Raft keeps its commit index only in memory, so any but 0 has come from a leader since the start.
-	f.NoLeaderYet = s.LeaderID == "" && (mb == nil || mb.raft.CommitIndex() == 0)
-	f.Problem = cmp.Or(rp.files.problem(), verdict.problem, rp.copies.notices.get(id.ID), slowDiskProblem(mb), verdict.abstention)
+	// Raft keeps its commit index only in memory, so a value above 0 must have come from a leader since the
+	// start.
+	status.NoLeaderYet = s.LeaderID == "" && (mb == nil || mb.raft.CommitIndex() == 0)
+	// Report the first of: lost files, a fault that forbids leading, a warning such as that a copy of this node runs,
+	// a slow disk, and abstaining after a failure as leader.
+	status.Problem = cmp.Or(rp.files.problem(), verdict.problem, rp.copies.notices.get(id.ID), slowDiskProblem(mb), verdict.abstention)
 	if s.ReplacedBy != "" {
-		f.Problem = rp.life.whyStopped().Error()
-		f.Unfit = true
+		status.Problem = rp.life.whyStopped().Error()
+		status.Unfit = true
 	}
+	// Until Raft runs, a node that is forming a cluster reports the planned members, which are in id.Bootstrap.
 	for _, m := range id.Bootstrap {
-		f.Members = append(f.Members, m.ID)
+		status.Members = append(status.Members, m.ID)
 	}
 	if mb != nil {
 		list := mb.memberList()
-		f.Members = list.ids
-		f.Voters = list.voters
-		f.RaftAddrs = list.addresses
+		status.Members = list.ids
+		status.Voters = list.voters
+		status.RaftAddrs = list.addresses
 	}
-	return f
+	return status
 }
 
-// registrar finds a node its cluster, and keeps its record there up to date.
+// registrar finds a cluster for this node, and keeps the node's member record up to date (registration.go).
 type registrar struct {
 	cfg       *Config
 	identity  *identity
@@ -126,21 +142,23 @@ type registrar struct {
 	report    *reporter
 	copies    *copyGuard
 	addresses *addresses
-	join      func(context.Context, *fsmpb.Node) error // if this node leads
+	join      func(context.Context, *fsmpb.Node) error // membership.Join, for when this node is the leader itself
 
-	recordedAt atomic.Uint64 // the leader's index when it last agreed to this node's record
+	recordedAt atomic.Uint64 // the leader's index when it last accepted this node's record; a copy must catch up to it
 }
 
-// findCluster asks the peers until this node is of a cluster: one that exists
-// and has it or takes it, or else a new one. Only the node with the smallest
-// name forms one, with all its peers, and only when all have answered and none
-// has a cluster; so a wiped node can neither form a second one nor be an old
-// voter again.
+// findCluster polls the peers until this node belongs to a cluster. If a peer has a cluster, this node joins it,
+// or finds that it is listed there already.
+//
+// A new cluster is formed only when all peers have answered, and none has a cluster. The node with the smallest
+// name then forms it, with all peers as members. So a wiped node can neither form a second cluster, nor return as
+// the voter that it was.
 func (n *Node) findCluster(ctx context.Context) {
+	// First wait until this node's own host names resolve.
 	if !n.awaitNames(append(n.cfg.raftAddresses(), n.cfg.advertisedAPI())...) {
 		return
 	}
-	waiting := ""
+	lastLogged := ""
 	for {
 		id, why := n.registrar.formOnce(ctx)
 		if id.ClusterID != "" {
@@ -150,10 +168,10 @@ func (n *Node) findCluster(ctx context.Context) {
 			}
 			return
 		}
-		n.report.forming.Store(&why)
-		if why != waiting {
+		n.report.forming.Store(&why) // for the status
+		if why != lastLogged {
 			n.cfg.Logger.Info("waiting for a cluster", "why", why)
-			waiting = why
+			lastLogged = why
 		}
 		if !await.Sleep(ctx, formEvery) {
 			return
@@ -161,44 +179,45 @@ func (n *Node) findCluster(ctx context.Context) {
 	}
 }
 
-// enter makes the node a member of the cluster of this identity, first on disk.
+// enter saves id, which names the cluster, as this node's identity, and then starts Raft.
 func (n *Node) enter(id datadir.Identity) error {
 	if err := n.identity.become(id); err != nil {
 		return err
 	}
 	n.cfg.Logger.Info("entered a cluster", "cluster", id.ClusterID, "id", id.ID, "formed_it", len(id.Bootstrap) > 0)
-	return n.joinOnceResolved()
+	return n.joinOnceResolved() // starts Raft as soon as the names in its Raft addresses resolve
 }
 
-// formOnce asks all peers once. The identity it returns has a cluster id if the
-// node is to enter a cluster; otherwise why says what it waits for.
+// formOnce is one round of findCluster. If the node can enter a cluster now, it returns the node's identity with
+// ClusterID set, and also Bootstrap if this node forms the cluster. Otherwise why says what the node is waiting
+// for.
 func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why string) {
 	id = rg.identity.get()
 	answers, missing := rg.peers.askAll(ctx, rg.cfg.Peers)
-	formed := false // a peer has a cluster
+	peerHasCluster := false
 	others := map[string]PeerStatus{}
-	for _, f := range answers {
-		if f.ID == id.ID {
+	for _, peer := range answers {
+		if peer.ID == id.ID {
 			continue
 		}
-		others[f.ID] = f
-		if f.ClusterID == "" {
+		others[peer.ID] = peer
+		if peer.ClusterID == "" {
 			continue
 		}
-		formed = true
-		if slices.Contains(f.Members, id.ID) {
-			id.ClusterID = f.ClusterID
+		peerHasCluster = true
+		if slices.Contains(peer.Members, id.ID) {
+			id.ClusterID = peer.ClusterID
 			return id, ""
 		}
-		if err := rg.askOneToJoin(ctx, rg.cfg.url(f.HTTPAddr)); err != nil {
-			why = fmt.Sprintf("asked node %s to join cluster %s: %v. If this lasts, ask that node for the status, with --endpoints %s", f.Name, f.ClusterID, err, rg.cfg.url(f.HTTPAddr))
+		if err := rg.askOneToJoin(ctx, rg.cfg.url(peer.HTTPAddr)); err != nil {
+			why = fmt.Sprintf("asked node %s to join cluster %s: %v. If this lasts, ask that node for the status, with --endpoints %s", peer.Name, peer.ClusterID, err, rg.cfg.url(peer.HTTPAddr))
 			continue
 		}
-		id.ClusterID = f.ClusterID
+		id.ClusterID = peer.ClusterID
 		return id, ""
 	}
-	if formed {
-		return id, why // never a second cluster beside it
+	if peerHasCluster {
+		return id, why // never form a second cluster next to an existing one
 	}
 	if len(missing) > 0 {
 		return id, whyPeersAreMissing(id.ID, answers, missing)
@@ -208,23 +227,23 @@ func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why str
 		return id, fmt.Sprintf("%d of %d expected nodes are here. Check that --peers has all nodes, and --expect their number", len(all), rg.cfg.Expect)
 	}
 	slices.SortFunc(all, func(a, b PeerStatus) int { return strings.Compare(a.Name, b.Name) })
-	for i, f := range all {
-		if i > 0 && f.Name == all[i-1].Name {
-			return id, fmt.Sprintf("two nodes are named %q. Give each its own --name, and empty the data directory of the one that you rename", f.Name)
+	for i, peer := range all {
+		if i > 0 && peer.Name == all[i-1].Name {
+			return id, fmt.Sprintf("two nodes are named %q. Give each its own --name, and empty the data directory of the one that you rename", peer.Name)
 		}
 	}
 	if all[0].ID != id.ID {
 		return id, fmt.Sprintf("node %s is to form the cluster. If it doesn't within a moment, ask it for the status", all[0].Name)
 	}
 	id.ClusterID = datadir.RandomHex(16)
-	for _, f := range all {
-		id.Bootstrap = append(id.Bootstrap, datadir.Server{ID: f.ID, Addr: f.RaftAddr})
+	for _, peer := range all {
+		id.Bootstrap = append(id.Bootstrap, datadir.Server{ID: peer.ID, Addr: peer.RaftAddr})
 	}
 	return id, ""
 }
 
-// PeerURLs are the APIs of the other nodes, as far as this one knows them. There are none for a
-// node that is of no cluster, or is stopping.
+// PeerURLs returns the URLs of the other nodes' APIs, as far as this node knows them. It returns nil if this node
+// has no cluster, or has stopped or is stopping.
 func (n *Node) PeerURLs() []string { return n.registrar.PeerURLs() }
 
 func (rg *registrar) PeerURLs() []string {
@@ -242,7 +261,8 @@ func (rg *registrar) PeerURLs() []string {
 	return slices.DeleteFunc(slices.Compact(urls), func(url string) bool { return url == rg.cfg.httpURL() })
 }
 
-// rememberedURLs are the configured peers, and then the members that the data directory knows.
+// rememberedURLs returns the configured peers, followed by the members' URLs that are stored in the data
+// directory.
 func (rg *registrar) rememberedURLs() []string {
 	urls := slices.Clone(rg.cfg.Peers)
 	for _, url := range rg.cfg.knownURLs(rg.identity.get()) {
@@ -253,7 +273,7 @@ func (rg *registrar) rememberedURLs() []string {
 	return urls
 }
 
-// knownURLs are those of the members that a data directory knows, with the scheme that is in use now.
+// knownURLs returns the members' URLs that are stored in id, changed to the scheme that is in use now.
 func (c *Config) knownURLs(id datadir.Identity) (urls []string) {
 	for _, url := range id.Known {
 		_, address, _ := strings.Cut(url, "://")
@@ -262,20 +282,21 @@ func (c *Config) knownURLs(id datadir.Identity) (urls []string) {
 	return urls
 }
 
-// askToJoin asks the leader, the peers, and the members that it knows, one after another, to
-// record this node; whichever leads does, and the others pass the question on or say
-// that they cannot. ErrRemoved: the cluster has had it, and does not have it now.
+// askToJoin asks the cluster to record this node. It tries the leader, the configured peers and the remembered
+// members in that order, until one succeeds. A follower forwards the request to the leader, or answers that it
+// can't. The error is ErrRemoved if this node was a member, and has been removed.
 func (rg *registrar) askToJoin(ctx context.Context) error {
 	urls, leader := rg.rememberedURLs(), rg.report.Status().LeaderURL
-	if leader != "" { // the others may all be outdated
+	if leader != "" { // the remembered URLs may all be outdated
 		urls = slices.Insert(slices.DeleteFunc(urls, func(url string) bool { return url == leader }), 0, leader)
 	}
 	err := ErrNoLeader
-	var refusal error // the first one; more useful than a later peer's connection error
+	var refusal error // the first refusal, which is more useful than a later peer's connection error
 	for _, url := range urls {
 		if now := rg.report.Status().LeaderURL; now != leader && now != "" {
-			break // the next attempt begins there
+			break // there is a new leader, with which the next attempt begins
 		}
+		// Ask this node's own API only if there is no other.
 		if url == rg.cfg.httpURL() && len(urls) > 1 {
 			continue
 		}
@@ -289,20 +310,23 @@ func (rg *registrar) askToJoin(ctx context.Context) error {
 	return cmp.Or(refusal, err)
 }
 
-// joinRefusal means that a peer rejected this node's request, rather than being down or busy.
+// A joinRefusal is a peer's refusal of this node's request to join, as opposed to the peer being down or busy.
 type joinRefusal struct {
 	error
-	code string
+	code string // the API's error code
 }
 
+// askOneToJoin posts this node's member record to the API at url. It returns nil if the leader has accepted the
+// record, ErrRemoved or a joinRefusal if the request was refused, and another error otherwise.
 func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*rg.peers.Timeout())
 	defer cancel()
-	self, id, member := rg.cfg.ownRecord(rg.identity.get()), rg.identity.get(), rg.life.wasMember()
+	self, id, wasMember := rg.cfg.ownRecord(rg.identity.get()), rg.identity.get(), rg.life.wasMember()
 	body, err := json.Marshal(map[string]any{
 		"name": self.Name, "id": self.Id, "raft_addr": self.RaftAddr, "http_addr": self.HttpAddr,
 		"voter": self.Voter, "version": self.Version, "understands": self.Understands,
-		"cluster_id": id.ClusterID, "member": member,
+		// If "member" is true, the leader only updates the record, and does not add a removed node again.
+		"cluster_id": id.ClusterID, "member": wasMember,
 	})
 	if err != nil {
 		return err
@@ -314,14 +338,14 @@ func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	defer resp.Body.Close()
 	answer, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
 	if resp.StatusCode == http.StatusOK {
-		index, _ := strconv.ParseUint(resp.Header.Get(indexHeader), 10, 64) // 0: unknown
+		index, _ := strconv.ParseUint(resp.Header.Get(indexHeader), 10, 64) // 0 if the header is missing
 		rg.recordedAt.Store(index)
 		return nil
 	}
 	var problem struct{ Code, Title, Detail string }
-	// Only its own cluster can tell a node that it was removed.
+	// Believe "removed" only if this node has been a member, and the answer comes from its own cluster.
 	if json.Unmarshal(answer, &problem) == nil && problem.Code == removedCode && resp.StatusCode == http.StatusConflict &&
-		member && resp.Header.Get(clusterHeader) == id.ClusterID {
+		wasMember && resp.Header.Get(clusterHeader) == id.ClusterID {
 		return fmt.Errorf("%w: %s says so", ErrRemoved, url)
 	}
 	err = fmt.Errorf("%s answered %s: %s", url, resp.Status, cmp.Or(problem.Detail, problem.Title, string(answer)))

@@ -9,7 +9,11 @@ import (
 	"fencepost/cluster/internal/history"
 )
 
-// What a node remembers of leases after their end.
+// Each node keeps a history on its own disk, outside the replicated state: the past holders of leases, and
+// refused writes. Package internal/history implements it. This file connects it to the node, and exports its
+// types.
+
+// The types of a query of the history, and of its answer.
 type (
 	HistoryQuery  = history.Query
 	HistoryAnswer = history.Answer
@@ -17,14 +21,15 @@ type (
 	HistoryGap    = history.Gap
 )
 
-// Why a history has a gap.
+// The reasons for a gap in the history.
 const (
-	HistoryNotRecorded = history.NotRecorded
-	HistoryDropped     = history.Dropped
-	HistoryLimited     = history.Limited
+	HistoryNotRecorded = history.NotRecorded // this node did not record that part, or has lost it
+	HistoryDropped     = history.Dropped     // dropped to make room for newer records
+	HistoryLimited     = history.Limited     // left out because of the query's limit
 )
 
-// The limits of Config.MaxHistoryBytes, and how many holders and refusals of a lease are kept.
+// MinHistoryBytes and MaxHistoryBytes bound Config.MaxHistoryBytes. LeastHistoryKept and MostHistoryKept bound
+// how many holders, and how many refused writes, are kept for one lease.
 const (
 	MinHistoryBytes  = history.MinBytes
 	MaxHistoryBytes  = history.MaxBytes
@@ -32,12 +37,14 @@ const (
 	MostHistoryKept  = history.MostKept
 )
 
-// historyDiskReserve is the free space that the history leaves to the log and to snapshots, beside the size of one.
+// historyDiskReserve is the disk space that the history leaves free for the log and snapshots, in addition to the
+// size of the last snapshot.
 const historyDiskReserve = 128 << 20
 
+// newHistory creates the history's store, and registers its metrics.
 func (n *Node) newHistory() *history.Store {
 	hasRoom := func() bool {
-		free := n.quotas.diskFreeBytes.Load()
+		free := n.quotas.diskFreeBytes.Load() // nil if unknown
 		return free == nil || *free >= historyDiskReserve+n.machine.LastSnapshot.Load()
 	}
 	s := history.New(filepath.Join(n.cfg.DataDir, "history"), n.cfg.MaxHistoryBytes, hasRoom, n.cfg.Logger.Named("history"))
@@ -49,7 +56,8 @@ func (n *Node) newHistory() *history.Store {
 	return s
 }
 
-// History is what this node has recorded of a lease, or of refused writes. The error is that of ctx.
+// History returns what this node has recorded about a lease, or about refused writes. It fails only if ctx is
+// done.
 func (n *Node) History(ctx context.Context, q HistoryQuery) (HistoryAnswer, error) {
 	return n.machine.History.Read(ctx, q)
 }

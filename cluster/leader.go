@@ -19,36 +19,43 @@ import (
 )
 
 const (
-	// tickEvery keeps the clock moving while anything has a deadline: well
-	// within the second that the promises allow.
+	// While anything has a deadline, the leader proposes a Tick if nothing has been committed for tickEvery. That
+	// keeps the cluster clock moving. The promises require a commit at least once a second.
 	tickEvery = 800 * time.Millisecond
-	// digestEvery is how often a Tick goes out whatever else commits.
+	// digestEvery is how often the leader proposes a Tick even if other entries commit. A Tick carries the state
+	// digest, by which the replicas are compared.
 	digestEvery = 10 * time.Second
-	// removeEvery spaces the removal of old records, which nobody waits for, unless
-	// there are many.
+	// removeEvery is the least time between Advances that only remove old records, since nobody waits for those.
+	// It does not apply when many records are due.
 	removeEvery = time.Second
 	// renewalIntake is how long the leader waits after a pause of its process before it lets leases expire.
 	// Renewals that arrived during the pause are processed in that time.
 	renewalIntake = 100 * time.Millisecond
 	// advancesAtOnce is how many Advances may be in flight.
 	advancesAtOnce = 16
-	// leaderRetry spaces attempts at leader's work that failed.
+	// leaderRetry is the delay before the leader retries a step that failed.
 	leaderRetry = 50 * time.Millisecond
 )
 
-// leaderWork is what a leader does in its term.
+// leaderWork is the background work of a leader. It makes a new leader ready, and proposes the commands that no
+// client asks for: a Tick moves the cluster clock, and an Advance also removes expired holders and old records,
+// and grants a lease to the next waiter.
+//
+// Two facts in lead matter here. lead.ready holds the term in which this node is ready as leader, or 0. lead.reading
+// is the cluster clock's value at the last commit, from which the current value is computed. It is nil unless this
+// node leads, and without it nothing can be proposed.
 type leaderWork struct {
 	cfg         *Config
 	machine     *machine.Machine
 	lead        *leadership
 	rule        *eligibility
 	proposer    *proposer
-	waits       *waits.Waits
-	tendMembers func(context.Context, *member)
+	waits       *waits.Waits                   // tracks the acquires in progress, and cancels abandoned ones
+	tendMembers func(context.Context, *member) // the loop that finishes removals and promotions of members
 }
 
-// followLeadership starts and ends the leader's work. Raft's channel is always
-// drained: it blocks Raft otherwise.
+// followLeadership runs serve whenever Raft reports that this node leads, and stops it at the next report. It
+// must keep draining mb.notify, or Raft would block.
 func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 	stop := func() {}
 	defer func() { stop() }()
@@ -57,11 +64,12 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 		case <-ctx.Done():
 			return
 		case leads := <-mb.notify:
-			// Two "true" in a row mean that it was lost and regained.
+			// Reset everything even if leads is true: two trues in a row mean that leadership was lost and
+			// regained.
 			stop()
 			w.lead.ready.set(0)
 			w.lead.reading.Store(nil)
-			w.proposer.gate.TurnAway(ErrNoLeader)
+			w.proposer.gate.TurnAway(ErrNoLeader) // fails the proposals that wait at the gate
 			w.waits.Reset()
 			if !leads {
 				stop = func() {}
@@ -75,9 +83,9 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 	}
 }
 
-// serve does a leader's work until its term ends.
+// serve does the leader's work until ctx is done, which happens when the term ends.
 func (w *leaderWork) serve(ctx context.Context, mb *member) {
-	pauses := w.lead.pauses.count.Load()
+	pauses := w.lead.pauses.count.Load() // how often this process was paused so far, for example by SIGSTOP
 	for !w.takeOffice(ctx, mb) {
 		if !await.Sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
 			return
@@ -92,14 +100,17 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 	wg.Wait()
 }
 
-// takeOffice makes the leader ready in its term. Everything that was committed before must be
-// applied here: the clock continues from there (P8), and reads miss nothing.
+// takeOffice makes a new leader ready, and reports whether that succeeded. It first waits until all entries of
+// earlier terms are applied, so that the cluster clock continues from their time (P8), and reads miss nothing.
+// Then it starts the clock, and proposes a first Tick.
 func (w *leaderWork) takeOffice(ctx context.Context, mb *member) bool {
 	term := mb.raft.CurrentTerm()
+	// Fail during a hand-over or resignation (leaving), if the barrier fails, or if the term has changed meanwhile.
+	// The barrier returns once all earlier entries are applied.
 	if w.lead.leaving.Load() > 0 || awaitRaft(ctx, nil, mb.raft.Barrier(gate.Bound)) != nil || mb.raft.CurrentTerm() != term {
 		return false
 	}
-	if r := w.lead.reading.Load(); r == nil || r.Term != term {
+	if r := w.lead.reading.Load(); r == nil || r.Term != term { // the clock was not started in this term yet
 		var clockMS uint64
 		w.machine.View(func(s *fsm.State) { clockMS = s.ClockMS() })
 		w.lead.reading.Store(clock.Start(clockMS, term, w.lead.clock))
@@ -108,7 +119,7 @@ func (w *leaderWork) takeOffice(ctx context.Context, mb *member) bool {
 		}
 	}
 	w.lead.ready.set(term)
-	mb.store.Lead(term)
+	mb.store.Lead(term) // from now on, the log may be written in the background
 	return true
 }
 
@@ -123,7 +134,7 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member, pausesSeen uint64
 		select {
 		case <-ctx.Done():
 			return
-		case <-w.machine.Wake:
+		case <-w.machine.Wake: // an applied entry has set an earlier deadline, or the first one
 		case <-timer.C:
 		}
 		if count := w.lead.pauses.count.Load(); count != pausesSeen {
@@ -136,7 +147,7 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member, pausesSeen uint64
 		for next != nil {
 			// Check before each Advance whether the process was paused again.
 			if next.GetAdvance() != nil && w.lead.pauses.since(pausesSeen) {
-				wait = leaderRetry // the pause is dealt with first
+				wait = leaderRetry // expire nothing until the outer loop has handled the pause
 				break
 			}
 			if err := w.proposeDue(ctx, next); err != nil && !await.Sleep(ctx, leaderRetry) {
@@ -154,8 +165,8 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member, pausesSeen uint64
 	}
 }
 
-// proposeDue proposes a command that is due. An Advance grants one waiter at most, so if more can
-// be granted, several are in flight.
+// proposeDue proposes a command that dueNext has returned. One Advance grants a lease to at most one waiter, so
+// if several waiters can be granted theirs, it proposes several Advances concurrently.
 func (w *leaderWork) proposeDue(ctx context.Context, c *fsmpb.Command) error {
 	count := 1
 	if c.GetAdvance() != nil {
@@ -175,7 +186,8 @@ func advance() *fsmpb.Command {
 	return &fsmpb.Command{Op: &fsmpb.Command_Advance{Advance: &fsmpb.Advance{}}}
 }
 
-// dueNext is what the leader has to propose next, and in how long.
+// dueNext returns the command that the leader must propose now. If none is due, it returns nil and the time until
+// the next check.
 func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, time.Duration) {
 	r := w.lead.reading.Load()
 	if r == nil {
@@ -192,6 +204,8 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 		hasDeadline, manyToRemove = s.HasDeadline(), s.RemovesMany()
 	})
 	now := r.Now()
+	// until returns the time until the cluster clock reaches ms. For "never", it returns digestEvery, which is
+	// the longest wait anyway.
 	until := func(ms uint64) time.Duration {
 		if ms > math.MaxInt64/uint64(time.Millisecond) {
 			return digestEvery

@@ -12,65 +12,70 @@ import (
 	"fencepost/cluster/internal/clock"
 )
 
-// leadership is whether this node leads, and may answer as the leader.
+// leadership tracks whether this node may act as the leader. Winning Raft's election is not enough. Reads need the
+// leader to be ready (see readiness). Proposals need a reading of the cluster clock: its value at the last commit, to
+// which the time since then is added.
 type leadership struct {
 	life    *lifecycle
 	ready   *readiness
 	pauses  *pauses
-	leaving atomic.Int32 // above 0 while leadership is being given up: nothing new goes into the log
+	leaving atomic.Int32 // above 0 during a hand-over or resignation, when no new command may enter the log
 
-	reading atomic.Pointer[clock.Reading] // of the cluster clock; nil unless leading
-	clock   func() time.Time              // monotonic
+	reading atomic.Pointer[clock.Reading] // the cluster clock at the last commit; nil unless this node leads
+	clock   func() time.Time              // the monotonic clock, which simulations replace
 }
 
 func newLeadership(life *lifecycle, leaderLease time.Duration) *leadership {
 	return &leadership{life: life, ready: newReadiness(), pauses: newPauses(leaderLease), clock: time.Now}
 }
 
-// pauses notices that the process stood still (stopped, starved, suspended)
-// for as long as the leader lease. Renewals may then wait in its sockets, and must
-// be read before any lease expires (P7).
+// pauses detects that this process did not run for at least Config.LeaderLease, because it was stopped, starved or
+// suspended. Renewals may then be waiting in its sockets, and must be read before any lease expires (P7).
 type pauses struct {
-	bound time.Duration
-	start time.Time
-	stamp atomic.Int64  // nanoseconds after start at which the ticker last ran
-	count atomic.Uint64 // pauses seen
+	bound time.Duration // the shortest gap that counts as a pause
+	start time.Time     // the origin of stamp
+	stamp atomic.Int64  // when watch last ran, in nanoseconds after start
+	count atomic.Uint64 // the number of pauses so far
 }
 
 func newPauses(bound time.Duration) *pauses { return &pauses{bound: bound, start: time.Now()} }
 
-// watch stamps the time, and calls paused after each pause.
+// watch stores the current time in stamp, four times per bound, until ctx is done. If the previous stamp is at least
+// bound old, it counts a pause and calls paused.
 func (p *pauses) watch(ctx context.Context, paused func()) {
 	p.stamp.Store(int64(time.Since(p.start)))
 	for ticks := time.Tick(p.bound / 4); await.Next(ctx, ticks); {
 		now := time.Since(p.start)
 		if now-time.Duration(p.stamp.Load()) >= p.bound {
-			p.count.Add(1) // before running says that all is well again
+			// Count before stamp is updated. Otherwise p.since could see a fresh stamp with the old count, and miss
+			// this pause.
+			p.count.Add(1)
 			paused()
 		}
 		p.stamp.Store(int64(now))
 	}
 }
 
-// running says that the ticker ran within the bound: the process is not just
-// waking from a pause that the ticker has not seen yet.
+// running reports whether stamp is less than p.bound old. If not, the process is just waking from a pause that watch
+// has not counted yet.
 func (p *pauses) running() bool {
 	return time.Since(p.start)-time.Duration(p.stamp.Load()) < p.bound
 }
 
-// since reports whether there has been a pause since count had this value.
+// since reports whether there has been a pause since p.count had the given value.
 func (p *pauses) since(count uint64) bool { return !p.running() || p.count.Load() != count }
 
-// readiness is the term in which this leader's state is known to hold all that
-// was committed before; 0: none.
+// readiness holds the term in which this node is ready as leader: it has applied everything that was committed
+// before that term.
 type readiness struct {
-	mu      sync.Mutex // guards all
-	current uint64
-	changed chan struct{} // closed at each change
+	mu      sync.Mutex    // guards the other fields
+	current uint64        // the term; 0 if this node is not a ready leader
+	changed chan struct{} // closed and replaced whenever current changes
 }
 
 func newReadiness() *readiness { return &readiness{changed: make(chan struct{})} }
 
+// get returns the term, and a channel that is closed when the term changes.
 func (r *readiness) get() (uint64, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +97,8 @@ func (r *readiness) set(term uint64) {
 	}
 }
 
-// awaitReady waits until this leader has caught up in its term.
+// awaitReady waits until this node is ready as leader, and returns its term. It returns ErrNoLeader if the node
+// does not lead, or ctx is done first.
 func (l *leadership) awaitReady(ctx context.Context) (term uint64, err error) {
 	for {
 		term, changed := l.ready.get()
@@ -107,13 +113,15 @@ func (l *leadership) awaitReady(ctx context.Context) (term uint64, err error) {
 		case <-changed:
 		case <-ctx.Done():
 			return 0, ErrNoLeader
-		case <-l.life.closed.Done():
+		case <-l.life.closed.Done(): // the node is being closed
 			return 0, ErrShuttingDown
 		}
 	}
 }
 
-// committed moves the clock on after an entry, and says whether this node leads in its term.
+// committed is called whenever a command is applied, with that command's term. If this node leads in that term, it
+// moves the reading forward to this commit, and returns true. The cluster clock runs for at most two seconds past the
+// reading, so this keeps the clock going.
 func (l *leadership) committed(term uint64) bool {
 	for {
 		r := l.reading.Load()

@@ -5,55 +5,64 @@ import (
 	"time"
 )
 
-// leadFacts are what decides whether a node may lead: see the table in docs/internals/architecture.md.
-// Each string describes a fault for the log and the status; "": the node does not have it.
+// This file has the leadership rule, which says when a node should not lead although Raft would let it. The rule
+// is a pure function from facts to a verdict. eligibility.go gathers the facts, and the section "Leadership" in
+// docs/internals/architecture.md shows the rule as a table.
+
+// leadFacts are the faults of a node that decide whether it may lead. Each string describes its fault for the log
+// and the status, and is "" if the node does not have that fault.
 type leadFacts struct {
 	diskFull           string
-	logFull            bool // the log has used up its reserve, too
-	appendFails        string
-	muchSlower         bool // its disk, beside a quick majority
-	certificateExpires string
-	addressRefused     string
-	apiUnreached       string // as leader
-	raftUnreached      string // as leader
-	voteNeeded         bool   // as leader: a successor would need its vote, and can't ask for it
-	otherMemberList    bool
-	isCopy             string
+	logFull            bool   // the disk is full, and the log has also used up its reserved space
+	appendFails        string // appending to the log fails, though the disk is not full
+	muchSlower         bool   // it leads, and its disk is much slower than those of a majority
+	certificateExpires string // one of its certificates has expired, or is about to
+	addressRefused     string // the cluster refuses to record its addresses
+	apiUnreached       string // it leads, and no follower reaches its API
+	raftUnreached      string // it leads, and no follower reaches its Raft address
+	voteNeeded         bool   // it leads, is unreachable at both addresses, and the others need its vote for a majority
+	otherMemberList    bool   // its member list differs from the leader's (memberlists.go)
+	isCopy             string // it runs on a copy of a member's data (copies.go)
 
 	election electionFacts
 }
 
-// electionFacts decide whether a node that has failed as leader still lets the others go first.
+// electionFacts decide whether a node that has failed as leader still abstains, that is, lets the others stand
+// for election first.
 type electionFacts struct {
-	failed      failure
+	failed      failure // the term and the reason of its last failure as leader; term is 0 if there was none
 	sinceFailed time.Duration
 	isCandidate bool
 	currentTerm uint64
-	appliedTerm uint64 // of the last command
-	ownTerm     uint64 // the last one that this node has begun
-	idle        bool   // see election.Backoff.Idle
-	unreached   bool   // it gets no requests for its vote, so the others always seem idle
+	appliedTerm uint64 // the term of the last applied command
+	ownTerm     uint64 // the last term in which this node asked for votes
+	idle        bool   // no other node seems able to win: for a long time, there was no leader and no new term
+	unreached   bool   // vote requests don't reach this node, so it would not notice the others' elections
 }
 
-// A verdict has the reasons for what a node does; "": there is none.
+// A verdict says what a node must do or avoid. Each field holds the reason, and is "" if it does not apply.
 //
-// Two faults act elsewhere: a leader that can't commit resigns (watchCommits), and the
-// transport keeps a copy out of elections.
+// Two cases are handled outside the rule: watchCommits makes a leader resign that can't commit, and the transport
+// keeps a copy from standing and voting.
 type verdict struct {
-	giveWay     string // as leader, it hands over
-	notStand    string // it asks for no votes, but gives its own
-	notTakeOver string // no leader chooses it as its successor
+	giveWay     string // why it must hand over if it leads
+	notStand    string // why it must not stand for election; it still votes
+	notTakeOver string // why no leader may choose it as its successor
 
-	runningOut string // it will soon fail anyway, so a successor of unknown health will do
-	problem    string // the part of notTakeOver that the node's Condition does not report
-	abstention string // the part of notStand that follows from a failure
+	runningOut string // why it will soon fail anyway, so that even a successor of unknown health is better
+	problem    string // why it may not take over, for the status; leaves out runningOut, which is shown separately
+	abstention string // why it abstains after a failure as leader; one possible reason for notStand
 }
 
+// decide applies the rule. Where several faults apply, the verdict names one of them: cmp.Or returns its first
+// argument that is not "".
 func (f leadFacts) decide() (v verdict) {
-	// The journal and the Raft connections work for a while longer, so a hand-over now saves an election.
+	// With these faults, the log and the Raft connections still work for a while. Handing over in that time
+	// avoids a failover.
 	v.runningOut = cmp.Or(f.diskFull, f.certificateExpires)
 
-	// An unreached Raft address is no reason to give way: as a follower, this node would get no entries.
+	// raftUnreached is left out on purpose: as a follower, this node would get no entries. An unreachable API counts
+	// only if the others can elect a successor without this node's vote.
 	v.giveWay = cmp.Or(v.runningOut, f.addressRefused)
 	if !f.voteNeeded {
 		v.giveWay = cmp.Or(v.giveWay, f.apiUnreached)
@@ -65,24 +74,27 @@ func (f leadFacts) decide() (v verdict) {
 	v.abstention = f.election.abstentionProblem()
 	v.notStand = v.abstention
 	if f.logFull {
-		v.notStand = v.runningOut
+		v.notStand = v.runningOut // which is diskFull here
 	}
 
 	v.problem = cmp.Or(f.isCopy, f.appendFails, f.apiUnreached, f.raftUnreached, f.addressRefused)
 	if f.otherMemberList {
-		v.problem = otherMembersProblem
+		v.problem = otherMembersProblem // a fixed text, with advice
 	}
 	v.notTakeOver = cmp.Or(v.problem, v.runningOut)
 	return v
 }
 
-// abstentionProblem holds until a later leader has committed, unless the others seem unable to win.
+// abstentionProblem returns why a candidate abstains, or "". After a failure as leader, it abstains until a later
+// leader has committed a command, but at most for a minute (maxAbstention).
 func (f electionFacts) abstentionProblem() string {
 	if !f.isCandidate || f.failed.term == 0 || f.appliedTerm > f.failed.term || f.sinceFailed > maxAbstention {
 		return ""
 	}
-	// On slow disks it needs several terms to win, and must not wait again after each.
+	// A node that has started the current term itself keeps standing. On slow disks it needs several terms to
+	// win, and must not wait again after each.
 	standsAlready := f.ownTerm > f.failed.term && f.ownTerm == f.currentTerm
+	// A node also stops abstaining if no other node seems able to win, provided that it would notice their elections.
 	if f.idle && !f.unreached || standsAlready {
 		return ""
 	}

@@ -14,33 +14,35 @@ import (
 	"fencepost/cluster/transport"
 )
 
-// lifecycle is how far a node has come between its start and its end.
+// lifecycle holds the phase that a node is in. A node starts without a cluster, becomes a member, and is finally
+// closed. A member may also stop serving while its process still runs: because it was removed, or because a recovery
+// has made a new cluster that replaces its own.
 type lifecycle struct {
-	member   atomic.Pointer[member]        // nil until it is of a cluster
+	member   atomic.Pointer[member]        // nil until the node belongs to a cluster and runs Raft
 	replaced atomic.Pointer[replacedError] // nil unless a recovery has replaced its cluster
-	removed  atomic.Bool                   // the cluster does not have it any more, for good
-	closing  atomic.Bool                   // no new work
-	closed   context.Context
+	removed  atomic.Bool                   // the node was removed from its cluster, which is final
+	closing  atomic.Bool                   // Close has begun, so new requests are refused
+	closed   context.Context               // cancelled by Close, after any hand-over
 
-	serving     context.Context // ends with closed, or once replaced is set
-	stopServing context.CancelFunc
+	serving     context.Context    // cancelled when the node is closed, or its cluster was replaced
+	stopServing context.CancelFunc // cancels serving
 }
 
-// stopped says that the node takes no part in its cluster any more, though its process runs.
+// stopped reports whether the node no longer takes part in its cluster, although its process still runs.
 func (l *lifecycle) stopped() bool { return l.whyStopped() != nil }
 
-// whyStopped is what a stopped node answers requests with, or nil.
+// whyStopped returns the error with which a stopped node answers requests, or nil if it has not stopped.
 func (l *lifecycle) whyStopped() error {
 	if why := l.replaced.Load(); why != nil {
 		return why
 	}
 	if l.removed.Load() {
-		return errRemovedSelf
+		return errRemovedSelf // tells the operator to wipe the node; wraps ErrNoLeader
 	}
 	return nil
 }
 
-// leadsNode says that this node leads in a term, and the other one is a member.
+// leadsNode reports whether this node leads in term, and other is a member of its cluster.
 func (l *lifecycle) leadsNode(term uint64, other raft.ServerID) bool {
 	mb := l.member.Load()
 	if mb == nil || mb.raft.State() != raft.Leader || mb.raft.CurrentTerm() != term {
@@ -59,20 +61,22 @@ func (l *lifecycle) knowsLeader() bool {
 	return id != ""
 }
 
-// wasMember says that this node has been a member: its log has entries, and only members get any.
-// Raft's configuration cannot tell, since the last one that a removed node gets is without it.
+// wasMember reports whether this node is or has ever been a member. That is so if its log has entries, since only
+// members receive any. Raft's configuration can't tell, because the last one that a removed node receives does
+// not list it.
 func (l *lifecycle) wasMember() bool {
 	mb := l.member.Load()
 	return mb != nil && mb.raft.LastIndex() > 0
 }
 
-// identity is who a node is.
+// identity holds the node's name, id and cluster, and the other facts that it stores in its data directory.
 type identity struct {
 	dir *datadir.Dir // nil in simulations
 	mu  sync.Mutex   // guards id
 	id  datadir.Identity
 
-	// formerClusterID and formerID say which member a recovered node was. They are set before it starts.
+	// formerClusterID and formerID are the ids that a recovered node had before the recovery, and are otherwise
+	// empty. They are set before the node starts, and never change.
 	formerClusterID, formerID string
 
 	saving sync.Mutex // held by update, so that no change overwrites another
@@ -84,7 +88,7 @@ func (i *identity) get() datadir.Identity {
 	return i.id
 }
 
-// become changes the identity, on disk first.
+// become saves id to disk, and then makes it the node's identity. It must not run concurrently with other changes.
 func (i *identity) become(id datadir.Identity) error {
 	if i.dir != nil {
 		if err := i.dir.Save(id); err != nil {
@@ -97,7 +101,8 @@ func (i *identity) become(id datadir.Identity) error {
 	return nil
 }
 
-// update is become for a node that runs, where several goroutines make changes.
+// update applies change to the identity, and saves the result. Unlike become, it is safe while other goroutines
+// make changes too.
 func (i *identity) update(change func(*datadir.Identity)) error {
 	i.saving.Lock()
 	defer i.saving.Unlock()
@@ -106,48 +111,53 @@ func (i *identity) update(change func(*datadir.Identity)) error {
 	return i.become(id)
 }
 
-// member is the part of a node that exists once it is of a cluster.
+// member is this node's running Raft, with its transport and store. It exists once the node belongs to a cluster.
+// (The exported type Member is something else: it describes any node for the status.)
 type member struct {
 	raft      *raft.Raft
 	transport *transport.Transport
 	store     *storage.Store
-	notify    chan bool
-	backoff   *election.Backoff
-	close     func() error // store and transport
+	notify    chan bool         // receives true when this node becomes the leader, and false when it stops leading
+	backoff   *election.Backoff // lengthens the election timeout while elections fail
+	close     func() error      // closes the store and the transport
 }
 
+// configuration returns this node's latest Raft configuration, which may not be committed yet.
 func (m *member) configuration() raft.Configuration {
-	f := m.raft.GetConfiguration() // answered from memory, at once
+	f := m.raft.GetConfiguration() // answered from memory, without blocking
 	if f.Error() != nil {
 		return raft.Configuration{}
 	}
 	return f.Configuration()
 }
 
+// votes reports whether the node with this id is a voter.
 func (m *member) votes(id string) bool {
 	s, ok := m.server(id)
 	return ok && s.Suffrage == raft.Voter
 }
 
-// countVoters returns how many voters there are beside one node, and for how many of them counts is true.
-func (m *member) countVoters(beside string, counts func(raft.ServerID) bool) (others, counted int) {
+// countVoters returns the number of voters other than except, and how many of those satisfy matches.
+func (m *member) countVoters(except string, matches func(raft.ServerID) bool) (others, matching int) {
 	for _, s := range m.configuration().Servers {
-		if s.Suffrage == raft.Voter && string(s.ID) != beside {
+		if s.Suffrage == raft.Voter && string(s.ID) != except {
 			others++
-			if counts(s.ID) {
-				counted++
+			if matches(s.ID) {
+				matching++
 			}
 		}
 	}
-	return others, counted
+	return others, matching
 }
 
-// majorityWithout reports whether counts is true for a majority of the voters, without this leader.
-func (m *member) majorityWithout(self string, counts func(raft.ServerID) bool) bool {
-	others, counted := m.countVoters(self, counts)
-	return counted > (others+1)/2
+// majorityWithout reports whether the voters that satisfy matches are a majority without the help of the voter self.
+// For example, in a cluster of three, both other voters must match.
+func (m *member) majorityWithout(self string, matches func(raft.ServerID) bool) bool {
+	others, matching := m.countVoters(self, matches)
+	return matching > (others+1)/2
 }
 
+// server returns the entry for id in Raft's configuration, and whether there is one.
 func (m *member) server(id string) (raft.Server, bool) {
 	for _, s := range m.configuration().Servers {
 		if string(s.ID) == id {
@@ -161,19 +171,21 @@ func (m *member) leads(term uint64) bool {
 	return m.raft.State() == raft.Leader && m.raft.CurrentTerm() == term
 }
 
-// healthy is false if this node leads, and its last heartbeat to the other one has failed.
+// healthy reports whether the node with this id answers this leader's heartbeats: it is false if the last one has
+// failed. On a node that does not lead, it is always true.
 func (m *member) healthy(id string) bool {
 	return m.raft.State() != raft.Leader || !m.transport.IsSilent(raft.ServerID(id), m.raft.CurrentTerm())
 }
 
-// rpcHeader begins a Raft message that the node with this id sends past the library.
+// rpcHeader returns the header for a Raft message that this package sends itself, bypassing the library. id is
+// this node's id.
 func (m *member) rpcHeader(id string) raft.RPCHeader {
 	return raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: m.transport.EncodePeer(raft.ServerID(id), m.transport.LocalAddr()),
 	}
 }
 
-// inTouch says that this node leads or has heard from the leader just now.
+// inTouch reports whether this node leads, or has heard from the leader within the last second (tendEvery).
 func (m *member) inTouch() bool {
 	return m.raft.State() == raft.Leader || time.Since(m.raft.LastContact()) < tendEvery
 }

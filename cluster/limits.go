@@ -11,9 +11,13 @@ import (
 	"fencepost/fsm"
 )
 
-// A Limit is something that a node can run out of. Errors, status and metrics all describe it from here.
+// This file describes a node's limits and their use, for errors, the status and metrics. quota.go enforces the
+// limits, with the type quotas. This file also reports the state of the files that a node reloads while it runs: its
+// permissions and its TLS certificates.
+
+// A Limit is something that a node can run out of.
 type Limit struct {
-	Name   string `json:"name"` // the flag that sets it; " per principal" follows for one principal's share
+	Name   string `json:"name"` // the flag that sets it, followed by " per principal" for one principal's share
 	Unit   string `json:"unit"`
 	Remedy string `json:"remedy"` // what to do when it is reached
 }
@@ -23,17 +27,19 @@ type Usage struct {
 	Limit `json:"limit"`
 	Used  uint64 `json:"used"`
 	Max   uint64 `json:"max"`
-	Full  bool   `json:"full,omitempty"` // requests are refused
-	By    string `json:"by,omitempty"`   // the lease, principal or client that uses this much, if each has the limit
-	// WarnFrom is the use from which the status warns; 0: 80% of Max.
+	Full  bool   `json:"full,omitempty"` // requests are being refused
+	By    string `json:"by,omitempty"`   // for a limit per lease, principal or client: the one that Used is about
+	// WarnFrom is the value of Used from which the status warns. 0 means 80% of Max.
 	WarnFrom uint64 `json:"warn_from,omitempty"`
 }
 
-// Usage describes the use of a limit. A maximum of 0 turns a feature off, so it never counts as full.
-func (l Limit) Usage(used, most uint64, by string) Usage {
-	return Usage{Limit: l, Used: used, Max: most, Full: most > 0 && used >= most, By: by}
+// Usage returns the Usage of l with these values for Used, Max and By. A maximum of 0 turns a feature off, so it
+// never counts as full.
+func (l Limit) Usage(used, maximum uint64, by string) Usage {
+	return Usage{Limit: l, Used: used, Max: maximum, Full: maximum > 0 && used >= maximum, By: by}
 }
 
+// These are the values of Limit.Name.
 const (
 	limitMemory            = "memory-limit"
 	limitData              = "max-data-bytes"
@@ -46,6 +52,7 @@ const (
 	limitWatchers          = "max-watchers"
 )
 
+// limitNamed returns the Limit with this name. For an unknown name, Unit and Remedy are empty.
 func limitNamed(name string) Limit {
 	const (
 		leases   = "Release leases (a name counts for ten more minutes), reuse a recent name, or raise --max-leases on all nodes"
@@ -74,12 +81,12 @@ func limitNamed(name string) Limit {
 	return Limit{Name: name}
 }
 
-// QuotaError says that something new was refused before the log, because the
-// node that leads has no room for it. Nothing has changed.
+// QuotaError means that the leader refused a request without proposing it, because the request would exceed a
+// quota. Nothing has changed.
 type QuotaError struct {
 	What  string // "leases", "keys", …
 	Limit uint64 // in the unit of What: leases, bytes, requests
-	name  string // of the limit
+	name  string // the Limit.Name, by which Error finds the remedy
 }
 
 func (e *QuotaError) Error() string {
@@ -90,63 +97,70 @@ func (e *QuotaError) Error() string {
 	return text
 }
 
-// QueueFullError says that a request which would have had to wait was refused
-// before the log, because too many wait already. Nothing has changed.
+// QueueFullError means that the leader refused an acquire without proposing it, because it would have to wait,
+// and there are too many waiters already. Nothing has changed.
 type QueueFullError struct {
-	Limit int    // of waiters: for one lease, or in all
-	name  string // of the limit
+	Limit int    // the maximum number of waiters, for one lease or in total
+	name  string // the Limit.Name
 }
 
 func (e *QueueFullError) Error() string {
 	return (&QuotaError{"waiters", uint64(e.Limit), e.name}).Error()
 }
 
-// A refusedValue is the last value that found no room. A large value is refused before its limit is
-// used up, so that limit counts as full for a minute, or until data is deleted.
+// A refusedValue records the last write that was refused for lack of space. A large value can be refused although its
+// limit is not quite used up. The status would then show no full limit, and so no cause. Therefore the limit is
+// reported as full for a minute afterwards, or until data is deleted.
 type refusedValue struct {
-	limit     string
+	limit     string // the name of the limit that refused the write
 	at        time.Time
-	dataBytes uint64
+	dataBytes uint64 // the size of all stored data at that time
 }
 
+// fills reports whether the named limit still counts as full because of r, given the current size of all stored
+// data. r may be nil.
 func (r *refusedValue) fills(limit string, dataBytes uint64) bool {
 	return r != nil && r.limit == limit && dataBytes >= r.dataBytes && time.Since(r.at) < time.Minute
 }
 
-// usages says how much of each limit this node uses.
+// usages returns how much of each limit this node uses.
 func (q *quotas) usages() (list []Usage) {
-	count := func(name string, used, most int, by string) {
-		list = append(list, limitNamed(name).Usage(uint64(used), uint64(most), by))
+	addCount := func(name string, used, maximum int, by string) {
+		list = append(list, limitNamed(name).Usage(uint64(used), uint64(maximum), by))
 	}
 	q.machine.View(func(s *fsm.State) {
 		counts := s.Counts()
-		bytes := func(name string, used, most uint64) {
-			u := limitNamed(name).Usage(used, most, "")
+		addBytes := func(name string, used, maximum uint64) {
+			u := limitNamed(name).Usage(used, maximum, "")
 			u.Full = u.Full || q.refusedValue.Load().fills(name, counts.DataBytes)
 			list = append(list, u)
 		}
-		share := func(name string, all int, of func(fsm.Use) int) {
-			if principal, used := s.TopPrincipal(of); used > 0 {
-				count(name, used, principalShare(all), principal)
+		// addTopShare adds the principal that uses the most. One principal may use about half of total
+		// (principalShare).
+		addTopShare := func(name string, total int, useOf func(fsm.Use) int) {
+			if principal, used := s.TopPrincipal(useOf); used > 0 {
+				addCount(name, used, principalShare(total), principal)
 			}
 		}
 		if used, limit := q.memoryUse(s); limit > 0 {
-			bytes(limitMemory, used, valueMemory(limit))
+			// Report the lower threshold, from which values are refused, and not the one for leases.
+			addBytes(limitMemory, used, valueMemory(limit))
 		}
-		bytes(limitData, counts.DataBytes, q.cfg.MaxDataBytes)
-		count(limitLeases, counts.Leases, q.cfg.MaxLeases, "")
-		share(limitPrincipalLeases, q.cfg.MaxLeases, func(u fsm.Use) int { return u.Leases })
-		count(limitRequests, counts.Requests, q.cfg.MaxRequests, "")
-		share(limitPrincipalRequests, q.cfg.MaxRequests, func(u fsm.Use) int { return u.Requests })
+		addBytes(limitData, counts.DataBytes, q.cfg.MaxDataBytes)
+		addCount(limitLeases, counts.Leases, q.cfg.MaxLeases, "")
+		addTopShare(limitPrincipalLeases, q.cfg.MaxLeases, func(u fsm.Use) int { return u.Leases })
+		addCount(limitRequests, counts.Requests, q.cfg.MaxRequests, "")
+		addTopShare(limitPrincipalRequests, q.cfg.MaxRequests, func(u fsm.Use) int { return u.Requests })
 		lease, waiters := s.LongestQueue()
-		count(limitQueue, waiters, q.cfg.MaxQueue, lease)
-		count(limitWaiters, counts.Waiters, q.cfg.MaxWaiters, "")
+		addCount(limitQueue, waiters, q.cfg.MaxQueue, lease)
+		addCount(limitWaiters, counts.Waiters, q.cfg.MaxWaiters, "")
 	})
-	count(limitWatchers, q.machine.Feed.Watchers(), q.cfg.MaxWatchers, "")
+	addCount(limitWatchers, q.machine.Feed.Watchers(), q.cfg.MaxWatchers, "")
 	return list
 }
 
-// maxReasonBytes bounds the reason for a rejected file, which can have an error in every line.
+// maxReasonBytes limits the length of a reason in the status. A rejected file, for example, can have an error in
+// every line.
 const maxReasonBytes = 1000
 
 // A Condition is what a node reports about its limits and its files.
@@ -154,30 +168,33 @@ type Condition struct {
 	Limits []Usage        `json:"limits"`
 	Files  []ReloadedFile `json:"files,omitempty"`
 	Room   Room           `json:"room"`
-	// Problems are for people: a full disk, or certificates that are about to expire.
+	// Problems are human-readable warnings: a full disk, or certificates that are about to expire.
 	Problems []string `json:"problems,omitempty"`
 }
 
-// A ReloadedFile is a file, or a set of TLS files, that a node reads again while it runs.
+// A ReloadedFile is a file, or a set of TLS files, that a node reloads while it runs.
 type ReloadedFile struct {
-	Use      string `json:"use"`                // permissions, http or raft
-	Rejected string `json:"rejected,omitempty"` // why the node can't use what is on disk; "": it does
-	// Digest is certs.Digest of the TLS files in use, for 'fencepost init push'. Empty up to version 0.2.0.
+	Use      string `json:"use"`                // what the file is for: "permissions", "http" or "raft"
+	Rejected string `json:"rejected,omitempty"` // why the node can't load the file on disk; "" if it has loaded it
+	// Digest is a hash of the TLS files in use, by which 'fencepost init push' sees whether the node has loaded new
+	// ones. Versions up to 0.2.0 leave it empty.
 	Digest string `json:"digest,omitempty"`
 }
 
-// Room decides whether a backup fits on a node. All figures are bytes.
+// Room has the figures, in bytes, by which the leader decides whether a backup fits on a node (restoreroom.go).
 type Room struct {
-	MemoryUsed   uint64  `json:"memory_used"`  // without an unfinished restore, which the next one replaces
-	MemoryLimit  uint64  `json:"memory_limit"` // as in Config.MemoryUse
+	MemoryUsed   uint64  `json:"memory_used"`  // excludes the keys of an unfinished restore
+	MemoryLimit  uint64  `json:"memory_limit"` // how much memory the data may take; 0 means no limit
 	MaxDataBytes uint64  `json:"max_data_bytes"`
-	DiskFree     *uint64 `json:"disk_free,omitempty"` // nil: unknown
+	DiskFree     *uint64 `json:"disk_free,omitempty"` // nil if unknown
 }
 
 func (q *quotas) condition() *Condition {
 	return &Condition{Limits: q.usages(), Files: q.cfg.reloadedFiles(), Room: q.room()}
 }
 
+// reloadedFiles returns the state of the permissions file and of the certificates, with each reason shortened to
+// one line.
 func (c *Config) reloadedFiles() (list []ReloadedFile) {
 	add := func(use, digest string, err error) {
 		reason := ""
@@ -190,7 +207,7 @@ func (c *Config) reloadedFiles() (list []ReloadedFile) {
 		list = append(list, ReloadedFile{use, strings.ToValidUTF8(reason, "?"), digest})
 	}
 	if c.PermissionsRejected != nil {
-		add("permissions", "", c.PermissionsRejected())
+		add("permissions", "", c.PermissionsRejected()) // it has no digest here
 	}
 	for _, cert := range c.certificates() {
 		add(cert.Use, cert.Digest(), cert.Rejected())
@@ -203,12 +220,14 @@ func (q *quotas) room() Room {
 	q.machine.View(func(s *fsm.State) {
 		r.MaxDataBytes = q.cfg.MaxDataBytes
 		r.MemoryUsed, r.MemoryLimit = q.memoryUse(s)
+		// Subtract the keys of an unfinished restore, which the next restore discards, but don't go below 0.
 		r.MemoryUsed -= min(r.MemoryUsed, s.StagedBytes())
 	})
 	return r
 }
 
-// watchDiskSpace measures free space in the background, so that a hung disk does not block the status.
+// watchDiskSpace measures the free space in dir every second until ctx is done. It runs in the background, so
+// that a hung disk does not block the status.
 func (q *quotas) watchDiskSpace(ctx context.Context, dir string) {
 	for running := true; running; running = await.Sleep(ctx, time.Second) {
 		if free, known := backup.DiskFree(dir); known {

@@ -15,25 +15,33 @@ import (
 	"fencepost/internal/peers"
 )
 
-// takeOverAfter is how long a member must be silent before a leader sends its entries to a stale
-// copy. It outlasts a restart of the member. Safety does not depend on it.
+// takeOverAfter is how long a member must be unresponsive before an outdated copy may take its place. The leader then
+// sends the member's entries to the copy. The delay is longer than a restart of the member takes. Safety does not
+// depend on it.
 const takeOverAfter = 10 * time.Second
 
-// forgetEvery is how often a locator drops what is outdated.
+// forgetEvery is how often forgetOutdated runs.
 const forgetEvery = 250 * time.Millisecond
 
-// locator decides which process speaks for a member. Only that one is sent the member's messages,
-// and only that one gets votes under its id. So two of them never count towards one majority.
+// locator finds members that have moved to another address, and decides which process speaks for a member when
+// several have its id, because its data directory was copied.
+//
+// Only that process, the speaker, is sent the member's messages, and only it gets votes under the member's id. So
+// two such processes never count towards one majority. If the speaker is not at the member's recorded address,
+// the locator sets a route: an address that the transport uses instead.
+//
+// A probe's answer is a process. Its field at is the address that was probed, advertised is the address that it gives
+// as its own, and Recorded is the member's address in that process's own Raft configuration.
 type locator struct {
 	cfg    *Config
 	life   *lifecycle
 	copies *copyGuard
 
-	mu       sync.Mutex                           // guards what follows
-	speakers map[raft.ServerID]raft.ServerAddress // what the chosen processes advertise
-	checking map[raft.ServerID]bool               // candidates that are being located
-	term     uint64                               // the last in which this node was seen to lead,
-	ledSince time.Time                            // and since when
+	mu       sync.Mutex                           // guards the fields below
+	speakers map[raft.ServerID]raft.ServerAddress // the address that each member's chosen speaker advertises
+	checking map[raft.ServerID]bool               // members for which CheckCandidate is probing
+	term     uint64                               // the last term in which mayCatchUp saw this node lead
+	ledSince time.Time                            // when mayCatchUp first saw this node lead in that term
 }
 
 func newLocator(cfg *Config, life *lifecycle, copies *copyGuard) *locator {
@@ -42,13 +50,13 @@ func newLocator(cfg *Config, life *lifecycle, copies *copyGuard) *locator {
 
 // A location is the result of probing the addresses that a member may have.
 type location struct {
-	answers  []process // in the order of the addresses
-	failures map[raft.ServerAddress]error
-	speaker  *process // one of the answers; nil: none may speak for the member
-	stale    error    // why the best of the answers may not; it wraps peers.ErrStaleCopy
+	answers  []process                    // the processes that answered, in the order of the addresses
+	failures map[raft.ServerAddress]error // the error for each address that did not answer
+	speaker  *process                     // one of answers; nil if none may speak for the member
+	stale    error                        // set if even the best answer is an outdated copy; wraps peers.ErrStaleCopy
 }
 
-// answerAt returns who has answered at an address.
+// answerAt returns the process that answered at an address, or the error of the probe.
 func (l location) answerAt(at raft.ServerAddress) (process, error) {
 	if i := slices.IndexFunc(l.answers, func(p process) bool { return p.at == at }); i >= 0 {
 		return l.answers[i], nil
@@ -56,31 +64,35 @@ func (l location) answerAt(at raft.ServerAddress) (process, error) {
 	return process{}, l.failures[at]
 }
 
-// locate probes a member's recorded address, its route and some hints, and sets its route. Of several
-// processes it chooses the one with the newest log, or else the first, and tells the others that they are copies.
+// locate finds the speaker for member s, and routes the member's messages to it. It probes the member's recorded
+// address, its current route, and the addresses in hints. If several processes answer, it chooses the one with
+// the newest log, or the first among equals, and tells the others that they are copies.
 func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints ...raft.ServerAddress) location {
 	routes, _ := mb.transport.Routes()
 	known := knowledgeOf(mb, s.ID)
 	found := lo.probeAll(ctx, mb, s.ID, append([]raft.ServerAddress{s.Address, routes[s.ID]}, hints...))
 	if len(found.answers) == 0 {
-		// A route stays: the process there may have acknowledged entries, and only be restarting.
+		// Keep any route: the process there may have acknowledged entries, and may only be restarting.
 		return found
 	}
 	best := found.answers[0]
 	for _, p := range found.answers {
-		if p.outranks(best) {
+		if p.outranks(best) { // p has a newer log, or an equal one and only best is a known copy
 			best = p
 		}
 	}
 	for _, p := range found.answers {
-		if !p.is(best) {
+		if !p.is(best) { // one process may answer at several addresses
 			lo.copies.tellCopy(ctx, mb, s.ID, p, twinEvidence(best.at))
 		}
 	}
+	// Even the best process is a copy if it lacks entries that the member has had, so tell it that.
 	if why := known.staleness(best); why != "" {
 		abstains := lo.copies.tellCopy(ctx, mb, s.ID, best, why)
+		// At the recorded address, such a copy is still the speaker. Elsewhere it is refused, unless it now abstains
+		// and this node may bring it up to date.
 		if best.at != s.Address && !(abstains && lo.mayCatchUp(mb, s.ID, best.at == routes[s.ID])) {
-			mb.transport.SetRoute(s.ID, "")
+			mb.transport.SetRoute(s.ID, "") // "" clears the route
 			found.stale = fmt.Errorf("%w answers at %s: %s", peers.ErrStaleCopy, best.at, why)
 			return found
 		}
@@ -90,7 +102,7 @@ func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints 
 	return found
 }
 
-// probeAll leaves out empty and repeated addresses.
+// probeAll probes the addresses concurrently, skipping empty and repeated ones. It chooses no speaker.
 func (lo *locator) probeAll(ctx context.Context, mb *member, id raft.ServerID, addresses []raft.ServerAddress) location {
 	answers, errs := make([]process, len(addresses)), make([]error, len(addresses))
 	skipped := func(i int) bool { return addresses[i] == "" || slices.Contains(addresses[:i], addresses[i]) }
@@ -114,12 +126,14 @@ func (lo *locator) probeAll(ctx context.Context, mb *member, id raft.ServerID, a
 	return found
 }
 
-// knowledge is what this node knows of a member at one moment. That moment must precede the probes,
-// which can take seconds. Otherwise a member that has moved and caught up meanwhile would look stale.
+// knowledge is what this node knows about a member at one moment, by which it judges whether a process is
+// outdated. It must be gathered before the probes, which can last seconds. Otherwise a member that moves and catches
+// up during the probes would look outdated.
 type knowledge struct {
-	ownLog logEnd
-	server raft.Server // at least as new as ownLog
-	// Only committed entries count: a later leader may have made the member drop the others.
+	ownLog logEnd      // the end of this node's log
+	server raft.Server // the member's entry in Raft's configuration; at least as new as ownLog
+	// acknowledged is the highest committed index that the member has acknowledged to this node. Uncommitted
+	// entries don't count, because a later leader may have made the member drop them.
 	acknowledged uint64
 }
 
@@ -130,13 +144,16 @@ func knowledgeOf(mb *member, id raft.ServerID) (k knowledge) {
 	return k
 }
 
-// staleness is the evidence that a process lacks entries that the member has had; "": there is none.
+// staleness returns the evidence that process p lacks entries that the member has had, or "" if there is none.
 func (k knowledge) staleness(p process) string {
 	s, acknowledged := k.server, k.acknowledged
-	unknown := transport.NoAddress(s.ID)
+	unknown := transport.NoAddress(s.ID) // the placeholder of a member whose address another has taken
+	// missedMove is true if the member has moved to s.Address, and p has missed that: p neither answers at that
+	// address, nor has it in its own configuration. The other clauses make it false if s.Address or p.Recorded is
+	// empty or the placeholder.
 	missedMove := s.Address != "" && p.at != s.Address && p.Recorded != s.Address && p.Recorded != "" && p.Recorded != unknown && s.Address != unknown
 	switch {
-	case !p.described():
+	case !p.described(): // an old version, which does not report its log
 		return ""
 	case p.Copy:
 		return "it was found to be a copy, and has not caught up since"
@@ -168,6 +185,8 @@ func (lo *locator) mayCatchUp(mb *member, id raft.ServerID, alreadyRouted bool) 
 	return alreadyRouted || waited && !mb.transport.Replicates(id, takeOverAfter)
 }
 
+// choose makes p the speaker for member s. It sets a route to p, or clears the route if p is at the recorded
+// address.
 func (lo *locator) choose(mb *member, s raft.Server, p process, formerRoute raft.ServerAddress) {
 	route := p.at
 	if route == s.Address {
@@ -182,14 +201,15 @@ func (lo *locator) choose(mb *member, s raft.Server, p process, formerRoute raft
 	lo.speakers[s.ID] = p.advertised
 }
 
-// forgetOutdated drops the routes of former members. Once a leader is known, it also has candidates
-// at new addresses checked again: a member may have come back since.
+// forgetOutdated runs until ctx is done, and drops the routes of former members. While a leader is known, it also
+// forgets the chosen speakers. So in the next election, a candidate at a new address is checked again: the real
+// member may have come back by then.
 func (lo *locator) forgetOutdated(ctx context.Context, mb *member) {
 	for await.Sleep(ctx, forgetEvery) {
 		routes, _ := mb.transport.Routes()
 		for id := range routes {
 			if _, member := mb.server(string(id)); !member {
-				mb.transport.SetRoute(id, "")
+				mb.transport.SetRoute(id, "") // "" clears the route
 			}
 		}
 		if lo.life.knowsLeader() {
@@ -200,7 +220,11 @@ func (lo *locator) forgetOutdated(ctx context.Context, mb *member) {
 	}
 }
 
-// CheckCandidate locates a candidate that is not at its recorded address, one at a time for each member.
+// CheckCandidate decides whether a candidate with this member id, which advertises the address from, may be
+// considered for a vote. It calls done with nil if so, and otherwise with the reason.
+//
+// A candidate that is neither at its recorded address nor the known speaker is located first, in the background.
+// Only one such check runs for each member at a time.
 func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, done func(error)) {
 	mb := lo.life.member.Load()
 	if mb == nil {
@@ -221,7 +245,7 @@ func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, don
 	case busy:
 		done(fmt.Errorf("its address %s is being checked", from))
 	default:
-		go func() { // ends with the node
+		go func() { // returns at the latest when the node is closed
 			err := lo.locate(lo.life.closed, mb, s, from).speaksAt(from)
 			lo.mu.Lock()
 			delete(lo.checking, id)
@@ -231,13 +255,15 @@ func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, don
 	}
 }
 
-// electionGuard is what the transport asks before this node or another takes part in an election.
+// electionGuard combines the checks that the transport makes in an election: whether this node is a copy, and
+// whether a candidate speaks for its member.
 type electionGuard struct {
 	*copyGuard
 	*locator
 }
 
-// speaksAt is nil if the process that advertises this address speaks for the member.
+// speaksAt returns nil if the speaker is the process that advertises this address, and otherwise the reason why
+// not.
 func (l location) speaksAt(advertised raft.ServerAddress) error {
 	switch {
 	case l.stale != nil:

@@ -9,26 +9,29 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// A node that is older than the cluster's log format must take no part: as a leader it would serve
-// data that it can't read. Released versions don't check this, but each of them exits at an entry or
-// snapshot that it doesn't understand. So the leader refuses such a node's record, and makes sure that
-// the log has such an entry.
+// The log format is the version number of the commands in the log. fsm.Understands is the newest format that this
+// program understands. Once all members understand it, the leader records it in the state.
+//
+// From then on, a node that understands only older formats must not take part in the cluster: as leader it would
+// serve data that it can't read. Older releases don't check the recorded format, but all of them exit at an entry or
+// snapshot that they don't understand. So the leader refuses such a node's member record, and makes sure that the log
+// has an entry at which the node exits.
 
-// recordedFormat is the log format in the state; 0: the cluster has recorded none.
+// recordedFormat returns the log format that is recorded in the state, or 0 if there is none.
 func (ms *membership) recordedFormat() (format uint32) {
 	ms.machine.View(func(s *fsm.State) { format = s.Format() })
 	return format
 }
 
-// formatInUse is the newest log format that the cluster may have used: the recorded one, or what
-// all members understand.
+// formatInUse returns the newest log format that the cluster may have used: the recorded one, or the one that all
+// members understand, if that is newer.
 func (ms *membership) formatInUse(mb *member) uint32 {
-	_, lowest := oldestMember(ms.machine, mb)
+	_, lowest := oldestMember(ms.machine, mb) // the newest format that every member understands
 	return max(ms.recordedFormat(), min(lowest, fsm.Understands))
 }
 
-// recordFormat records this version's log format, if all members understand it and this node leads.
-// It reports whether the format is recorded.
+// recordFormat records this program's log format in the state, if this node leads and all members understand that
+// format. It reports whether the format is now recorded.
 func (ms *membership) recordFormat(ctx context.Context) bool {
 	if ms.recordedFormat() == fsm.Understands {
 		return true
@@ -39,16 +42,18 @@ func (ms *membership) recordFormat(ctx context.Context) bool {
 	}
 	c := &fsmpb.Command{Op: &fsmpb.Command_UseFormat{UseFormat: &fsmpb.UseFormat{Format: fsm.Understands}}}
 	if r, err := ms.propose(ctx, time.Now(), c); err != nil || r.Outcome.Code != fsmpb.Code_CODE_OK {
-		return false // tendMembers tries again
+		return false // the leader tries again every second (tendMembers)
 	}
 	ms.cfg.Logger.Info("recorded the log format: older versions can no longer run in this cluster", "format", fsm.Understands)
 	return true
 }
 
-// checkFormat refuses a node that is older than the format in use. It is called on the leader.
+// checkFormat refuses a node that wants to register, but does not understand the format in use. It is called on
+// the leader.
 //
-// A node that somebody else announces may name no format. It gets the one in use, so that it doesn't hold
-// the cluster back.
+// A request to register may name no format, if it was not sent by the node itself. checkFormat then sets
+// node.Understands to the format in use. Otherwise the node would count as understanding only format 1, and would
+// keep the cluster from using newer commands.
 func (ms *membership) checkFormat(ctx context.Context, node *fsmpb.Node) error {
 	mb := ms.life.member.Load()
 	if mb == nil {
@@ -59,7 +64,7 @@ func (ms *membership) checkFormat(ctx context.Context, node *fsmpb.Node) error {
 		node.Understands = format
 	}
 	if node.Understands >= format {
-		ms.tooOld.forget(node.Name)
+		ms.tooOld.forget(node.Name) // tooOld lists the refused nodes for the status
 		return nil
 	}
 	refusal := &tooOldError{version: node.Version, understands: node.Understands, format: format}
@@ -70,12 +75,16 @@ func (ms *membership) checkFormat(ctx context.Context, node *fsmpb.Node) error {
 	return refusal
 }
 
-// stopOlderNodes commits an entry that changes nothing, and at which nodes older than the format exit.
+// stopOlderNodes makes sure that the log has an entry at which nodes exit that don't understand format. The entry
+// changes no data. Usually it is the one that records the format.
 func (ms *membership) stopOlderNodes(ctx context.Context, format uint32) {
+	// If the format is recorded, the log has the entry. Below format 3 (fsm.SinceLargeStates), the fallback that
+	// follows can't be used.
 	if ms.recordFormat(ctx) || format < fsm.SinceLargeStates {
 		return
 	}
-	// A member is older than format 4, so nothing can be recorded. An empty Unblock needs format 3.
+	// The command that records a format itself needs format 4, so it can't be used while a member is older. Propose
+	// an Unblock of no lease names instead. It does nothing, but nodes below format 3 exit at it.
 	c := &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: &fsmpb.Unblock{}}}
 	if _, err := ms.propose(ctx, time.Now(), c); err != nil {
 		ms.cfg.Logger.Debug("stopping a node that is too old failed; it will ask again", "error", err)
@@ -93,4 +102,5 @@ func (e *tooOldError) Error() string {
 		e.version, e.understands, e.format)
 }
 
+// Unwrap returns ErrNotEligible, so that the API answers as for a node that can't be given leadership.
 func (e *tooOldError) Unwrap() error { return ErrNotEligible }

@@ -14,21 +14,22 @@ import (
 // filesCheckEvery is how often a node checks that its files still exist.
 const filesCheckEvery = time.Second
 
-// lostFiles notices files that were deleted or truncated under a running node. The node only reports that, and
-// goes on serving and leading: its memory may have the only copy of the data.
+// lostFiles detects that files in the data directory were deleted or truncated while the node runs. The node only
+// reports this, and keeps serving and leading, because its memory may hold the only copy of the data.
 type lostFiles struct {
 	life *lifecycle
 	log  hclog.Logger
 
-	found atomic.Pointer[string] // nil: it has not looked yet
+	found atomic.Pointer[string] // the problem that the last check found, or ""; nil before the first check
 }
 
-// watch looks in the background, so that a hung disk does not block the status.
+// watch checks the files until ctx is done, and logs any loss. It runs in the background, so that a hung disk
+// does not block the status.
 func (l *lostFiles) watch(ctx context.Context, mb *member) {
-	var log problemLog
+	var log problemLog // limits how often the problem is logged
 	for await.Sleep(ctx, filesCheckEvery) {
-		problem := lostFilesProblem(mb.store.Missing())
-		if l.life.removed.Load() { // it is meant to be emptied
+		problem := lostFilesProblem(mb.store.Missing()) // Missing: the lost files, and whether the snapshot is lost
+		if l.life.removed.Load() {                      // a removed node's directory is meant to be emptied
 			return
 		}
 		before := l.problem()
@@ -42,7 +43,7 @@ func (l *lostFiles) watch(ctx context.Context, mb *member) {
 	}
 }
 
-// problem is what the status says; "": nothing is missing.
+// problem describes the missing files for the status. It returns "" if none are missing.
 func (l *lostFiles) problem() string {
 	if found := l.found.Load(); found != nil {
 		return *found
@@ -50,7 +51,9 @@ func (l *lostFiles) problem() string {
 	return ""
 }
 
-// lostFilesProblem must keep its first words: 'init push' looks for them, also in the status of other versions.
+// lostFilesProblem describes the loss of the named files and, if snapshot is true, of the newest snapshot. It returns
+// "" if nothing is lost. Don't change the first words of the text: 'fencepost init push' searches for them, also in
+// the status of nodes that run other versions.
 func lostFilesProblem(files []string, snapshot bool) string {
 	if snapshot {
 		files = append(files, "the newest snapshot")

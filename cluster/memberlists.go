@@ -12,18 +12,27 @@ import (
 	"fencepost/cluster/internal/await"
 )
 
-// A node that has run version 0.4.0 or older can have the leader's log, and yet an outdated member
-// list, from a snapshot that arrived late. It counts majorities wrongly. As the leader, it would
-// remove the members that it doesn't know.
+// This file detects nodes whose member list (their Raft configuration) differs from the leader's, and keeps them
+// from taking over leadership.
+//
+// A node that has ever run version 0.4.0 or older can have the leader's log, and yet an outdated member list,
+// from a snapshot that arrived late. Such a node counts majorities wrongly. As leader, it would remove the
+// members that it doesn't know.
+//
+// Lists also differ briefly while a change of members is replicated. So a difference counts only if it is still there
+// after the follower has caught up. Such a confirmed difference is called a finding. Findings are kept in
+// rule.differingLists, where the leadership rule reads them. The checks are methods of roster, the part of a node
+// that lists the members and their health.
 
+// otherMembersProblem is what the status and the log say about a node with a finding.
 const otherMembersProblem = "it has caught up, but its member list differs from the leader's, which can split the cluster. " +
 	"Stop it, empty its data directory and start it again, before you restart the leader. If several nodes differ, or members are missing, first read docs/operations/runbook.md#member-lists-differ"
 
 // A memberList is Raft's configuration as one node has it.
 type memberList struct {
 	ids       []string          // sorted
-	voters    []string          // sorted; nil: unknown
-	addresses map[string]string // by id; nil: unknown
+	voters    []string          // sorted; nil if unknown
+	addresses map[string]string // Raft addresses by id; nil if unknown
 }
 
 func (m *member) memberList() memberList {
@@ -40,15 +49,16 @@ func (m *member) memberList() memberList {
 	return list
 }
 
-// differs compares what is known of both lists.
+// differs reports whether two lists differ. It ignores the parts that are unknown in either list.
 func (l memberList) differs(other memberList) bool {
 	return !slices.Equal(l.ids, other.ids) ||
 		l.voters != nil && other.voters != nil && !slices.Equal(l.voters, other.voters) ||
 		l.addresses != nil && other.addresses != nil && !maps.Equal(l.addresses, other.addresses)
 }
 
-// memberListOf returns the list of the node that has given this answer at a URL. An older node takes a
-// second question for its voters, which is left out if its members already differ from this node's own.
+// memberListOf returns the member list of the node at url, from that node's answer. Older versions leave the voters
+// out of the answer, so memberListOf asks for them in a second request. It skips that request if the ids already
+// differ from own, this node's list.
 func (p peerAPI) memberListOf(ctx context.Context, url string, answer PeerStatus, own memberList) memberList {
 	list := memberList{ids: slices.Sorted(slices.Values(answer.Members)), voters: answer.Voters, addresses: answer.RaftAddrs}
 	if list.voters == nil && !list.differs(own) {
@@ -58,12 +68,14 @@ func (p peerAPI) memberListOf(ctx context.Context, url string, answer PeerStatus
 	return list
 }
 
-// listFindings are the nodes whose member list was last found to differ from the leader's.
+// listFindings records the nodes whose member list was found to differ from the leader's.
 type listFindings struct {
 	mu   sync.Mutex            // guards byID
-	byID map[string]memberList // this node's list at that time
+	byID map[string]memberList // for each such node, this node's own list at the time of the finding
 }
 
+// set records a finding for the node with this id. own is this node's current list. Findings from before a change
+// of that list are dropped.
 func (f *listFindings) set(id string, own memberList) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -80,7 +92,9 @@ func (f *listFindings) clear(id string) {
 	delete(f.byID, id)
 }
 
-// has is false after a change of the members, whose entry gives every node the whole list.
+// has reports whether there is a finding for the node with this id. own is this node's current list. A finding lapses
+// once that list changes, because the entry for a change of members carries the whole new list, and so repairs every
+// node's.
 func (f *listFindings) has(id string, own memberList) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -88,20 +102,23 @@ func (f *listFindings) has(id string, own memberList) bool {
 	return found && !ownAtFinding.differs(own)
 }
 
-// checkFollowersList reports whether a follower, which has just answered, may have another list than
-// this leader. That becomes a finding only if it outlasts the replication of all that the leader has now.
+// checkFollowersList compares this leader's member list with that of the follower at url, which has just given
+// answer. It reports whether the lists may differ. It records a finding only if the same difference remains after
+// the follower has received all entries that the leader has now.
 func (ro *roster) checkFollowersList(ctx context.Context, mb *member, url string, answer PeerStatus) (mayDiffer bool) {
 	term := mb.raft.CurrentTerm()
 	own := mb.memberList()
 	last := mb.raft.LastIndex()
 	theirs := ro.peers.memberListOf(ctx, url, answer, own)
 	if !theirs.differs(own) {
-		if theirs.voters != nil {
+		if theirs.voters != nil { // only a complete list can clear a finding
 			ro.report.rule.differingLists.clear(answer.ID)
 		}
 		return false
 	}
-	hasAll := func() bool { return mb.transport.Matched(raft.ServerID(answer.ID), term) >= last }
+	hasAll := func() bool { return mb.transport.Matched(raft.ServerID(answer.ID), term) >= last } // has acknowledged the whole log
+	// If the follower has been lagging, or does not get all entries within an election timeout, the difference stays
+	// unconfirmed.
 	if !mb.transport.IsUpToDate(answer.ID, 3*ro.cfg.Heartbeat) || !await.Until(ctx, ro.cfg.Election, hasAll) {
 		return true
 	}
@@ -134,8 +151,9 @@ func (ro *roster) markDifferingLists(mb *member, members []Member) {
 	}
 }
 
-// checkOwnList compares this node's list with its leader's, until they are equal. A leader of an
-// older version compares none, but it hands over to no follower that reports a problem.
+// checkOwnList compares this node's member list with its leader's, and returns once they are equal. If they still
+// differ after this node has caught up, it records a finding against itself. This matters under a leader of an
+// older version, which compares no lists, but does not hand over to a follower that reports a problem.
 func (ro *roster) checkOwnList(ctx context.Context, mb *member) {
 	self := ro.identity.get().ID
 	// Check immediately, and then with pauses that grow by 50 ms up to a second.
@@ -166,6 +184,8 @@ func (ro *roster) checkOwnList(ctx context.Context, mb *member) {
 	}
 }
 
+// leadersList asks the leader for its member list. ok is false if the leader does not answer. It is also false if the
+// voters are unknown and the rest equals own, because the lists may then differ or not.
 func (ro *roster) leadersList(ctx context.Context, status Status, own memberList) (list memberList, ok bool) {
 	if status.LeaderURL == "" {
 		return list, false
@@ -178,9 +198,12 @@ func (ro *roster) leadersList(ctx context.Context, status Status, own memberList
 	return list, list.voters != nil || list.differs(own)
 }
 
-// catchUp waits until this follower has all that the leader has now. That may not be committed
-// yet, so it waits for all that is committed a moment later.
+// catchUp waits until this follower has all entries that the leader has now, and returns false on a timeout. Some
+// of those entries may not be committed yet, so it waits for everything that is committed one heartbeat timeout
+// from now.
 func (ro *roster) catchUp(ctx context.Context) bool {
 	later := time.Now().Add(ro.cfg.Heartbeat)
+	// currentAt is when this node last had everything that the leader had committed. maxWatchLag serves as the
+	// timeout: it is longer than an ordinary failover.
 	return await.Until(ctx, ro.cfg.maxWatchLag(), func() bool { return ro.report.currentAt().After(later) })
 }

@@ -21,19 +21,28 @@ import (
 	"fencepost/internal/peers"
 )
 
+// This file admits, promotes and lists members. Some names that it uses:
+//   - mb.healthy(id) is false if this node leads, and its last heartbeat to that member has failed.
+//   - awaitRaft waits for a Raft future. Its nil argument is an optional channel that ends the wait.
+//   - In Raft's AddVoter, AddNonvoter and RemoveServer, the 0 means "whatever the current configuration is", and
+//     gate.Bound is how long to wait for Raft to accept the change. For an existing member, the first two update the
+//     address.
+
 const (
-	// tendEvery is how often the leader looks for members to promote, and a
-	// node whether its own record is right.
+	// tendEvery is the interval of the periodic membership checks: the leader looks for members to promote, and
+	// each node checks that its own record is correct.
 	tendEvery = time.Second
-	// activeWithin is how recently a member has answered an append if it has not just crashed.
+	// activeWithin is how recently a member must have answered an append to count as running, and not as just
+	// crashed.
 	activeWithin = 250 * time.Millisecond
 )
 
-// ErrNameInUse says that another member has this name or Raft address and is
-// alive.
+// ErrNameInUse means that another running member has the name or Raft address of the node that wants to join.
 var ErrNameInUse = errors.New("another member has this name or Raft address")
 
-// membership changes who is in the cluster, and who of them leads it.
+// membership handles the requests that add, update and remove members, or transfer leadership. They run on the
+// leader, one at a time. A change of members takes several steps, because both Raft's configuration and the
+// member records in the state must change.
 type membership struct {
 	cfg       *Config
 	identity  *identity
@@ -46,13 +55,13 @@ type membership struct {
 	locator   *locator
 	notices   *notices
 	propose   proposeFunc
-	read      func(context.Context, func(*fsm.State)) (ReadInfo, error)
-	changing  chan struct{} // holds one while the members are being changed
+	read      func(context.Context, func(*fsm.State)) (ReadInfo, error) // a linearizable read
+	changing  chan struct{}                                             // a lock, held during a change: see lockMembership
 
-	tooOld tooOldNodes
+	tooOld tooOldNodes // the nodes that were refused for their log format, for the status
 }
 
-// registered says that the state has a node as it is.
+// registered reports whether the state has a member record equal to want.
 func registered(m *machine.Machine, want *fsmpb.Node) bool {
 	var record *fsmpb.Node
 	m.View(func(s *fsm.State) { record, _ = s.Node(want.Name) })
@@ -60,19 +69,22 @@ func registered(m *machine.Machine, want *fsmpb.Node) bool {
 		record.Voter == want.Voter && record.Version == want.Version && record.Understands == want.Understands
 }
 
-// Join makes a node a member, or corrects its record. It is called on the
-// leader. A node that comes back wiped replaces its former self, which is known
-// by its name or its Raft address, but only if that is not alive (ErrNameInUse). To replace a
-// voter, it must answer at its API (ErrUnproven). A member's
-// addresses change only if it answers at the new ones (ErrUnproven), is no copy (ErrNameInUse),
-// and has caught up (ErrCatchingUp).
+// Join makes a node a member, or updates its member record. It is called on the leader.
+//
+// A node that comes back with a wiped data directory has a new id. It replaces its former identity, which is
+// recognized by its name or its Raft address. Join returns ErrNameInUse if the former identity is still running.
+// To replace a voter, the node must answer at its API (ErrUnproven).
+//
+// A member's addresses change only if it answers at the new ones (ErrUnproven), is not a copy (ErrNameInUse), and
+// has caught up (ErrCatchingUp).
 func (n *Node) Join(ctx context.Context, node *fsmpb.Node) error { return n.members.Join(ctx, node) }
 
 func (ms *membership) Join(ctx context.Context, node *fsmpb.Node) error {
 	return ms.admit(ctx, node, ms.joinNow)
 }
 
-// admit runs a change for a node whose addresses are proven, on the leader, while no other change runs.
+// admit checks that this node leads, and that the joining node's log format and addresses are acceptable. It then
+// calls change, while no other change of members can run.
 func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(context.Context, *member, *fsmpb.Node) error) error {
 	if err := ms.checkFormat(ctx, node); err != nil {
 		return err
@@ -91,20 +103,23 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 	if err := ms.awaitRecords(ctx); err != nil { // the term may have changed meanwhile
 		return err
 	}
-	defer ms.recordFormat(ctx) // this may be the last member to be upgraded
+	defer ms.recordFormat(ctx) // node may be the last member to be upgraded
 	return change(ctx, ms.life.member.Load(), node)
 }
 
-// awaitRecords returns nil once this node leads, and has applied the members' records of all earlier terms.
+// awaitRecords confirms with an empty linearizable read that this node leads, and has applied the member records
+// of all earlier terms.
 func (ms *membership) awaitRecords(ctx context.Context) error {
 	_, err := ms.read(ctx, func(*fsm.State) {})
 	return err
 }
 
+// joinNow carries out a Join after the checks in admit. It refuses to replace a former identity that is still
+// running.
 func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node) error {
 	formerIDs, displaced := ms.predecessors(mb, node)
 	for _, id := range formerIDs {
-		// Nobody sends heartbeats to what is not in the configuration any more.
+		// Only members get heartbeats, so healthy says nothing about an id that has left the configuration.
 		if _, member := mb.server(id); member && mb.healthy(id) {
 			return ErrNameInUse
 		}
@@ -117,7 +132,8 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 			return err
 		}
 	}
-	steps := 0 // that have committed: from the first on, "surely nothing happened" is over (P10)
+	// steps counts the committed steps. After the first, an error must not claim that nothing has changed (P10).
+	steps := 0
 	if displaced.ID != "" {
 		if err := ms.displace(ctx, mb, node, displaced); err != nil {
 			return err
@@ -156,14 +172,14 @@ func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formerIDs []st
 	return formerIDs, displaced
 }
 
-// displace takes the address from the member that had it before node. That one keeps its vote,
-// and gets its new address when it registers.
+// displace frees a Raft address for node, by giving its former owner, other, a placeholder address. other keeps
+// its vote, and gets its real address when it next registers.
 func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node, other raft.Server) error {
 	if _, member := mb.server(node.Id); member {
-		if err := ms.answersRaft(mb, raft.ServerID(node.Id), other.Address); err != nil {
+		if err := ms.answersRaft(mb, raft.ServerID(node.Id), other.Address); err != nil { // node must answer at that address
 			return err
 		}
-	} else if mb.healthy(string(other.ID)) { // a newcomer doesn't speak Raft yet, and can prove nothing
+	} else if mb.healthy(string(other.ID)) { // a new node runs no Raft yet, so it can't prove the address
 		return ErrNameInUse
 	}
 	ms.cfg.Logger.Info("a node has taken over another member's Raft address", "name", node.Name, "address", other.Address, "former_owner", other.ID)
@@ -208,8 +224,8 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 		if *steps > 0 {
 			return nil
 		}
-		// The change that made it so may be an earlier attempt's, and is committed
-		// only if an entry after it is.
+		// Raft's configuration is already right, but that may be due to an earlier attempt that is not committed yet.
+		// Once a later entry, a Tick, is committed, so is that attempt.
 		_, err := ms.propose(ctx, time.Now(), ms.machine.Tick())
 		return err
 	} else if ok && s.Suffrage == raft.Voter {
@@ -218,8 +234,8 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 	return awaitRaft(ctx, nil, mb.raft.AddNonvoter(raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr), 0, gate.Bound))
 }
 
-// tendMembers finishes promotions and removals, also those that an earlier leader
-// began.
+// tendMembers runs on the leader until ctx is done. It finishes removals and promotions, including those that an
+// earlier leader began, and records the log format once all members understand it.
 func (ms *membership) tendMembers(ctx context.Context, mb *member) {
 	for await.Sleep(ctx, tendEvery) {
 		done, err := ms.lockMembership(ctx)
@@ -233,6 +249,8 @@ func (ms *membership) tendMembers(ctx context.Context, mb *member) {
 	}
 }
 
+// promote gives a vote to each non-voter whose record asks for one, once it has caught up and answers at both of
+// its addresses.
 func (ms *membership) promote(ctx context.Context, mb *member) {
 	for _, s := range mb.configuration().Servers {
 		if s.Suffrage != raft.Nonvoter {
@@ -258,7 +276,7 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 	}
 }
 
-// roster lists the members, and asks them how they are.
+// roster lists the members, and asks them for their health.
 type roster struct {
 	cfg      *Config
 	identity *identity
@@ -267,13 +285,14 @@ type roster struct {
 	peers    peerAPI
 	report   *reporter
 	notices  *notices
-	foundAt  func(id string) string // the URL of a member that may have moved; "": none is known
+	foundAt  func(id string) string // returns the URL at which a moved member was found, or ""
 }
 
-// knownMembers are the nodes on record, and those that only Raft's configuration has. After a
-// restart without a quorum that is all of them: nothing of the log counts as committed yet.
+// knownMembers returns the member records in the state, plus a substitute record for each member that only Raft's
+// configuration has. After a restart without a majority, that can be every member, because no entry of the log
+// counts as committed yet. Their names and HTTP addresses come from the peers' answers.
 func (ro *roster) knownMembers(ctx context.Context, mb *member) []*fsmpb.Node {
-	nodes := slices.Clip(ro.machine.Members()) // which others read
+	nodes := slices.Clip(ro.machine.Members()) // clipped, so that append leaves the shared slice alone
 	var missing []raft.Server
 	for _, s := range mb.configuration().Servers {
 		if !slices.ContainsFunc(nodes, func(m *fsmpb.Node) bool { return m.Id == string(s.ID) }) {
@@ -299,14 +318,17 @@ func (ro *roster) knownMembers(ctx context.Context, mb *member) []*fsmpb.Node {
 	return nodes
 }
 
+// withoutProbes is the context key of WithoutProbes.
 type withoutProbes struct{}
 
-// WithoutProbes has Members answer from this node's records. The other nodes' health is then unknown.
+// WithoutProbes returns a context with which Members does not ask each member for its health, and leaves that
+// unknown.
 func WithoutProbes(ctx context.Context) context.Context {
 	return context.WithValue(ctx, withoutProbes{}, true)
 }
 
-// Members lists the nodes of the cluster. A leader asks each how far it is.
+// Members lists the nodes of the cluster, and asks each for its health and progress. Only a leader can also tell
+// whether they keep up with the log.
 func (n *Node) Members(ctx context.Context) ([]Member, error) { return n.roster.Members(ctx), nil }
 
 func (ro *roster) Members(ctx context.Context) []Member {
@@ -324,6 +346,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 		s, _ := mb.server(node.Id)
 		list[i] = Member{
 			Name: node.Name, ID: node.Id, RaftAddr: node.RaftAddr, HTTPAddr: node.HttpAddr, Version: node.Version,
+			// s.ID is "" if the node is not in Raft's configuration. The zero Suffrage would count as a voter.
 			Voter: s.Suffrage == raft.Voter && s.ID != "", Leader: node.Id == status.LeaderID,
 		}
 		if node.Id == status.ID {
@@ -334,7 +357,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			list[i].Problem = own.Problem
 			continue
 		}
-		list[i].Problem = ro.notices.get(node.Id)
+		list[i].Problem = ro.notices.get(node.Id) // a recent warning, such as that a copy of it runs
 		if ctx.Value(withoutProbes{}) != nil {
 			continue
 		}
@@ -342,6 +365,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			url := cmp.Or(ro.foundAt(node.Id), ro.cfg.url(node.HttpAddr))
 			answer, err := ro.peers.ask(ctx, url)
 			if err != nil || answer.ID != node.Id || answer.Removed {
+				// A member whose certificate is refused should not lead.
 				_, list[i].Unfit = errors.AsType[*tls.CertificateVerificationError](err)
 				list[i].Problem = cmp.Or(list[i].Problem, apiProblem(mb, status.ClusterID, node, answer, err), ro.otherClusterProblem(node.Id, answer))
 				if list[i].Unfit && list[i].Problem == "" {
@@ -368,7 +392,9 @@ func (ro *roster) Members(ctx context.Context) []Member {
 	return list
 }
 
-// apiProblem explains a member that takes this leader's entries, while its API doesn't answer; "": it takes none.
+// apiProblem describes a member that receives this leader's entries, but whose API does not answer as that
+// member. answer and err are the result of asking its API. It returns "" if the member receives no entries
+// either.
 func apiProblem(mb *member, clusterID string, node *fsmpb.Node, answer PeerStatus, err error) string {
 	if !mb.healthy(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), activeWithin) || errors.Is(err, context.Canceled) {
 		return ""
@@ -382,20 +408,22 @@ func apiProblem(mb *member, clusterID string, node *fsmpb.Node, answer PeerStatu
 	return fmt.Sprintf("it takes part in Raft, but its API does not answer at %s (%v). Check its --advertise-http and the firewall, and that large packets get through", node.HttpAddr, err)
 }
 
-// raftProblem explains a member whose API answers, while this leader's heartbeats keep failing; "": they don't.
+// raftProblem describes a member whose API answers, but which this leader's heartbeats keep failing to reach.
+// Otherwise it returns "".
 func raftProblem(mb *member, s raft.Server, answer PeerStatus) string {
+	// It is no problem yet if the member has heard from a leader within the last two seconds (UnreachableAfter).
 	if mb.healthy(answer.ID) || answer.LastContactMS < peers.UnreachableAfter.Milliseconds() {
 		return ""
 	}
 	return fmt.Sprintf("its API answers, but the leader does not reach its Raft address %s. Check its --advertise-raft, its Raft certificate and the firewall", s.Address)
 }
 
-// aliveVoters are the voters that surely work, by id: heartbeats to them do not fail,
-// and they say themselves that they hear the leader. The second notices at once what
-// takes the first the time-out of a connection: a process that stands still.
+// aliveVoters returns, by id, the voters that are known to work: heartbeats to them succeed, and they report
+// themselves that they hear the leader. The second test quickly catches a paused process, for which heartbeats
+// fail only after a connection's timeout.
 //
-// A leader that has just taken over has not heard of everybody. So it looks again for as
-// long as an election may take, until it finds those that are needed.
+// A new leader has not heard from every member yet. So aliveVoters polls until the callback enough returns true,
+// for at most one election timeout.
 func (ro *roster) aliveVoters(ctx context.Context, mb *member, enough func(map[string]Member) bool) map[string]Member {
 	self := ro.identity.get().ID
 	for since := time.Now(); ; {

@@ -8,8 +8,8 @@ import (
 	"fencepost/cluster/backup"
 )
 
-// metrics are what only the node can count; what the state knows is read from
-// the state by whoever serves it.
+// metrics holds the measurements that only the node can make. Metrics about the state, such as the number of
+// leases, are read from the state by the package that serves them.
 type metrics struct {
 	registry      *prometheus.Registry
 	commit        prometheus.Histogram
@@ -53,20 +53,23 @@ func newMetrics() *metrics {
 	}
 }
 
-// Metrics gathers what this node counts.
+// Metrics returns this node's metrics, for Prometheus to gather.
 func (n *Node) Metrics() prometheus.Gatherer { return n.metrics.registry }
 
-// collectorFunc measures at the time of a scrape. It describes no metric, since some may be missing.
+// collectorFunc is a Prometheus collector that measures at each scrape. Its Describe announces no metrics,
+// because the set may differ from one scrape to the next.
 type collectorFunc func(chan<- prometheus.Metric)
 
 func (collectorFunc) Describe(chan<- *prometheus.Desc)      {}
 func (f collectorFunc) Collect(ch chan<- prometheus.Metric) { f(ch) }
 
+// gaugeNow returns a gauge with the value v, for one scrape.
 func gaugeNow(name, help string, v float64, labels prometheus.Labels) prometheus.Metric {
 	return prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, v)
 }
 
-// collect tells how many more nodes may fail, and what this one lacks.
+// collect sends the gauges that are measured at each scrape: spare voters, free disk space, rejected files and
+// the expiry of certificates.
 func (rp *reporter) collect(ch chan<- prometheus.Metric) {
 	if mb := rp.life.member.Load(); mb != nil && mb.raft.State() == raft.Leader {
 		ch <- gaugeNow("fencepost_spare_voters", "How many more voters may fail before the cluster stops. Only the leader tells it.", float64(rp.spareVoters(mb)), nil)
@@ -74,8 +77,10 @@ func (rp *reporter) collect(ch chan<- prometheus.Metric) {
 	if free, known := backup.DiskFree(rp.cfg.DataDir); known {
 		ch <- gaugeNow("fencepost_disk_free_bytes", "Room on the file system of this node's data directory.", float64(free), nil)
 	}
+	// The node reloads its permissions and TLS files while it runs. f.Rejected says why it can't load one, and f.Use
+	// names which.
 	for _, f := range rp.cfg.reloadedFiles() {
-		rejected := map[bool]float64{true: 1}[f.Rejected != ""]
+		rejected := map[bool]float64{true: 1}[f.Rejected != ""] // 1 if rejected, else 0
 		ch <- gaugeNow("fencepost_file_rejected", "1 while this node cannot reload its permissions or TLS files, and keeps the last good version.",
 			rejected, prometheus.Labels{"use": f.Use})
 	}
@@ -84,7 +89,7 @@ func (rp *reporter) collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// UsageCollector reports limits as fencepost_limit_used_ratio.
+// UsageCollector returns a collector that reports the result of usages as fencepost_limit_used_ratio.
 func UsageCollector(usages func() []Usage) prometheus.Collector {
 	return collectorFunc(func(ch chan<- prometheus.Metric) {
 		for _, u := range usages() {
@@ -96,7 +101,11 @@ func UsageCollector(usages func() []Usage) prometheus.Collector {
 	})
 }
 
-// spareVoters is how many more voters than a majority are up and have caught up with this leader.
+// spareVoters returns how many more voters may fail: the number that are up to date with this leader, itself
+// included, minus a majority.
+//
+// A follower counts as up to date if it has lacked at most 100 committed entries at some time within the last three
+// heartbeat timeouts.
 func (rp *reporter) spareVoters(mb *member) int {
 	var voters, up int
 	for _, s := range mb.configuration().Servers {

@@ -12,6 +12,15 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
+// This file has the checks that the leader makes before it changes a member's record, above all when the member
+// has moved to new addresses. The member proves the addresses by answering at them, and must not be a copy:
+// another process with the member's id, on a copied data directory.
+//
+// The checks use two kinds of answer: a PeerStatus from the member's API, and a process from a probe of its Raft
+// address. Both have the field Boot, a random id that is new at each start, and so tells twins apart. A copy of a
+// follower is refused with ErrNameInUse, unless it may take the place of a member that no longer answers (locate.go).
+// twinEvidence returns the reason for such a refusal as text.
+
 const (
 	// moverTimeout is how long the leader waits for a moved node to catch up, within one request to record that node.
 	// After that, the node has to retry.
@@ -20,8 +29,8 @@ const (
 	catchUpPollEvery = 50 * time.Millisecond
 )
 
-// ErrUnproven says that a member did not answer at the addresses that it is to have.
-// Nothing has changed.
+// ErrUnproven means that a member did not answer at the addresses that were to be recorded for it. Nothing has
+// changed.
 var ErrUnproven = errors.New("the member itself does not answer at these addresses")
 
 // proveAddresses allows a change of a member's record only if the member answers at the new addresses, no other
@@ -38,7 +47,7 @@ func (ms *membership) proveAddresses(ctx context.Context, node *fsmpb.Node) erro
 	}
 	server, member := mb.server(node.Id)
 	switch {
-	case !member || registered(ms.machine, node) && string(server.Address) == node.RaftAddr:
+	case !member || registered(ms.machine, node) && string(server.Address) == node.RaftAddr: // new, or unchanged
 		return nil
 	case node.Id == ms.identity.get().ID:
 		return ms.proveLeaderAddresses(ctx, mb, server, node)
@@ -56,6 +65,7 @@ func (ms *membership) proveAddresses(ctx context.Context, node *fsmpb.Node) erro
 	return err
 }
 
+// addressNotice returns the warning that the status shows for a member whose addresses were refused.
 func addressNotice(httpAddr, raftAddr string, why error) string {
 	return fmt.Sprintf("its addresses %s and %s are not recorded: %v. Check its --advertise-http and --advertise-raft", httpAddr, raftAddr, why)
 }
@@ -64,6 +74,8 @@ func addressNotice(httpAddr, raftAddr string, why error) string {
 // Raft's configuration, and node is the record that it asks for.
 func (ms *membership) proveFollowerAddresses(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
 	at := raft.ServerAddress(node.RaftAddr)
+	// If the Raft address is unchanged, only probe it. Otherwise locate probes the old address too, chooses the
+	// speaker among the processes that answer, and sets a route to it.
 	var found location
 	if at == server.Address {
 		found = ms.locator.probeAll(ctx, mb, server.ID, []raft.ServerAddress{at})
@@ -74,7 +86,7 @@ func (ms *membership) proveFollowerAddresses(ctx context.Context, mb *member, se
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
-	case found.stale != nil:
+	case found.stale != nil: // even the best process that answered is an outdated copy
 		return fmt.Errorf("%w: %w. It takes over once the member has been silent for %s", ErrNameInUse, found.stale, takeOverAfter)
 	case found.speaker != nil && !found.speaker.is(requester): // a twin has the better claim
 		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(found.speaker.at))
@@ -89,7 +101,7 @@ func (ms *membership) proveFollowerAddresses(ctx context.Context, mb *member, se
 	return ms.awaitMover(ctx, node, status)
 }
 
-// answersAPI checks that the API at a node's address describes itself as that node.
+// answersAPI checks that the API at node.HttpAddr describes itself as that node, and returns its answer.
 func (ms *membership) answersAPI(ctx context.Context, node *fsmpb.Node) (PeerStatus, error) {
 	status, err := ms.peers.ask(ctx, ms.cfg.url(node.HttpAddr))
 	if err != nil {
@@ -113,18 +125,22 @@ func (ms *membership) checkSameProcess(ctx context.Context, node *fsmpb.Node, at
 		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(atRaft.at))
 	}
 	recorded := ms.machine.Member(node.Id).GetHttpAddr()
+	// If the process has a boot id (described), the comparison above is proof. Without one, there is more to check
+	// only if a recorded API address is about to change.
 	if atRaft.described() || recorded == "" || recorded == node.HttpAddr {
 		return nil
 	}
-	// Older nodes can be told apart only by what they advertise.
+	// Older versions have no boot id. So ask at the recorded API address. If a process with this id answers there,
+	// and does not advertise the new address, it is the original, and node is a copy.
 	if other, err := ms.peers.ask(ctx, ms.cfg.url(recorded)); err == nil && other.ID == node.Id && other.HTTPAddr != node.HttpAddr {
 		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(raft.ServerAddress(recorded)))
 	}
 	return nil
 }
 
-// awaitMover waits until a node at a new Raft address has applied all that this leader has by now.
-// Its route brings it the entries.
+// awaitMover waits until a member at a new Raft address has applied everything that this leader has applied now.
+// The entries reach it through the route that locate has set. status is the member's latest answer. After
+// moverTimeout, it returns ErrCatchingUp.
 func (ms *membership) awaitMover(ctx context.Context, node *fsmpb.Node, status PeerStatus) (err error) {
 	target := ms.report.Status().Index
 	for began := time.Now(); status.Index < target; {
@@ -145,7 +161,8 @@ func (ms *membership) proveLeaderAddresses(ctx context.Context, mb *member, serv
 	if err := checkDescribes(own, node); err != nil {
 		return err
 	}
-	if len(mb.configuration().Servers) == 1 { // nobody else can prove them, and nobody is misled
+	// In a cluster of one, no other member can prove these addresses, and none depends on them.
+	if len(mb.configuration().Servers) == 1 {
 		return nil
 	}
 	if ms.machine.Member(node.Id).GetHttpAddr() != node.HttpAddr {

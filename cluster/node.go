@@ -28,48 +28,51 @@ import (
 	"fencepost/internal/peers"
 )
 
-// closeBound is how long a node may take to stop. Until Raft has stopped, a
-// leader sends heartbeats, and nobody takes over.
+// closeBound is how long Close may take before the process exits. A leader that hangs while it stops would keep
+// sending heartbeats, so no other node would take over.
 const closeBound = 15 * time.Second
 
-// Node is one node of a cluster. All its methods may be called at any time and
-// from any goroutine; before it is a member they answer ErrNoLeader.
+// Node is one node of a cluster. Its methods may be called at any time and from any goroutine. Until the node is
+// a member, requests fail with ErrNoLeader.
 //
-// It consists of parts with one job each. newNode gives each what it needs, and none knows the Node.
+// A Node consists of parts with one job each, which are described at their types. newNode gives each part its
+// dependencies, and no part refers back to the Node.
 type Node struct {
 	cfg      Config
 	metrics  *metrics
 	identity *identity
-	life     *lifecycle
-	machine  *machine.Machine
-	lead     *leadership
-	report   *reporter
+	life     *lifecycle       // the node's phase, and its running Raft
+	machine  *machine.Machine // the state machine
+	lead     *leadership      // whether this node is ready as leader; its cluster clock
+	report   *reporter        // status, readiness and lag
 
+	// These parts serve clients' requests. The batchers let several commands share one log entry.
 	quotas                     *quotas
 	proposer                   *proposer
 	renewals, writes, releases *batch.Batcher
-	waits                      *waits.Waits
+	waits                      *waits.Waits // tracks acquires in progress, and cancels abandoned ones
 	reader                     *reader
-	restores                   *restores
+	restores                   *restores // takes and restores backups
 
-	peers     peerAPI
-	monitor   *peers.Monitor
-	addresses *addresses
-	copies    *copyGuard
-	roster    *roster
-	transfers *transfers
-	members   *membership
-	registrar *registrar
-	locator   *locator
-	rule      *eligibility
+	// These parts manage membership and leadership.
+	peers     peerAPI        // asks other nodes for their status
+	monitor   *peers.Monitor // checks in the background where the other nodes can be reached
+	addresses *addresses     // whether the leader refuses this node's addresses
+	copies    *copyGuard     // keeps this node out of elections if it is a copy
+	roster    *roster        // lists the members and their health
+	transfers *transfers     // hands leadership over
+	members   *membership    // adds, updates and removes members, on the leader
+	registrar *registrar     // finds a cluster, and keeps this node's member record up to date
+	locator   *locator       // finds moved members, and chooses each member's speaker
+	rule      *eligibility   // decides whether this node may lead
 
-	close     context.CancelFunc
-	wg        sync.WaitGroup
-	closeOnce func() error // shutDown
+	close     context.CancelFunc // cancels life.closed
+	wg        sync.WaitGroup     // the background goroutines
+	closeOnce func() error       // calls shutDown once
 }
 
-// Open starts a node and returns at once; it finds or forms its cluster in the
-// background. The caller must Close it.
+// Open starts a node. It does not wait for the other nodes: the node finds or forms its cluster in the
+// background. The caller must Close the node.
 func Open(cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -78,12 +81,13 @@ func Open(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Complete a recovery of this data directory, in case one was interrupted.
 	if err := recovery.Finish(cfg.DataDir); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
 	n := newNode(cfg, peers.NewTransport(cfg.HTTPTLS, cfg.peerTimeout()))
 	n.identity.dir = dir
-	if err := backup.ClearSpools(cfg.DataDir); err != nil {
+	if err := backup.ClearSpools(cfg.DataDir); err != nil { // a spool is the temporary file of an uploaded backup
 		cfg.Logger.Warn("removing an abandoned upload failed", "error", err)
 	}
 	if n.identity.id, err = dir.Identity(cfg.Name); err != nil {
@@ -105,31 +109,36 @@ func Open(cfg Config) (*Node, error) {
 		n.wg.Go(func() { n.findCluster(n.life.closed) })
 		return n, nil
 	}
-	if err := n.rejoin(); err != nil {
+	if err := n.rejoin(); err != nil { // starts Raft, now or once the node's host names resolve
 		n.Close()
 		return nil, err
 	}
 	return n, nil
 }
 
-// newNode makes a node that reaches the others' APIs over network.
+// newNode creates a node and wires its parts, but starts nothing. The node calls the other nodes' APIs through
+// network.
 func newNode(settings Config, network http.RoundTripper) *Node {
-	settings.Logger = logpace.New(settings.Logger)
+	settings.Logger = logpace.New(settings.Logger) // leaves out repeated warnings
 	n := &Node{cfg: settings.withFittedTimeouts(), metrics: newMetrics(), identity: &identity{}, life: &lifecycle{}}
 	cfg, id, life := &n.cfg, n.identity, n.life
 	life.closed, n.close = context.WithCancel(context.Background())
 	life.serving, life.stopServing = context.WithCancel(life.closed)
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	lead := newLeadership(life, cfg.LeaderLease)
-	var waiting *waits.Waits // made last: it needs the machine and the proposer, which both tell it of decisions
+	// waiting is set below, because it needs the state machine and the proposer, which both call it.
+	var waiting *waits.Waits
+	// The state machine calls this function as it applies each command, and learns from the result whether this node
+	// leads in the command's term. grant is set if the command granted a lease to a request with an idempotency key.
+	// The leader notes such a grant, so that it can cancel it if no client receives it.
 	m := machine.New(func(term uint64, grant *machine.Grant) bool {
 		n.rule.appliedTerm.Store(term)
-		led := lead.committed(term)
+		led := lead.committed(term) // on the leader, this also keeps the cluster clock going
 		if led && grant != nil {
 			waiting.NoteGrant(grant.Cancel, grant.Token, grant.Waited)
 		}
 		return led
-	}, cfg.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers), n.newHistory())
+	}, cfg.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers), n.newHistory()) // broken exits the process
 	p := &proposer{cfg: cfg, life: life, machine: m, lead: lead, gate: gate.New(gate.Slots), schema: ownSchema(), commitSeconds: n.metrics.commit}
 	waiting = waits.New(cfg.WaiterGrace, m.View, p.submit)
 	p.deliver = waiting.Deliver
@@ -179,7 +188,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	return n
 }
 
-// start begins the work that does not need Raft to be there yet.
+// start starts the background goroutines that can run before Raft does.
 func (n *Node) start() {
 	n.wg.Go(func() { n.lead.pauses.watch(n.life.closed, n.metrics.pauses.Inc) })
 	n.wg.Go(func() { n.renewals.Run(n.life.closed) })
@@ -193,24 +202,25 @@ func (n *Node) start() {
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.quotas.watchDiskSpace(n.life.closed, n.identity.dir.Path) })
 	}
-	for _, c := range n.cfg.certificates() { // changed files are noticed also while nobody connects
+	for _, c := range n.cfg.certificates() { // reload changed files even while nobody connects
 		n.wg.Go(func() {
 			for await.Sleep(n.life.closed, time.Second) {
-				c.Look()
+				c.Look() // reloads the files
 			}
 		})
 	}
 }
 
-// parts are what Raft stands on. Tests bring their own.
+// parts are the store and the network that Raft runs on. Tests and simulations supply their own.
 type parts struct {
 	store     *storage.Store
 	transport transport.Network
-	bootstrap []datadir.Server // not empty: form a cluster of these, unless there is a log already
+	bootstrap []datadir.Server // if not empty, and there is no log yet, form a cluster of these servers
 	close     func() error
-	inspector inspector // nil outside the simulator
+	inspector inspector // lets the simulator look inside the node; otherwise nil
 }
 
+// openParts opens the real store in the data directory, and the Raft port.
 func (n *Node) openParts() (*parts, error) {
 	id := n.identity.get()
 	store, err := storage.Open(storage.Options{
@@ -226,8 +236,8 @@ func (n *Node) openParts() (*parts, error) {
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
-	// The watchdog outlives everything that may wait for the disk: a node that
-	// hangs while it stops still sends heartbeats.
+	// The watchdog exits the process if the disk hangs. It is stopped last, after everything that may wait for
+	// the disk, because a node that hangs while it stops still sends heartbeats.
 	stopWatching := store.Watch(n.cfg.DiskBound, func(why string) {
 		network.StopListening()
 		n.cfg.Exit(why)
@@ -242,7 +252,7 @@ func (n *Node) openParts() (*parts, error) {
 	}, nil
 }
 
-// join opens the stores of a data directory that is of a cluster, and runs.
+// join opens the store and the Raft port, and starts Raft. The node's identity must already name a cluster.
 func (n *Node) join() error {
 	p, err := n.openParts()
 	if err != nil {
@@ -254,10 +264,12 @@ func (n *Node) join() error {
 	return nil
 }
 
-// run makes the node a member.
+// run starts Raft on p, and then the background loops that need Raft. From then on, life.member is set.
 func (n *Node) run(p *parts) error {
 	notify := make(chan bool, 16)
 	conf := n.raftConfig(notify)
+	// Raft may count an entry as committed before this node's disk has it. So before the state machine applies
+	// an entry, it waits until a majority really has it on disk.
 	n.machine.WaitWritten = func(index uint64) error { return p.store.WaitDurable(index, n.storedByFollowers) }
 	if len(p.bootstrap) > 0 {
 		var c raft.Configuration
@@ -309,35 +321,37 @@ func (n *Node) run(p *parts) error {
 	}
 	mb := &member{raft: r, transport: raftTransport, store: p.store, notify: notify, backoff: election.NewBackoff(r), close: p.close}
 	n.life.member.Store(mb)
-	n.observe(mb)
+	n.observe(mb) // subscribes to Raft's events
 	n.startLeadingLoops(mb)
 	n.startMembershipLoops(mb)
 	n.startStorageLoops(mb)
 	return nil
 }
 
-// startLeadingLoops starts what follows elections, does a leader's work, and makes a leader give way.
+// startLeadingLoops starts the loops that follow elections, do the leader's work, and make an unfit leader resign
+// or hand over.
 func (n *Node) startLeadingLoops(mb *member) {
 	work := &leaderWork{cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
-	n.wg.Go(func() { mb.backoff.Run(n.life.serving) })
+	n.wg.Go(func() { mb.backoff.Run(n.life.serving) }) // lengthens the election timeout while elections fail
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
 	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
-	n.wg.Go(func() { work.watchCommits(n.life.serving, mb, n.identity.get().ID) })
-	n.wg.Go(func() { n.transfers.yieldWhenDue(n.life.serving, mb) })
+	n.wg.Go(func() { work.watchCommits(n.life.serving, mb, n.identity.get().ID) }) // resigns if nothing commits
+	n.wg.Go(func() { n.transfers.yieldWhenDue(n.life.serving, mb) })               // hands over if the leadership rule says so
 }
 
-// startMembershipLoops starts what keeps track of who the members are, and where.
+// startMembershipLoops starts the loops that track who the members are, and at which addresses.
 func (n *Node) startMembershipLoops(mb *member) {
-	n.wg.Go(func() { n.locator.forgetOutdated(n.life.serving, mb) })
-	n.wg.Go(func() { n.roster.checkOwnList(n.life.serving, mb) })
-	n.wg.Go(func() { n.copies.askWitnesses(n.life.serving, mb, n.peers.ShortTimeout) })
+	n.wg.Go(func() { n.locator.forgetOutdated(n.life.serving, mb) })                    // drops outdated routes
+	n.wg.Go(func() { n.roster.checkOwnList(n.life.serving, mb) })                       // compares its member list with the leader's
+	n.wg.Go(func() { n.copies.askWitnesses(n.life.serving, mb, n.peers.ShortTimeout) }) // finds out whether this node is a copy
 	n.wg.Go(func() { n.stopRaftIfReplaced(n.life.serving, mb) })
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.serving, mb) })
 	}
 }
 
-// startStorageLoops starts what compacts the log, reports lost files and a slow disk, and retries a full one.
+// startStorageLoops starts the loops that compact the log, report lost files and a slow disk, and retry writes to
+// a full disk.
 func (n *Node) startStorageLoops(mb *member) {
 	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics, propose: n.proposer.propose}
 	n.wg.Go(func() { compaction.compact(n.life.serving, mb) })
@@ -346,13 +360,13 @@ func (n *Node) startStorageLoops(mb *member) {
 	n.wg.Go(func() { mb.retryFullDisk(n.life.serving) })
 }
 
-// Close hands leadership over if it can, ends what is in flight as unknown, and
-// closes the stores. It may be called again.
+// Close hands leadership over if it can, fails the proposals in flight with ErrOutcomeUnknown, and closes the
+// stores. It may be called more than once.
 func (n *Node) Close() error { return n.closeOnce() }
 
 func (n *Node) shutDown() error {
 	n.life.closing.Store(true)
-	n.machine.Feed.End(ErrShuttingDown)
+	n.machine.Feed.End(ErrShuttingDown) // closes all watches
 	exitTimer := time.AfterFunc(closeBound, func() { n.cfg.Exit("stopping has taken longer than " + closeBound.String()) })
 	defer exitTimer.Stop()
 	n.proposer.gate.Close(ErrShuttingDown)
@@ -362,7 +376,7 @@ func (n *Node) shutDown() error {
 	}
 	n.close()
 	n.wg.Wait()
-	n.registrar.rememberOthers() // the last news of them, for when it is started again
+	n.registrar.rememberOthers() // store the other members' latest URLs for the next start
 	n.peers.CloseIdleConnections()
 	var errs []error
 	if mb = n.life.member.Load(); mb != nil {

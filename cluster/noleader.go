@@ -17,27 +17,32 @@ const (
 	// It becomes one after leaderlessTimeouts election timeouts, or after minLeaderlessTime if that is longer.
 	leaderlessTimeouts = 10
 	minLeaderlessTime  = 10 * time.Second
-	// problemsQuiet is how long the log keeps quiet about problems, and problemsReminder when it repeats them.
+	// problemsQuiet is the least time between two log messages about problems. If the problems are unchanged,
+	// they are repeated after problemsReminder.
 	problemsQuiet    = 3 * time.Second
 	problemsReminder = 30 * time.Second
 )
 
-// Problems say, for people, why this node has no leader and what to do. There are none while
-// it has one, or an election can be expected.
+// Problems returns human-readable explanations, with advice, of why this node has no cluster or no leader. It
+// returns none while an election can still be expected to succeed. On a leader, it names the nodes that were
+// refused as too old.
 func (n *Node) Problems() []string {
 	return slices.Concat(n.report.startProblems(), n.report.electionProblems(), n.members.tooOld.problems(n.life.member.Load()))
 }
 
+// electionProblems explains why this member has no leader. It uses the findings of the peer monitor, which checks in
+// the background whether the other nodes can be reached.
 func (rp *reporter) electionProblems() []string {
 	mb := rp.life.member.Load()
-	isCopy := rp.copies.Abstains() != nil // Member.Problem says so
+	isCopy := rp.copies.Abstains() != nil // the status already reports that, in Member.Problem
 	if isCopy || mb == nil || rp.life.knowsLeader() || rp.life.stopped() {
 		return nil
 	}
 	// electionTime is how long the monitor lets elections fail before it reports that as a problem.
 	electionTime := max(minLeaderlessTime, leaderlessTimeouts*rp.cfg.Election)
+	// If this node may not stand for election, or can't append to its log, that fault explains why it does not win.
 	if rp.rule.verdict().notStand != "" || rp.rule.appendProblem() != "" {
-		electionTime = math.MaxInt64 // its own problem explains why a reachable majority elects nobody
+		electionTime = math.MaxInt64 // so never report failing elections
 	}
 	return rp.monitor.Problems(peers.Settings{
 		Peers: rp.cfg.Peers, URL: rp.cfg.httpURL(), RaftAddr: rp.cfg.advertiseRaft(),
@@ -45,12 +50,13 @@ func (rp *reporter) electionProblems() []string {
 	})
 }
 
-// logElectionProblems logs why there is no leader, once that has lasted for a while.
+// logElectionProblems runs until ctx is done. It logs why there is no leader, once that has lasted for
+// problemsQuiet.
 func (rp *reporter) logElectionProblems(ctx context.Context) {
 	log := problemLog{at: time.Now()}
 	for await.Sleep(ctx, problemsCheckEvery) {
 		if rp.life.knowsLeader() {
-			log = problemLog{at: time.Now()}
+			log = problemLog{at: time.Now()} // restart the quiet period
 		}
 		if problems := rp.electionProblems(); log.due(problems) {
 			for _, problem := range problems {
@@ -60,12 +66,13 @@ func (rp *reporter) logElectionProblems(ctx context.Context) {
 	}
 }
 
-// problemLog decides when problems are logged.
+// problemLog limits how often problems are logged.
 type problemLog struct {
-	logged []string // the problems that were logged last
-	at     time.Time
+	logged []string  // the problems that were logged last
+	at     time.Time // when they were logged, or when the quiet period began
 }
 
+// due reports whether problems should be logged now. If so, it records them as logged.
 func (l *problemLog) due(problems []string) bool {
 	pause := problemsQuiet
 	if slices.Equal(problems, l.logged) {

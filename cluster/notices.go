@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// noticeLife is how long a notice is shown after its cause was last seen. Nodes ask about once a second.
+// noticeLife is how long a notice is shown after its cause was last seen. A lasting cause is seen again and
+// again, because nodes repeat their probes and registrations about once a second.
 const noticeLife = 10 * time.Second
 
-// notices are what this node has lately found wrong with members, itself included. There is one
-// for each member at most.
+// notices holds short-lived warnings about members, this node included, which the status shows as Member.Problem.
+// An example is that a copy of the member is running. Each member has at most one notice.
 type notices struct {
 	mu   sync.Mutex // guards byID
 	byID map[string]notice
@@ -21,6 +22,7 @@ type notice struct {
 	at   time.Time
 }
 
+// set replaces the notice for the member with this id, and drops all expired notices.
 func (n *notices) set(id, text string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -28,7 +30,7 @@ func (n *notices) set(id, text string) {
 		n.byID = map[string]notice{}
 	}
 	maps.DeleteFunc(n.byID, func(_ string, old notice) bool { return time.Since(old.at) > noticeLife })
-	n.byID[id] = notice{text[:min(len(text), maxReasonBytes)], time.Now()}
+	n.byID[id] = notice{text[:min(len(text), maxReasonBytes)], time.Now()} // long texts are cut off
 }
 
 func (n *notices) clear(id string) {
@@ -37,7 +39,7 @@ func (n *notices) clear(id string) {
 	delete(n.byID, id)
 }
 
-// get returns "" if there is none.
+// get returns the notice for the member with this id, or "" if there is none or it has expired.
 func (n *notices) get(id string) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

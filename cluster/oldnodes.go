@@ -12,14 +12,16 @@ import (
 )
 
 const (
-	// maxTooOld is how many refused nodes the status names.
+	// maxTooOld is how many refused nodes the status names at most.
 	maxTooOld = 16
-	// tooOldLife is how long the status names a node after its refusal. One that runs asks again
-	// every second. A member exits instead, so it is named for as long as it is down.
+	// tooOldLife is how long the status names a node after it was refused. A refused node that is not a member keeps
+	// running and retries every second, so it stays listed. A refused member exits at the first entry that it does
+	// not understand, and can't retry. So it is listed for as long as it is down, even beyond tooOldLife.
 	tooOldLife = 10 * time.Second
 )
 
-// tooOldNodes are the nodes that this leader has refused for their version. The zero value is ready.
+// tooOldNodes remembers, for the status, the nodes that this leader has refused because they don't understand the
+// cluster's log format. The zero value is ready to use.
 type tooOldNodes struct {
 	mu     sync.Mutex // guards byName
 	byName map[string]tooOldNode
@@ -31,6 +33,7 @@ type tooOldNode struct {
 	refused time.Time
 }
 
+// add records that node was just refused. If the list is full, it drops the node that was refused longest ago.
 func (t *tooOldNodes) add(node *fsmpb.Node, why error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -52,7 +55,8 @@ func (t *tooOldNodes) forget(name string) {
 	delete(t.byName, name)
 }
 
-// problems has a sentence for each of them, in name order.
+// problems returns a sentence for each refused node that is still to be named, in name order. It returns nil
+// unless this node leads.
 func (t *tooOldNodes) problems(mb *member) (problems []string) {
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return nil
@@ -63,7 +67,7 @@ func (t *tooOldNodes) problems(mb *member) (problems []string) {
 	for _, name := range slices.Sorted(maps.Keys(nodes)) {
 		n := nodes[name]
 		_, member := mb.server(n.id)
-		down := member && !mb.healthy(n.id)
+		down := member && !mb.healthy(n.id) // this leader's heartbeats to it fail
 		if down || time.Since(n.refused) < tooOldLife {
 			problems = append(problems, name+" is refused: "+n.why.Error())
 		}

@@ -17,11 +17,15 @@ import (
 	"fencepost/internal/peers"
 )
 
-// PeerMonitor lets package httpapi share this node's connections to the others, and its findings.
-// Other programs have no use for it.
+// This file connects the node to its peer monitor (internal/peers), which checks in the background whether and
+// where the other nodes can be reached. It also has peerAPI, with which the node asks them directly.
+
+// PeerMonitor returns the monitor, so that package httpapi can share its connections to the other nodes, and its
+// findings.
 func (n *Node) PeerMonitor() *peers.Monitor { return n.monitor }
 
-// peerView is what the monitor needs to know of this node.
+// peerView returns what the monitor needs to know about this node, its leader and the members. The view is empty
+// once the node has stopped or is closing.
 func (rp *reporter) peerView() peers.View {
 	if rp.life.stopped() || rp.life.closing.Load() {
 		return peers.View{}
@@ -41,13 +45,15 @@ func (rp *reporter) peerView() peers.View {
 		id := string(server.ID)
 		view.Members = append(view.Members, peers.Member{
 			ID: id, Name: cmp.Or(rp.machine.Member(id).GetName(), id), URL: rp.recordedURL(id), RaftAddr: string(server.Address),
+			// A member is missing from its recorded address if it has a route to another, or this leader's heartbeats
+			// to it fail.
 			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != "" || !mb.healthy(id),
 		})
 	}
 	return view
 }
 
-// recordedURL returns that of a member's API, or "".
+// recordedURL returns the URL of a member's API according to its member record, or "" if it has no record.
 func (rp *reporter) recordedURL(id string) string {
 	address := rp.machine.Member(id).GetHttpAddr()
 	if address == "" {
@@ -56,13 +62,15 @@ func (rp *reporter) recordedURL(id string) string {
 	return rp.cfg.url(address)
 }
 
-// probeMember is peers.Config.Probe.
+// probeMember returns nil if a process with this member id answers at the Raft address. It implements
+// peers.Config.Probe.
 func (lo *locator) probeMember(ctx context.Context, id, address string) error {
 	_, err := lo.copies.probe(ctx, lo.life.member.Load(), raft.ServerID(id), raft.ServerAddress(address))
 	return err
 }
 
-// probeVoter is peers.Config.ProbeVoter.
+// probeVoter is like probeMember, but also fails if the process is a copy, which does not vote. It implements
+// peers.Config.ProbeVoter.
 func (lo *locator) probeVoter(ctx context.Context, id, address string) error {
 	p, err := lo.copies.probe(ctx, lo.life.member.Load(), raft.ServerID(id), raft.ServerAddress(address))
 	if err == nil && p.Copy {
@@ -71,24 +79,31 @@ func (lo *locator) probeVoter(ctx context.Context, id, address string) error {
 	return err
 }
 
-// locateMember is peers.Config.Locate. Recording a new address takes a leader, and electing one takes
-// the addresses. So until they are recorded, the transport is told where the members are.
+// locateMember searches for a member that may have moved, and sets a route to it. advertised has the Raft addresses
+// that the monitor has read in the PeerStatus of nodes with this id. It returns an error if it finds no process that
+// may speak for the member. It implements peers.Config.Locate.
+//
+// Recording a new address takes a leader, and electing a leader takes the right addresses. Routes break that
+// circle, by telling the transport where the members are until the addresses are recorded.
 func (lo *locator) locateMember(ctx context.Context, id string, advertised []string) error {
 	mb := lo.life.member.Load()
 	server, member := mb.server(id)
 	if !member {
 		return nil
 	}
-	routes, heard := mb.transport.Routes()
-	hints := []raft.ServerAddress{heard[server.ID]}
+	routes, heard := mb.transport.Routes()          // heard: the address that each candidate gave as its own
+	hints := []raft.ServerAddress{heard[server.ID]} // further addresses to probe
 	for _, address := range advertised {
 		hints = append(hints, raft.ServerAddress(address))
 	}
 	elsewhere := func(at raft.ServerAddress) bool { return at != "" && at != server.Address }
+	// If there is a leader, and nothing points to another address, there is no need to probe.
 	if lo.life.knowsLeader() && !elsewhere(routes[server.ID]) && !slices.ContainsFunc(hints, elsewhere) {
-		mb.transport.SetRoute(server.ID, "")
+		mb.transport.SetRoute(server.ID, "") // "" clears the route
 		return nil
 	}
+	// If no speaker is found, return the first reason that applies: an outdated copy has answered (stale), the probe
+	// of the advertised address has failed, or that of the recorded address has.
 	found := lo.locate(ctx, mb, server, hints...)
 	switch {
 	case found.speaker != nil:
@@ -102,16 +117,17 @@ func (lo *locator) locateMember(ctx context.Context, id string, advertised []str
 // peerAPI asks other nodes for their PeerStatus.
 type peerAPI struct{ *peers.Client }
 
+// ask fetches the PeerStatus of the node whose API is at url.
 func (p peerAPI) ask(ctx context.Context, url string) (PeerStatus, error) {
 	var status PeerStatus
 	answer, err := p.Status(ctx, url)
 	if err == nil {
-		err = json.Unmarshal(answer.Document, &status)
+		err = json.Unmarshal(answer.Document, &status) // Document is the answer's raw JSON
 	}
 	return status, err
 }
 
-// askAll asks all of them at once; missing are those without an answer.
+// askAll asks all urls concurrently. missing has each URL that did not answer, followed by the reason.
 func (p peerAPI) askAll(ctx context.Context, urls []string) (answers []PeerStatus, missing []string) {
 	got, errs := make([]PeerStatus, len(urls)), make([]error, len(urls))
 	var wg sync.WaitGroup
@@ -129,7 +145,8 @@ func (p peerAPI) askAll(ctx context.Context, urls []string) (answers []PeerStatu
 	return answers, missing
 }
 
-// whyNoAnswer is the same for each attempt that fails in the same way: it has no port, and no time.
+// whyNoAnswer returns a short reason for a failed request to url. It leaves out ports and times, so that attempts
+// that fail in the same way give the same text.
 func whyNoAnswer(url string, err error) string {
 	if isUnresolved(err) {
 		return "its name does not resolve"

@@ -9,22 +9,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// logEnd is the last entry of a log.
+// A probe is a message to a Raft address that asks the process there to describe itself. Nodes use probes to find
+// members that have moved, and to tell a member from copies of it (locate.go, copies.go, clones.go).
+
+// logEnd identifies the last entry of a log.
 type logEnd struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 }
 
-// newerThan compares logs as Raft's elections do.
+// newerThan reports whether e is more up to date than other, as Raft's elections judge it: by term, then by
+// index.
 func (e logEnd) newerThan(other logEnd) bool {
 	return cmp.Or(cmp.Compare(e.Term, other.Term), cmp.Compare(e.Index, other.Index)) > 0
 }
 
+// logEnd returns the end of this node's log, or of its snapshot if that reaches further.
 func (m *member) logEnd() logEnd {
-	stats := m.raft.Stats() // nothing else has the term
-	end := func(of string) logEnd {
-		term, _ := strconv.ParseUint(stats[of+"_term"], 10, 64)
-		index, _ := strconv.ParseUint(stats[of+"_index"], 10, 64)
+	stats := m.raft.Stats() // the library exposes the last entry's term nowhere else
+	// end reads one pair of values from stats, such as last_log_term and last_log_index.
+	end := func(prefix string) logEnd {
+		term, _ := strconv.ParseUint(stats[prefix+"_term"], 10, 64)
+		index, _ := strconv.ParseUint(stats[prefix+"_index"], 10, 64)
 		return logEnd{term, index}
 	}
 	log, snapshot := end("last_log"), end("last_snapshot")
@@ -34,30 +40,36 @@ func (m *member) logEnd() logEnd {
 	return snapshot
 }
 
-// A process is one running program with a member's id, as it describes itself to a probe. There are
-// several with one id if a data directory was copied. Nodes up to 0.2.0 tell only their address.
+// A process is one running program with a member's id, as it describes itself in answer to a probe. If a data
+// directory was copied, several processes have the same id. Versions up to 0.2.0 report only their advertised
+// address.
 type process struct {
-	at         raft.ServerAddress // where it has answered
-	advertised raft.ServerAddress
+	at         raft.ServerAddress // the address that was probed
+	advertised raft.ServerAddress // the Raft address that the process gives as its own
 
-	Boot     string             `json:"boot"` // random, and new at each start
+	Boot     string             `json:"boot"` // the boot id: random, and new at each start
 	Log      logEnd             `json:"log"`
-	Recorded raft.ServerAddress `json:"recorded,omitempty"` // its address in its own copy of Raft's configuration
-	Copy     bool               `json:"copy,omitempty"`     // it knows that it is a copy
+	Recorded raft.ServerAddress `json:"recorded,omitempty"` // its own address in its Raft configuration
+	Copy     bool               `json:"copy,omitempty"`     // the process knows that it is a copy
 
-	HasMajority *bool `json:"has_majority,omitempty"` // see peers.Monitor.HasMajority; nil up to version 0.7.0
+	// HasMajority says whether the process, a follower that can't reach its leader, reaches a majority without that
+	// leader. It is nil if that is unknown, and in versions up to 0.7.0.
+	HasMajority *bool `json:"has_majority,omitempty"`
 
-	Twin *process `json:"twin,omitempty"` // the answer to probeNote.FindTwin
+	Twin *process `json:"twin,omitempty"` // set if the probe asked for the sender's twin (FindTwin), and one was found
 }
 
+// described reports whether the process has filled in the exported fields, which versions up to 0.2.0 don't.
 func (p process) described() bool { return p.Boot != "" }
 
-// is says whether two answers have come from one process.
+// is reports whether two answers came from the same process. Without boot ids, it compares the advertised
+// addresses.
 func (p process) is(other process) bool {
 	return p.Boot == other.Boot && (p.described() || p.advertised == other.advertised)
 }
 
-// outranks says whether p has the better claim to the id. In doubt it has not.
+// outranks reports whether p has a better claim to the member's id than other: its log is newer, or the logs are
+// equal and only other is known to be a copy. It returns false if either has not described itself.
 func (p process) outranks(other process) bool {
 	if !p.described() || !other.described() {
 		return false
@@ -65,17 +77,19 @@ func (p process) outranks(other process) bool {
 	return p.Log.newerThan(other.Log) || p.Log == other.Log && other.Copy && !p.Copy
 }
 
-// A probeNote is what a probe tells the process that it reaches.
+// A probeNote is the content of a probe.
 type probeNote struct {
-	From string `json:"from"` // the sender's process.Boot
-	// Copy is the process.Boot of a process that is a copy, and Why the evidence.
+	From string `json:"from"` // the sender's boot id
+	// Copy, if set, tells the process with this boot id that it is a copy. Why is the evidence.
 	Copy string `json:"copy,omitempty"`
 	Why  string `json:"why,omitempty"`
-	// FindTwin asks whether another process answers at the sender's recorded address (clones.go).
+	// FindTwin asks the receiver to probe the sender's recorded address, and to report any other process that answers
+	// there with the sender's id (clones.go).
 	FindTwin bool `json:"find_twin,omitempty"`
 }
 
-// probe asks the process at an address to describe itself. It fails unless that has this id.
+// probe sends note to the process at the address at, and returns its description. It fails unless that process has
+// the member id id.
 func (m *member) probe(ctx context.Context, id raft.ServerID, at raft.ServerAddress, note probeNote) (process, error) {
 	question, err := json.Marshal(note)
 	if err != nil {
@@ -84,7 +98,7 @@ func (m *member) probe(ctx context.Context, id raft.ServerID, at raft.ServerAddr
 	p := process{at: at}
 	var answer []byte
 	done := make(chan error, 1)
-	go func() { // ends by the transport's timeout, which a stop must not wait for
+	go func() { // Probe may block until the transport's timeout, which must not delay a shutdown
 		var err error
 		p.advertised, answer, err = m.transport.Probe(id, at, question)
 		done <- err
@@ -94,7 +108,7 @@ func (m *member) probe(ctx context.Context, id raft.ServerID, at raft.ServerAddr
 	case <-ctx.Done():
 		return process{}, ctx.Err()
 	}
-	if err == nil && len(answer) > 0 {
+	if err == nil && len(answer) > 0 { // old versions send an empty answer
 		err = json.Unmarshal(answer, &p)
 	}
 	return p, err

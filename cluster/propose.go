@@ -19,23 +19,29 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// proposer takes commands through the log.
+// proposer takes commands through the Raft log on the leader. A command is counted against the limit on in-flight
+// bytes, waits for a slot at the gate, is stamped with the cluster clock, and is then passed to Raft.
+//
+// The gate limits how many commands Raft has at a time, and admits them by priority (gate.Class).
+//
+// The stamp comes from lead.reading, the leader's reading of the cluster clock, which is nil unless this node leads.
+// The result of a proposal is a batch.Verdict: an outcome with its index, or an error.
 type proposer struct {
 	cfg           *Config
 	life          *lifecycle
 	machine       *machine.Machine
 	lead          *leadership
 	gate          *gate.Gate
-	schema        schema
-	deliver       func(decided []fsm.Decision, index uint64, stamped time.Time) // to those who wait in a queue
+	schema        schema                                                        // which log format each command needs
+	deliver       func(decided []fsm.Decision, index uint64, stamped time.Time) // answers the waiters whose wait an entry has ended
 	commitSeconds prometheus.Observer
 
-	inFlight atomic.Int64  // bytes at the gate and at Raft that have not ended
-	begun    atomic.Uint64 // proposals that have passed the gate
-	atRaft   atomic.Int64  // those of them that have not ended
+	inFlight atomic.Int64  // bytes of the commands that wait at the gate, or for Raft's answer
+	begun    atomic.Uint64 // how many proposals have ever passed the gate; for detecting a stalled leader
+	atRaft   atomic.Int64  // how many of those still wait for Raft's answer
 }
 
-// proposeFunc is proposer.propose.
+// proposeFunc is the type of proposer.propose, for the parts that need nothing else of the proposer.
 type proposeFunc func(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error)
 
 // inFlightLimit returns how many bytes may be in flight, including a new command of class c. Renewals, Ticks and
@@ -43,16 +49,16 @@ type proposeFunc func(ctx context.Context, received time.Time, c *fsmpb.Command)
 // can't crowd them out.
 func (pr *proposer) inFlightLimit(c gate.Class) int64 {
 	switch c {
-	case gate.Leader, gate.Advance:
+	case gate.Leader, gate.Advance: // Leader is the class of renewals, Ticks and changes of members
 		return math.MaxInt64
-	case gate.Ending:
+	case gate.Ending: // releases, cancels and Unblocks
 		return 2 * pr.cfg.MaxInFlightBytes
 	}
 	return pr.cfg.MaxInFlightBytes
 }
 
-// stampBytes is how much the stamp can add to a command: two numbers and a
-// flag, with their tags.
+// stampBytes is how much passToRaft can add to the size of a command: two varints of up to 10 bytes and a flag of 1
+// byte, each with a protobuf tag of 1 byte.
 const stampBytes = 2*(1+10) + 2
 
 // reserve adds the size of a command to inFlight, or returns ErrOverloaded. The caller must subtract size when
@@ -117,7 +123,9 @@ func (pr *proposer) passToRaft(c *fsmpb.Command, ended func(batch.Verdict)) {
 		end(batch.Verdict{Err: ErrNoLeader})
 		return
 	}
-	stamped := time.Now() // first: what was waited must not count time after the stamp
+	// Take the time before the cluster clock is read. Clients add the time up to stamped (Reply.Waited) to their
+	// lease's life, so it must not be too late.
+	stamped := time.Now()
 	c.NowMs, c.Term = r.NowMS(), r.Term
 	// A request may start a new lane only if all members understand lanes.
 	c.OpenLanes = fsm.NamesLane(c) && pr.allUnderstand(fsm.SinceLanes)
@@ -127,8 +135,8 @@ func (pr *proposer) passToRaft(c *fsmpb.Command, ended func(batch.Verdict)) {
 		return
 	}
 	future := pr.life.member.Load().raft.Apply(data, gate.Bound)
-	// In a goroutine of its own, because nothing bounds the wait: a hung disk may keep the entry for as
-	// long as it hangs.
+	// Wait in a separate goroutine, because the wait has no bound: Raft does not answer for as long as a disk
+	// hangs.
 	go func() {
 		if err := future.Error(); err != nil {
 			end(batch.Verdict{Err: proposalError(err)})
@@ -164,9 +172,9 @@ func (pr *proposer) await(ctx context.Context, received time.Time, done <-chan b
 	}
 }
 
-// proposalError sorts Raft's verdicts. The first three come before the entry is
-// in any log; everything else, shutdown and storage errors too, may have left
-// it in one (P10).
+// proposalError translates an error of Raft into one of this package. Raft returns the three errors below before
+// the entry is in any log. After any other error, including shutdown and storage errors, the entry may still be
+// committed, so the outcome is unknown (P10).
 func proposalError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
@@ -177,8 +185,8 @@ func proposalError(err error) error {
 	return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 }
 
-// What a proposal or a read fails with. The first three say that surely nothing was applied;
-// ErrOutcomeUnknown that it may have been (P10). Test with errors.Is.
+// These are the errors of a proposal or a read. The first three mean that nothing was applied. ErrOutcomeUnknown
+// means that the command may have been applied (P10). Test for them with errors.Is.
 var (
 	ErrNoLeader       = errors.New("no leader here")
 	ErrShuttingDown   = errors.New("node is shutting down")
@@ -186,7 +194,9 @@ var (
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 )
 
-// awaitRaft waits for Raft's answer, or until closed is: a shutdown leaves some questions unanswered.
+// awaitRaft waits for a Raft future, and translates its error. Raft's shutdown leaves some futures unanswered, so the
+// wait also ends, with ErrOutcomeUnknown, when ctx is done or the parameter closed signals the node's end. closed may
+// be nil.
 func awaitRaft(ctx context.Context, closed <-chan struct{}, f raft.Future) error {
 	answer := make(chan error, 1)
 	go func() { answer <- f.Error() }()
@@ -216,7 +226,7 @@ func (pr *proposer) proposeShared(ctx context.Context, received time.Time, batch
 	// applied.
 	if err != nil && batcher.Withdraw(proposal) {
 		pr.inFlight.Add(-size)
-		err = gate.GivenUp(ctx)
+		err = gate.GivenUp(ctx) // an error that means that nothing was applied
 		if pr.life.closing.Load() {
 			err = ErrShuttingDown
 		}

@@ -13,31 +13,36 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// quotas knows how full a node is, and refuses what does not fit.
+// quotas enforces the limits on the size of the state: memory, stored data, leases, waiters and remembered
+// requests. Its methods whose names end in Full return nil or false while there is capacity left.
+//
+// A QuotaError's fields are what has run out, the limit, and the limit's name. A command's field Request has its
+// idempotency key, and is nil if there is none.
 type quotas struct {
 	cfg     *Config
 	machine *machine.Machine
 
 	memory        memoryBaseline
 	cleanup       cleanupReserve
-	refusedValue  atomic.Pointer[refusedValue] // nil: none so far
-	diskFreeBytes atomic.Pointer[uint64]       // nil: unknown
+	refusedValue  atomic.Pointer[refusedValue] // the last write that was refused for lack of space; nil if there was none
+	diskFreeBytes atomic.Pointer[uint64]       // nil if unknown
 }
 
-// checkQuota refuses what would make the state larger than this node's flags
-// allow. It is done by the leader before the log and not in the state machine,
-// where differing flags would be divergence. What a key has decided already is
-// always answered. What makes room has a reserve of remembered requests to itself.
+// checkQuota refuses a command that would make the state larger than this node's flags allow. The leader checks
+// this before it proposes the command. In the state machine, the check would make replicas with different flags
+// diverge.
 //
-// When memory runs short, values are refused first and acquisitions later. One principal gets
-// at most half of all leases and requests.
+// A retry of a remembered request is never refused. Deletes and releases free capacity, so they may use a reserve
+// of remembered requests (Config.ReservedRequests). When memory runs short, values are refused first, and
+// acquisitions later. One principal gets at most half of all leases and remembered requests.
 func (q *quotas) checkQuota(c *fsmpb.Command) (refused error) {
 	q.machine.View(func(s *fsm.State) {
 		switch op := c.Op.(type) {
 		case *fsmpb.Command_Acquire:
 			refused = q.checkAcquire(s, op.Acquire)
 		case *fsmpb.Command_Cancel:
-			// One that overtakes its acquire is remembered.
+			// Attempt is 0 if a client has sent the Cancel, and not the leader. If it arrives before its acquire, the
+			// state must remember it, so it needs capacity.
 			if c := op.Cancel; c.Attempt == 0 && !s.Remembers(c.Principal, c.Request) {
 				refused = cmp.Or(q.memoryFull(s), q.requestsFull(s, c.Principal, c.Request))
 			}
@@ -48,6 +53,7 @@ func (q *quotas) checkQuota(c *fsmpb.Command) (refused error) {
 	return refused
 }
 
+// checkAcquire is checkQuota for an acquisition.
 func (q *quotas) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
 	refused := cmp.Or(q.leasesFull(s, a), q.queueFull(s, a, s.Counts().Waiters))
 	if refused == nil && a.Request != nil {
@@ -55,14 +61,15 @@ func (q *quotas) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
 	}
 	noMemory := q.memoryFull(s)
 	switch {
-	case refused == nil && noMemory == nil, s.Remembers(a.Principal, a.Request):
+	case refused == nil && noMemory == nil, s.Remembers(a.Principal, a.Request): // there is capacity, or it is a retry
 		return nil
-	case refused == nil && q.cleanup.admit(s, a.Name):
+	case refused == nil && q.cleanup.admit(s, a.Name): // only memory is full, and the lease may help to free some
 		return nil
 	}
 	return cmp.Or(refused, noMemory)
 }
 
+// checkWrite is checkQuota for a guarded write.
 func (q *quotas) checkWrite(s *fsm.State, w *fsmpb.Write) error {
 	dataBytes := s.Counts().DataBytes
 	var noRoom *QuotaError
@@ -81,7 +88,7 @@ func (q *quotas) checkWrite(s *fsm.State, w *fsmpb.Write) error {
 	case noRoom == nil && cannotRemember == nil, s.Remembers(w.Principal, w.Request): // there is capacity, or it is a retry
 		return nil
 	case noRoom != nil:
-		q.refusedValue.Store(&refusedValue{noRoom.name, time.Now(), dataBytes})
+		q.refusedValue.Store(&refusedValue{noRoom.name, time.Now(), dataBytes}) // so that the status shows this limit as full
 		return noRoom
 	// Only the limit on remembered requests is reached, which matters only with an idempotency key. Such a write is
 	// refused if the reserve is used up too, or if it stores a value, and so may not use the reserve.
@@ -98,9 +105,10 @@ func (q *quotas) memoryFull(s *fsm.State) error {
 	return nil
 }
 
-// principalShare is how much of a limit one principal gets. It is refused once it has more than half.
+// principalShare returns the count from which one principal is refused: just over half of the limit.
 func principalShare(limit int) int { return limit/2 + 1 }
 
+// leasesFull refuses an acquisition that would add a lease beyond the limit, in total or for its principal.
 func (q *quotas) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
 	_, exists := s.Lease(a.Name)
 	switch limit := q.cfg.MaxLeases; {
@@ -113,7 +121,9 @@ func (q *quotas) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
 	return nil
 }
 
-// requestsFull refuses a request that needs a new record where there is no room for one.
+// requestsFull refuses a request if no more can be remembered, in total or for this principal. It lets through a
+// request of a known lane (HasLane), which adds no record: it either replaces the lane's latest request, or is
+// refused as outdated.
 func (q *quotas) requestsFull(s *fsm.State, principal string, id *fsmpb.Request) error {
 	var full error
 	switch limit := q.cfg.MaxRequests; {
@@ -128,18 +138,21 @@ func (q *quotas) requestsFull(s *fsm.State, principal string, id *fsmpb.Request)
 	return full
 }
 
-// canRemember says that there is room for the outcome of a release under its key.
+// canRemember reports whether the state can remember the outcome of a release: the reserve has capacity, or the
+// release needs no new record, because its lane has one or it is a retry.
 func (q *quotas) canRemember(s *fsm.State, c *fsmpb.Release) bool {
 	return !q.reserveFull(s, c.Principal) || s.HasLane(c.Principal, c.Request) || s.Remembers(c.Principal, c.Request)
 }
 
-// reserveFull says that there is no room even for what makes room: in all, or for this principal.
+// reserveFull reports whether even the reserve of remembered requests for deletes and releases is used up, in
+// total or for this principal.
 func (q *quotas) reserveFull(s *fsm.State, principal string) bool {
 	limit := q.cfg.MaxRequests + q.cfg.ReservedRequests
 	return s.Counts().Requests >= limit || s.UseOf(principal).Requests > limit/2
 }
 
-// queueFull refuses a request that would have to wait where too many do.
+// queueFull refuses an acquisition that would have to wait, if its lease's queue is full or there are too many
+// waiters in total.
 func (q *quotas) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error {
 	if a.WaitMs == 0 || s.CanGrant(a) {
 		return nil
@@ -160,7 +173,7 @@ func exceedsDataLimit(s *fsm.State, w *fsmpb.Write, used, limit uint64) bool {
 		upperBound += opBytes(op) + fsm.MaxNameBytes
 	}
 	if used+upperBound <= limit {
-		return false // without looking up the name of each lease
+		return false // it fits even with the longest lease names, so skip looking them up
 	}
 	growth := maxGrowth(s, w)
 	return growth > 0 && used+growth > limit
@@ -171,36 +184,41 @@ func exceedsDataLimit(s *fsm.State, w *fsmpb.Write, used, limit uint64) bool {
 func maxGrowth(s *fsm.State, w *fsmpb.Write) (bytes uint64) {
 	for _, op := range w.Ops {
 		if op.Kind == fsmpb.WriteOp_KIND_PUT {
+			// A key also stores the name of its lease, which is found through the token that this op uses (op.By).
 			bytes += opBytes(op) + uint64(len(s.LeaseOf(fsm.TokenAt(w, op.By))))
 		}
 	}
 	return bytes
 }
 
-// opBytes is what a key takes, not counting the name of its lease.
+// opBytes returns the size of the key that op puts, with its value, but without the name of its lease.
 func opBytes(op *fsmpb.WriteOp) uint64 {
 	return uint64(len(op.Key) + len(op.Value) + len(op.ContentType))
 }
 
-// valueMemory is the memory use at which values are refused, given the limit of Config.MemoryUse. The
-// rest is for leases. That limit is 75% of --memory-limit, so this is 60%.
+// valueMemory returns the memory use from which values are refused, given the limit from Config.MemoryUse. The
+// rest is kept for leases. That limit is 75% of --memory-limit, so the result is 60% of the flag.
 func valueMemory(limit uint64) uint64 { return limit / 5 * 4 }
 
-// memoryFlagFor is the --memory-limit that gives Config.MemoryUse this limit.
+// memoryFlagFor returns the value of --memory-limit at which Config.MemoryUse reports this limit: 4/3 of it, rounded
+// up.
 func memoryFlagFor(limit uint64) uint64 { return (limit + 2) / 3 * 4 }
 
-// memoryBaseline is the last measurement of memory, and the state when we first saw it.
+// memoryBaseline lets memoryUse estimate the memory in use between two measurements. It holds the last measurement,
+// and the size of the keys when memoryUse first saw it.
 type memoryBaseline struct {
-	mu        sync.Mutex // guards all
+	mu        sync.Mutex // guards the other fields
 	measured  uint64
 	keyBytes  uint64
-	snapshots uint64 // installed so far
+	snapshots uint64 // how many Raft snapshots had been installed
 }
 
+// keyBytes returns the size of the stored keys and values, including those staged by a restore in progress.
 func keyBytes(s *fsm.State) uint64 { return s.Counts().DataBytes + s.StagedBytes() }
 
-// memoryUse is Config.MemoryUse, corrected for the keys that were written or deleted since. Go measures
-// live memory only when it collects garbage, which can be two minutes ago.
+// memoryUse returns Config.MemoryUse, corrected for the keys that were written or deleted since the measurement.
+// Go measures live memory only when it collects garbage, which can be two minutes ago. A limit of 0 means no
+// limit.
 func (q *quotas) memoryUse(s *fsm.State) (used, limit uint64) {
 	measured, limit := q.cfg.MemoryUse()
 	if limit == 0 {
@@ -209,14 +227,16 @@ func (q *quotas) memoryUse(s *fsm.State) (used, limit uint64) {
 	b, keyBytesNow, snapshots := &q.memory, keyBytes(s), q.machine.Restored.Load()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	// Start a new baseline after a new measurement, or after a Raft snapshot has replaced the state.
 	if measured != b.measured || snapshots != b.snapshots {
 		b.measured, b.keyBytes, b.snapshots = measured, keyBytesNow, snapshots
 	}
 	return max(measured+keyBytesNow, b.keyBytes) - b.keyBytes, limit // measured plus the change in keys, but not below 0
 }
 
-// watchMemory measures memory again while it is full, and after the keys have changed much. A node
-// that refuses requests makes little garbage, so it would be slow to notice that there is room again.
+// watchMemory runs until ctx is done. It forces a new measurement while memory is full, and when the size of the
+// keys has changed by more than 1/32 of the limit. A node that refuses requests makes little garbage, so it would
+// otherwise be slow to notice that memory is free again.
 func (q *quotas) watchMemory(ctx context.Context) {
 	var keyBytesBefore uint64
 	for pause := time.Second; await.Sleep(ctx, pause); {
@@ -230,17 +250,17 @@ func (q *quotas) watchMemory(ctx context.Context) {
 			q.cfg.MeasureMemory()
 			keyBytesBefore = keyBytesNow
 		}
-		pause = min(max(time.Second, 20*time.Since(began)), time.Minute) // about 5% of the time at most
+		pause = min(max(time.Second, 20*time.Since(began)), time.Minute) // spend at most about 5% of the time measuring
 	}
 }
 
 const (
-	cleanupLeases = 64              // held at a time
-	cleanupReuse  = 6 * time.Second // of a slot; ended leases take memory too, so this limits their rate
+	cleanupLeases = 64              // how many leases cleanupReserve admits at a time
+	cleanupReuse  = 6 * time.Second // the least time between two uses of a slot, since ended leases take memory too
 )
 
-// cleanupReserve admits a few acquisitions when memory is full, because deleting a key needs its lease.
-// Its zero value is ready.
+// cleanupReserve admits a few acquisitions when memory is full. Deleting a key needs its lease, so otherwise
+// nobody could free memory that way. The zero value is ready to use.
 type cleanupReserve struct {
 	mu    sync.Mutex // guards slots
 	slots [cleanupLeases]struct {
@@ -249,7 +269,9 @@ type cleanupReserve struct {
 	}
 }
 
-// admit takes a slot for a lease that is free and can delete values.
+// admit reports whether the lease may be acquired although memory is full, and if so takes a slot of the reserve for
+// it. The lease must have no holder, and there must be values that it may delete. A slot is free if cleanupReuse has
+// passed since it was taken, and its lease is not held.
 func (r *cleanupReserve) admit(s *fsm.State, lease string) bool {
 	held := func(name string) bool {
 		l, ok := s.Lease(name)

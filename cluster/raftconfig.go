@@ -8,10 +8,12 @@ import (
 	"fencepost/cluster/internal/pipeline"
 )
 
-// maxAppendEntries is how many entries the leader reads for one append to a follower: 64 MiB if
-// every entry has the largest value. All acquisitions that a node admits at once fit into one append.
+// maxAppendEntries is how many entries the leader sends at most in one append to a follower. That is 64 MiB if every
+// entry holds a value of the maximum size, 512 KiB. Each acquisition needs its own entry, and one append can carry
+// all those that admission control lets in at a time.
 const maxAppendEntries = 128
 
+// raftConfig returns the settings for the Raft library. Raft reports changes of leadership on notify.
 func (n *Node) raftConfig(notify chan bool) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.identity.get().ID)
@@ -20,13 +22,13 @@ func (n *Node) raftConfig(notify chan bool) *raft.Config {
 	c.LeaderLeaseTimeout = n.cfg.LeaderLease
 	c.CommitTimeout = n.cfg.Commit
 	c.MaxAppendEntries = maxAppendEntries
-	c.BatchApplyCh = false // with it, shutdown leaves futures unanswered
-	c.ShutdownOnRemove = false
-	c.SnapshotThreshold = 1 << 62 // compact decides
-	c.SnapshotInterval = time.Hour
+	c.BatchApplyCh = false         // if true, a shutdown would leave futures unanswered
+	c.ShutdownOnRemove = false     // a removed node stops Raft itself (registrar.leave)
+	c.SnapshotThreshold = 1 << 62  // never reached: compactor.compact decides when to take snapshots
+	c.SnapshotInterval = time.Hour // how often Raft checks that threshold
 	c.TrailingLogs = n.cfg.TrailingEntries
 	c.NotifyCh = notify
 	c.NoLegacyTelemetry = true
-	c.Logger = pipeline.Quiet(n.cfg.Logger.Named("raft"))
+	c.Logger = pipeline.Quiet(n.cfg.Logger.Named("raft")) // logs the routine start and end of pipelines only at debug level
 	return c
 }

@@ -10,15 +10,22 @@ import (
 	"fencepost/cluster/transport"
 )
 
-// ruledTransport asks for no pre-vote while the node must not stand. Raft logs the reason.
-// It also tells the rule which terms the node has begun, and in which a later term has deposed it.
+// This file connects the leadership rule to the Raft library, by wrapping the transport and the log store that Raft
+// uses, and by observing Raft's events. The rule (leadrule.go) keeps a node from leading if it has a fault, or has
+// just failed as leader. The type eligibility holds the facts for it.
+
+// ruledTransport keeps this node from standing for election while the rule forbids it, by failing its requests
+// for pre-votes. Raft logs the error, which is the rule's reason.
+//
+// It also records two facts for the rule: the last term in which this node asked for votes, and the last in which
+// it was deposed by a later term.
 type ruledTransport struct {
 	*transport.Transport
 	rule *eligibility
 }
 
 func (t ruledTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if why := t.rule.verdict().notStand; why != "" {
+	if why := t.rule.verdict().notStand; why != "" { // why this node must not stand for election
 		return errors.New(why)
 	}
 	return t.Transport.RequestPreVote(id, to, args, resp)
@@ -37,7 +44,7 @@ func (t ruledTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, a
 	return err
 }
 
-// ruledLog tells the rule how each append has ended.
+// ruledLog records for the rule whether the last append to the log has failed.
 type ruledLog struct {
 	*storage.Store
 	rule *eligibility
@@ -45,19 +52,21 @@ type ruledLog struct {
 
 func (l ruledLog) StoreLogs(entries []*raft.Log) error {
 	err := l.Store.StoreLogs(entries)
-	if err == nil || l.Full() != nil { // a full disk is a reason of its own
-		l.rule.appendError.Store(nil)
+	if err == nil || l.Full() != nil { // the rule has a separate fact for a full disk
+		l.rule.appendError.Store(nil) // no append error
 	} else {
 		l.rule.appendError.Store(new(err))
 	}
 	return err
 }
 
-// observe acts on Raft's observations where they are made: changes of state on its main goroutine,
-// so in order with its own reports. Nothing here may wait.
+// observe registers a callback for Raft's events. Raft normally sends events to a channel, after asking a filter
+// function. Here the filter is the callback: it does the work and returns false, and the channel is nil. Raft calls
+// it synchronously, so changes of state arrive on Raft's main goroutine, in order with Raft's own reports of
+// leadership on mb.notify. The callback must never block.
 func (n *Node) observe(mb *member) {
-	var ledTerm uint64 // 0: this node does not lead
-	var won time.Time
+	var ledTerm uint64 // the term in which this node leads; 0 if it does not lead
+	var won time.Time  // when it won that term
 	mb.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch event := o.Data.(type) {
 		case raft.ResumedHeartbeatObservation:
@@ -66,16 +75,17 @@ func (n *Node) observe(mb *member) {
 			if event.LeaderID != "" {
 				n.metrics.leaderChanges.Inc()
 			}
-		case raft.RequestPreVoteRequest, raft.RequestVoteRequest:
-			n.rule.unreached.Store(false)
+		case raft.RequestPreVoteRequest, raft.RequestVoteRequest: // a candidate has reached this node
+			n.rule.unreached.Store(false) // so this node is not cut off from elections
 		case raft.RaftState:
 			if event == raft.Leader {
 				ledTerm, won = mb.raft.CurrentTerm(), time.Now()
 			} else if event == raft.Follower && ledTerm != 0 {
-				n.rule.noteStepDown(ledTerm, time.Since(won))
+				n.rule.noteStepDown(ledTerm, time.Since(won)) // may make the node abstain
 				ledTerm = 0
-				// Raft reports this only once it has stored the new term and its vote. On a slow disk,
-				// this node's waiters would lose their places at the next leader meanwhile.
+				// Report the loss of leadership now. Raft itself does so only after it has stored the new term
+				// and its vote. On a slow disk, that takes so long that this node's waiters would lose their
+				// places in the queues at the next leader.
 				select {
 				case mb.notify <- false:
 				default:

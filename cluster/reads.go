@@ -15,7 +15,7 @@ type reader struct {
 	life    *lifecycle
 	machine *machine.Machine
 	lead    *leadership
-	timeout time.Duration
+	timeout time.Duration // bounds the wait for readiness and for the confirmation together
 }
 
 // Read calls visit with the applied state. visit must not block. The records that it takes from the state are
@@ -28,10 +28,10 @@ func (n *Node) Read(ctx context.Context, stale bool, visit func(*fsm.State)) (Re
 	if !stale {
 		return n.reader.read(ctx, visit)
 	}
-	if err := n.life.whyStopped(); err != nil {
+	if err := n.life.whyStopped(); err != nil { // the node was removed, or a recovery has replaced its cluster
 		return ReadInfo{}, err
 	}
-	lag := n.report.lag() // first: the state can only get newer
+	lag := n.report.lag() // measured before the read, because the state can only get newer
 	info := n.reader.readLocal(visit)
 	info.Lag = lag
 	return info, nil
@@ -43,18 +43,18 @@ func (q *reader) read(ctx context.Context, visit func(*fsm.State)) (ReadInfo, er
 		return ReadInfo{}, ErrShuttingDown
 	}
 	mb := q.life.member.Load()
-	if mb == nil || mb.raft.State() != raft.Leader {
+	if mb == nil || mb.raft.State() != raft.Leader { // mb is nil until the node has a cluster
 		return ReadInfo{}, ErrNoLeader
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
-	term, err := q.lead.awaitReady(ctx)
+	term, err := q.lead.awaitReady(ctx) // waits until all entries of earlier terms are applied
 	if err != nil {
 		return ReadInfo{}, err
 	}
 	info := q.readLocal(visit)
 	if err := mb.transport.ConfirmLeader(ctx, term); err != nil {
-		return ReadInfo{}, ErrNoLeader // a read changes nothing, so this is no lie
+		return ReadInfo{}, ErrNoLeader // a read changes nothing, so its outcome is never unknown
 	}
 	return info, nil
 }

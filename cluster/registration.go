@@ -10,29 +10,37 @@ import (
 	"fencepost/cluster/internal/await"
 )
 
-// register keeps this node's record with the others up to date: its addresses, and which commands
-// it understands. While it hears no leader, it asks whether it is still a member. Its own log
-// cannot tell: a removed node may get the entry that removes it, but does not learn that this was
-// committed.
+// register keeps this node's member record up to date: its addresses, its version, and the log format that it
+// understands. It runs until ctx is done, or the node finds that it was removed.
+//
+// While the node hears no leader, it keeps asking the others to record it, and so learns whether it is still a
+// member. Its own log can't tell: a removed node may receive the entry that removes it, but never learns that
+// this entry was committed.
 func (rg *registrar) register(ctx context.Context, mb *member) {
 	const problem = "the cluster does not record this node's addresses and version, so it is not ready"
-	log := problemLog{at: time.Now()} // quiet at first, while the node's own API may still be starting
+	log := problemLog{at: time.Now()} // limits repeated warnings; quiet at first, while the node's API may be starting
 
-	pause := tendEvery / 4 // until it is known, others wait for it
+	// Check every second (tendEvery), but more often until the first success, because other nodes wait for this
+	// record.
+	pause := tendEvery / 4
 	for {
 		err := rg.registerOnce(ctx, mb)
+		// A joinRefusal is a definite no from a peer, as opposed to a peer that is down or busy.
 		refusal, refused := errors.AsType[joinRefusal](err)
+		// "Unproven" means that this node did not answer at its advertised addresses. It arrives as a code from
+		// another leader, or as ErrUnproven if this node leads. Note it, so that the node reports it and avoids
+		// leading.
 		if refusal.code == unprovenCode || errors.Is(err, ErrUnproven) {
 			refused = true
 			rg.addresses.noteRefusal(addressNotice(rg.cfg.HTTPAddr, rg.cfg.advertiseRaft(), err))
 		}
 		switch {
 		case errors.Is(err, ErrRemoved):
-			rg.leave(mb)
+			rg.leave(mb) // stops Raft for good
 			return
 		case err == nil:
 			pause = tendEvery
-			rg.addresses.unrecorded.Store(nil)
+			rg.addresses.unrecorded.Store(nil) // clears any noted refusal
 		case refused && !rg.recorded(mb) && log.due([]string{problem}):
 			rg.cfg.Logger.Warn(problem, "why", err)
 		}
@@ -49,13 +57,18 @@ func (rg *registrar) recorded(mb *member) bool {
 	return registered(rg.machine, self) && member && string(server.Address) == self.RaftAddr
 }
 
+// registerOnce is one round of register. There is nothing to ask if the record is correct, the node has heard from
+// the leader within the last second, and it is not marked as a copy (copies.Abstains returns nil). Otherwise it asks
+// the leader to record this node. A copy that the leader accepts as the member loses its mark here (markMember).
 func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 	copies := rg.copies
 	switch {
 	case rg.recorded(mb) && mb.inTouch() && copies.Abstains() == nil:
 		rg.rememberOthers()
 		return nil
-	case copies.yieldsToTwin(ctx, mb): // a leader of an older version would record it
+	// A twin with a better claim answers at the recorded address, so this node is a copy. It must not ask, because a
+	// leader of an older version would record it.
+	case copies.yieldsToTwin(ctx, mb):
 		return ErrNameInUse
 	case rg.report.Status().IsLeader:
 		err := rg.join(ctx, rg.cfg.ownRecord(rg.identity.get()))
@@ -66,10 +79,12 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 		copies.markMember(mb)
 		return nil
 	}
-	if err := rg.askToJoin(ctx); err != nil || copies.Abstains() == nil {
+	if err := rg.askToJoin(ctx); err != nil || copies.Abstains() == nil { // only an accepted copy has more to do
 		return err
 	}
-	// Only the process that speaks for the member gets the entries up to that index.
+	// This node is marked as a copy, but the leader has accepted its record, and has answered with its own index
+	// (recordedAt). Clear the mark once this node has applied the log up to that index. The leader sends those
+	// entries only to the process that it treats as the member.
 	index := rg.recordedAt.Load()
 	if index > 0 && await.Until(ctx, tendEvery, func() bool { return rg.machine.Index.Load() >= index }) {
 		copies.markMember(mb)
@@ -77,8 +92,9 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 	return nil
 }
 
-// rememberOthers stores the addresses of the other members. Until the node has caught up, those in
-// its state may be older than the stored ones.
+// rememberOthers stores the other members' URLs in the data directory (Identity.Known), for the next start. It does
+// nothing until the node has caught up, because until then the URLs in its state may be older than the stored ones.
+// It also does nothing once a recovery has replaced the cluster.
 func (rg *registrar) rememberOthers() {
 	if !rg.report.caughtUp() || rg.life.replaced.Load() != nil {
 		return

@@ -14,16 +14,15 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// What a change of members can be refused with. Nothing has changed then. Test with
-// errors.Is.
+// These errors refuse a change of members. Nothing has changed then. Test for them with errors.Is.
 var (
 	ErrUnknownMember = errors.New("no member has this name")
 	ErrLosesQuorum   = errors.New("the rest could not form a majority of live nodes")
-	// ErrRemoved is what a node is told that asks about its membership and has none
-	// any more: it must be wiped to join again.
+	// ErrRemoved answers a node that asks to update its record, but is no longer a member. It must be wiped to
+	// join again.
 	ErrRemoved = errors.New("this node was removed from the cluster")
-	// ErrHandedOver says that the member which is to be removed led, and has handed
-	// leadership over: the new leader is to be asked.
+	// ErrHandedOver means that the member to be removed was the leader, and has handed leadership over. The
+	// caller should send the request again, to the new leader.
 	ErrHandedOver = errors.New("leadership was handed over: the new leader can do it")
 )
 
@@ -34,27 +33,26 @@ func (ms *membership) lockMembership(ctx context.Context) (done func(), err erro
 	case ms.changing <- struct{}{}:
 		return func() { <-ms.changing }, nil
 	case <-ctx.Done():
-		return nil, ErrOverloaded
+		return nil, ErrOverloaded // nothing has changed, so the caller may retry
 	case <-ms.life.closed.Done():
 		return nil, ErrShuttingDown
 	}
 }
 
-// Remove ends the membership of the node with this name. It is called on the leader;
-// without force it is refused if the other voters could not go on without it
-// (ErrLosesQuorum). It may be repeated: ErrUnknownMember then means that it is done.
+// Remove removes the member with this name from the cluster. It is called on the leader. Unless force is set, it
+// returns ErrLosesQuorum if too few of the other voters are up to form a majority. It is safe to retry:
+// ErrUnknownMember then means that the removal is complete.
 //
-// The leader does not remove itself: it hands leadership over and answers
-// ErrHandedOver. Raft could commit its own removal and step down, but then nobody
-// leads until an election timeout has passed, and the second step below is left to
-// whoever wins.
+// The leader does not remove itself, but hands leadership over and returns ErrHandedOver. If it did remove itself,
+// Raft would step down, nobody would lead until an election timeout had passed, and the member record would be left
+// for the next leader to delete.
 func (n *Node) Remove(ctx context.Context, name string, force bool) error {
 	return n.members.Remove(ctx, name, force)
 }
 
-// Raft forgets it first, and the state then, so that a removal which broke off in
-// between still has the name that it is finished by: by a repetition, or by a leader
-// that finds it so (tendMembers).
+// Remove removes the node from the Raft configuration, and then deletes its record from the state. The record
+// maps the node's name to its Raft id, so if Remove is interrupted between the steps, a retry can still find the
+// node. Without a retry, the leader's tendMembers loop deletes the leftover record.
 func (ms *membership) Remove(ctx context.Context, name string, force bool) error {
 	done, err := ms.lockMembership(ctx)
 	if err != nil {
@@ -62,8 +60,8 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	}
 	defer done()
 	var node *fsmpb.Node
-	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(name) }); err != nil {
-		return err // a read: nothing has happened
+	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(name) }); err != nil { // a linearizable read
+		return err // only a read has failed, so nothing has changed
 	}
 	mb := ms.life.member.Load()
 	if node == nil {
@@ -75,7 +73,7 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	if node.Id == ms.identity.get().ID {
 		switch err := ms.transfers.handOverToAny(ctx, mb); {
 		case errors.Is(err, ErrOutcomeUnknown):
-			return ErrNoLeader // somebody leads or will, and nobody has been removed
+			return ErrNoLeader // the hand-over's outcome is unknown, but definitely no member was removed
 		case err != nil:
 			return err
 		}
@@ -83,6 +81,8 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	}
 	if _, member := mb.server(node.Id); member {
 		ms.cfg.Logger.Info("removing a member", "name", name, "id", node.Id, "forced", force)
+		// The 0 means "whatever the current configuration is". gate.Bound limits the wait for Raft to accept the
+		// change.
 		if err := awaitRaft(ctx, ms.life.closed.Done(), mb.raft.RemoveServer(raft.ServerID(node.Id), 0, gate.Bound)); err != nil {
 			return err
 		}
@@ -90,23 +90,26 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	return ms.removeRecord(ctx, node)
 }
 
-// removeRecord takes a node that Raft does not have any more out of the state.
+// removeRecord deletes the member record of a node that is no longer in Raft's configuration.
 func (ms *membership) removeRecord(ctx context.Context, node *fsmpb.Node) error {
 	c := &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: node.Name, Id: node.Id}}}
-	// Refused only if another incarnation has the name by now, so this one is gone.
+	// The outcome is ignored. The command is refused only if this record is already deleted, or a node with
+	// another id has taken the name.
 	if _, err := ms.propose(ctx, time.Now(), c); err != nil {
 		return fmt.Errorf("%w: raft has removed it, its record is still there: %w", ErrOutcomeUnknown, err)
 	}
 	return nil
 }
 
-// mayRemove says whether the other voters can go on without a node, if it has a vote.
-// What commits its removal is already the majority of the rest.
+// mayRemove returns ErrLosesQuorum if the node with this id is the last voter. Unless force is set, it also does so
+// if no majority of the other voters is up. The removal itself already needs that majority to commit.
 func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, force bool) error {
 	if s, ok := mb.server(id); !ok || s.Suffrage != raft.Voter {
 		return nil
 	}
 	voters, up := 0, 0
+	// aliveVoters calls the callback with the voters that work, until it returns true or an election timeout has
+	// passed. The callback counts the other voters, and those of them that are in alive.
 	ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
 		voters, up = mb.countVoters(id, func(other raft.ServerID) bool { return alive[string(other)].Voter })
 		return force || voters == 0 || up >= voters/2+1
@@ -120,9 +123,11 @@ func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, forc
 	return nil
 }
 
-// finishRemovals takes nodes out of the state that Raft does not have: a removal broke
-// off, or a join, and then the node asks again. No change of the members is under
-// way, and all earlier ones have been committed, since this leader is ready.
+// finishRemovals deletes the member records of nodes that are not in Raft's configuration. Such a record is left
+// by an interrupted removal, or by an interrupted join, which the node will retry.
+//
+// Deleting is safe because no change of members is in progress: the caller holds the lock, and all earlier
+// changes are committed, since this leader is ready.
 func (ms *membership) finishRemovals(ctx context.Context, mb *member) {
 	for _, node := range ms.machine.Members() {
 		if _, ok := mb.server(node.Id); ok {
@@ -136,27 +141,28 @@ func (ms *membership) finishRemovals(ctx context.Context, mb *member) {
 	}
 }
 
-// errRemovedSelf is what a removed node answers; the others have a leader.
+// errRemovedSelf is how a removed node answers requests. It wraps ErrNoLeader, because other nodes can still
+// serve them.
 var errRemovedSelf = fmt.Errorf("%w: this node was removed from its cluster: wipe its data directory, and it joins again as a new member", ErrNoLeader)
 
-// leave stops Raft on a node that was removed, so that it neither stands for election nor votes.
-// The node keeps its data, and answers requests only with the reason.
+// leave is called when this node learns that it was removed. It stops Raft, so that the node neither stands for
+// election nor votes. The node keeps its data, but answers requests only with errRemovedSelf.
 func (rg *registrar) leave(mb *member) {
 	rg.life.removed.Store(true)
-	if rg.identity.dir != nil {
+	if rg.identity.dir != nil { // a simulated node has no data directory
 		if err := rg.identity.update(func(id *datadir.Identity) { id.Removed = true }); err != nil {
 			rg.cfg.Logger.Error("storing that this node was removed failed; it will ask again when it is restarted", "error", err)
 		}
 	}
 	rg.logRemoved()
-	rg.machine.Feed.End(ErrNoLeader)
+	rg.machine.Feed.End(ErrNoLeader) // closes all watches
 	if err := mb.raft.Shutdown().Error(); err != nil {
 		rg.cfg.Logger.Error("stopping Raft failed", "error", err)
 	}
 }
 
-// Correct is Join for a node that has been a member before. It never makes it one again: ErrRemoved
-// says for certain that it was removed.
+// Correct updates the member record of a node that has been a member before. It makes the same checks as Join (see
+// admit), but never adds the node again. ErrRemoved means that the node was definitely removed.
 func (n *Node) Correct(ctx context.Context, node *fsmpb.Node) error {
 	return n.members.admit(ctx, node, n.members.correct)
 }
@@ -168,19 +174,20 @@ func (ms *membership) correct(ctx context.Context, mb *member, node *fsmpb.Node)
 	if _, ok := mb.server(node.Id); ok {
 		return ms.joinNow(ctx, mb, node)
 	}
-	// An entry that is committed after this look proves that this node led, and that
-	// the removal it saw is committed. The second look is for a leader that lost a
-	// removal with its leadership and led again.
+	// The node is not in the configuration, but its removal may not be committed yet. Committing a Tick now proves
+	// that this node still leads, and that all earlier entries are committed.
 	if _, err := ms.propose(ctx, time.Now(), ms.machine.Tick()); err != nil {
-		return ErrNoLeader // a Tick changes nothing, so this is no lie
+		return ErrNoLeader // a Tick changes no member, so the outcome is not unknown
 	}
+	// Check again. This node may have lost leadership before the Tick, and won it back. An uncommitted removal may
+	// have been dropped in between.
 	if _, ok := mb.server(node.Id); ok {
 		return ErrNoLeader
 	}
 	return ErrRemoved
 }
 
-// logRemoved says in the log what to do with a node that was removed.
+// logRemoved logs that this node was removed, and what the operator should do.
 func (rg *registrar) logRemoved() {
 	id := rg.identity.get()
 	rg.cfg.Logger.Error("this node was removed from its cluster and takes no part in it any more: "+

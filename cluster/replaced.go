@@ -16,19 +16,22 @@ import (
 	"fencepost/internal/peers"
 )
 
-// A recovery makes a new cluster of one member, but the other members may come back and serve, too.
-// So a recovered node says in its PeerStatus which member of which cluster it was. A voter of that cluster
-// stops serving when it gets this answer from that member's recorded address.
+// A recovery makes a new cluster from the data directory of one member. The other members of the old cluster may come
+// back and form a majority, so that two clusters would serve. This file stops the old members.
 //
-// The address is what tells a recovery from a drill, which recovers a copy elsewhere. Nothing is
-// stored, so a restarted node serves until it gets the answer again.
+// A recovered node reports its former cluster id and member id in its PeerStatus. A voter of the old cluster stops
+// serving when it gets such an answer from that member's recorded address. The address matters, because an operator
+// may practise a recovery on a copy elsewhere, which must not stop the real cluster.
+//
+// The finding is not stored, so a restarted node serves until it gets the answer again.
 
-// maxReportBytes is far more than recovery.json ever has.
+// maxReportBytes limits the size of recovery.json, the report that a recovery leaves in the data directory. Real
+// reports are far smaller.
 const maxReportBytes = 1 << 20
 
-// replacedError says that a recovery has replaced this node's cluster. It wraps ErrNoLeader.
+// replacedError means that a recovery has replaced this node's cluster. It wraps ErrNoLeader.
 type replacedError struct {
-	node, member string // names: of this node, and of the one that was recovered
+	node, member string // the names of this node, and of the recovered one
 	cluster      string // the id of the new cluster
 	url          string // where the recovered node answers
 }
@@ -41,8 +44,9 @@ func (e *replacedError) Error() string {
 
 func (e *replacedError) Unwrap() error { return ErrNoLeader }
 
-// recoveredFrom returns the cluster and the member that a recovery has made this node of, or nothing.
-// A node that knew of its removal has replaced nothing: its cluster went on without it.
+// recoveredFrom returns the cluster id and member id that this node had before a recovery. It returns empty strings
+// if the node was not recovered. It also does so if the node was recovered from a member that knew that it had been
+// removed. The old cluster went on without that member, and so has not been replaced.
 func recoveredFrom(dir *datadir.Dir, id datadir.Identity, log hclog.Logger) (clusterID, memberID string) {
 	path := dir.File("recovery.json")
 	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
@@ -54,7 +58,7 @@ func recoveredFrom(dir *datadir.Dir, id datadir.Identity, log hclog.Logger) (clu
 			"Make sure that they are stopped or emptied, and then delete the file", "file", path, "error", err)
 		return "", ""
 	}
-	isLeftOver := report.ClusterID != id.ClusterID || report.ID != id.ID // from an earlier identity
+	isLeftOver := report.ClusterID != id.ClusterID || report.ID != id.ID // the report belongs to an earlier identity
 	if isLeftOver || report.Removed {
 		return "", ""
 	}
@@ -64,7 +68,7 @@ func recoveredFrom(dir *datadir.Dir, id datadir.Identity, log hclog.Logger) (clu
 // recoveryReport is the content of recovery.json.
 type recoveryReport struct {
 	recovery.Report
-	Removed bool `json:"removed"` // absent up to version 0.10.0
+	Removed bool `json:"removed"` // the node knew that it had been removed; versions up to 0.10.0 don't write this
 }
 
 func readRecoveryReport(path string) (report recoveryReport, err error) {
@@ -88,15 +92,17 @@ func readRecoveryReport(path string) (report recoveryReport, err error) {
 	return report, nil
 }
 
-// stopServingIfReplaced looks for proof of a recovery in the answer from a URL. It does not block.
+// stopServingIfReplaced is called with each status that this node fetches from a peer at url. If the answer
+// proves that a recovery has replaced this node's cluster, it makes the node stop serving. It does not block.
 func (rp *reporter) stopServingIfReplaced(url string, answer peers.Status) {
 	id := rp.identity.get()
 	mb := rp.life.member.Load()
 	if mb == nil || rp.life.stopped() || answer.FormerClusterID != id.ClusterID {
 		return
 	}
-	// A joining node passes through member lists of the past. It can't lead without a vote, so it may wait.
-	// This check comes first, so that the next one sees no older list.
+	// Only a voter stops. A joining node replays outdated member lists, against which the address can't be checked.
+	// It can't lead without a vote, so it is safe to wait until it has one. The vote is checked before the address,
+	// so that isAtFormerAddress sees a member list that is at least as new as the one with the vote.
 	if !mb.votes(id.ID) {
 		return
 	}
@@ -105,34 +111,39 @@ func (rp *reporter) stopServingIfReplaced(url string, answer peers.Status) {
 	}
 	why := &replacedError{node: id.Name, member: answer.Name, cluster: answer.ClusterID, url: url}
 	rp.life.replaced.CompareAndSwap(nil, why)
-	rp.life.stopServing()
+	rp.life.stopServing() // cancels life.serving, which wakes stopRaftIfReplaced
 }
 
-// isAtFormerAddress reports whether a recovered node answers at the recorded address of the member that it was.
+// isAtFormerAddress reports whether the recovered node that gave answer at url is at the recorded address of the
+// member that it used to be.
 func (rp *reporter) isAtFormerAddress(mb *member, url string, answer peers.Status) bool {
 	server, isMember := mb.server(answer.FormerID)
 	if !isMember {
 		return false
 	}
-	if rp.caughtUp() {
-		if recorded := rp.recordedURL(answer.FormerID); recorded != "" { // a new cluster has none yet
+	if rp.caughtUp() { // the node has replayed its log since its start, so its member records are current
+		if recorded := rp.recordedURL(answer.FormerID); recorded != "" { // a newly formed cluster has no records yet
 			return url == recorded
 		}
 	}
-	// After a restart the state has no records, or those of an old snapshot. Raft's configuration has the
-	// member's latest Raft address, and the data directory has the latest URLs, though without ids.
+	// After a restart, the state has no member records, or only those of an old snapshot. Use two other sources
+	// instead: Raft's configuration has the member's latest Raft address, and the data directory has the members'
+	// latest URLs, though without their ids.
 	if answer.RaftAddr != string(server.Address) {
 		return false
 	}
 	known := rp.cfg.knownURLs(rp.identity.get())
-	if len(known) < len(mb.configuration().Servers)-1 { // it was killed before it could store them all
+	// If this node was killed before it could store all other members' URLs, only require that the answer came from
+	// the URL that the recovered node advertises.
+	if len(known) < len(mb.configuration().Servers)-1 {
 		return url == rp.cfg.url(answer.HTTPAddr)
 	}
 	return slices.Contains(known, url)
 }
 
-// stopRaftIfReplaced waits for proof of a recovery, and then stops Raft, so that the node neither votes nor
-// changes its data. The process keeps running, to tell why.
+// stopRaftIfReplaced waits until ctx, which is life.serving, is done. If the cause is a recovery, it stops Raft,
+// so that the node neither votes nor changes its data. The process keeps running, so that it can report the
+// reason.
 func (n *Node) stopRaftIfReplaced(ctx context.Context, mb *member) {
 	<-ctx.Done()
 	why := n.life.replaced.Load()
@@ -140,20 +151,20 @@ func (n *Node) stopRaftIfReplaced(ctx context.Context, mb *member) {
 		return
 	}
 	n.cfg.Logger.Error(why.Error())
-	n.machine.Feed.End(why)
+	n.machine.Feed.End(why) // closes all watches
 	if err := mb.raft.Shutdown().Error(); err != nil {
 		n.cfg.Logger.Error("stopping Raft failed", "error", err)
 	}
 }
 
-// otherClusterProblem explains a member whose recorded address belongs to another cluster; "": it doesn't.
-// answer is from that address, or zero.
+// otherClusterProblem returns a warning for the status if a node of another cluster answers at the recorded address
+// of the member with this id, and "" otherwise. answer is the status from that address, or zero if there was none.
 func (ro *roster) otherClusterProblem(id string, answer PeerStatus) string {
-	if ro.life.stopped() { // the advice is for a cluster that goes on
+	if ro.life.stopped() { // the advice applies only to a cluster that is still in service
 		return ""
 	}
 	if answer.ClusterID != "" && answer.ClusterID != ro.identity.get().ClusterID {
 		return peers.OtherClusterProblem(answer.Name, answer.ClusterID)
 	}
-	return ro.report.monitor.OtherCluster(id)
+	return ro.report.monitor.OtherCluster(id) // the same finding from the background checks, or ""
 }

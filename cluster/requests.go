@@ -13,14 +13,26 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// AcquireOptions connect an acquisition to the client that waits for it. All are optional.
+// This file has the requests that change leases and keys. Acquire is the most involved, because its client may
+// disconnect while it waits. Package internal/waits tracks the attempts of each acquire, and cancels a place in
+// the queue or a grant that no client is going to receive.
+//
+// Each attempt is attached to its acquire in waits while it runs, and is then detached with one of these endings:
+//   - Answered: the client gets the grant.
+//   - PassedOn: the grant goes to the node that forwarded the request.
+//   - Unanswered: the client has disconnected, or the outcome is unknown.
+//   - Refused: the attempt has left nothing to cancel.
+
+// AcquireOptions connect an acquisition to the client that waits for it. All fields are optional.
 type AcquireOptions struct {
-	// Queued is called if the request begins to wait in a queue: from then on it is no work.
+	// Queued is called if the request starts to wait in a lease's queue. It then costs no more work, so the
+	// caller can free its admission slot.
 	Queued func()
-	// Disconnected is called just before the answer with the lease. True counts as the end of the context.
+	// Disconnected is called just before a grant is returned. If it reports true, Acquire acts as if its context
+	// were done.
 	Disconnected func() bool
-	// Forwarded says that another node has forwarded the request. Only that node knows whether
-	// its client is still there to be answered, so it may have to Claim the lease first.
+	// Forwarded is true if another node has forwarded the request. Only that node knows whether the client is
+	// still connected, so it may have to Claim the grant before it answers.
 	Forwarded bool
 }
 
@@ -31,12 +43,12 @@ type AcquireOptions struct {
 // unless the client retries in time.
 func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, o AcquireOptions) (Reply[*fsmpb.Outcome], error) {
 	command := &fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: c}}
-	if c.Request == nil {
+	if c.Request == nil { // without an idempotency key, the request can't be retried or cancelled
 		return n.proposeWithinQuota(ctx, received, command)
 	}
 	wait, leadershipEnded := n.waits.Attach(c)
 	reply, err := n.proposeWithinQuota(ctx, received, command)
-	var attempt uint64
+	var attempt uint64 // the number that the state has given this attempt
 	if err == nil {
 		attempt = reply.Outcome.Attempt
 	}
@@ -58,23 +70,24 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 		reply.Claim = attempt
 	}
 	if ending == waits.Unanswered && err == nil {
-		// It will be cancelled, so it must not be answered either, should the
-		// client still be there to read.
+		// The grant is going to be cancelled, so don't return it: the client might still be connected, and would
+		// use the lease.
 		return Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
 	}
 	return reply, err
 }
 
-// Claim is called by the node that forwarded an acquire, before it answers its client, with
-// what the Reply gave for it. True: the lease will not be cancelled. False: it may be, so the
-// client must be told that the outcome is unknown, and repeat its request. Without a Claim
-// the lease is cancelled after the waiter grace: a node that stalls, or has lost its client,
-// doesn't keep the lease from the next one in the queue.
+// Claim is called on behalf of the node that forwarded an acquire, before that node passes the grant to its
+// client. attempt is Reply.Claim. If Claim returns true, the grant will not be cancelled. If it returns false,
+// the grant may be cancelled, so the client must be told that the outcome is unknown, and retry.
+//
+// An unclaimed grant is cancelled after the waiter grace. So a forwarding node that stalls, or has lost its
+// client, does not keep the lease from the next waiter.
 func (n *Node) Claim(c *fsmpb.Acquire, attempt uint64) bool {
 	return n.waits.Claim(c, attempt)
 }
 
-// Unclaim takes a Claim back, since the client has gone before it was answered.
+// Unclaim undoes a Claim, because the client disconnected before it was answered.
 func (n *Node) Unclaim(c *fsmpb.Acquire, attempt uint64) {
 	n.waits.Unclaim(c, attempt)
 }
@@ -117,14 +130,15 @@ func (n *Node) awaitGrant(ctx context.Context, leadershipEnded <-chan struct{}, 
 	}
 }
 
-// Cancel proposes the end of a wait, or of a grant that nobody picked up.
+// Cancel proposes to cancel an acquire: it removes the waiter from the queue, or releases the acquire's grant.
 func (n *Node) Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) (Reply[*fsmpb.Outcome], error) {
 	return n.proposeWithinQuota(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
 }
 
-// Withdraw ends an acquisition though its client has not asked for that. It does at once what the end of the
-// waiter grace would do, and so spares a lease that another attempt was answered with. Its outcome
-// says Cancelled if the request has neither a place nor a lease.
+// Withdraw cancels an acquire although its client has not asked for that, for example because its access was revoked.
+// It does immediately what would happen at the end of the waiter grace. As then, a grant that another attempt has
+// delivered to the client is not cancelled. The outcome has Cancelled set if the request now has neither a place in
+// the queue nor the lease.
 func (n *Node) Withdraw(ctx context.Context, c *fsmpb.Cancel) (none Reply[*fsmpb.Outcome], err error) {
 	if c.Request == nil {
 		return none, fmt.Errorf("%w: an acquire without an idempotency key can't be cancelled", ErrOutcomeUnknown)
@@ -132,19 +146,20 @@ func (n *Node) Withdraw(ctx context.Context, c *fsmpb.Cancel) (none Reply[*fsmpb
 	n.waits.Withdraw(ctx, c)
 	var applied bool
 	n.machine.View(func(s *fsm.State) { applied = s.Remembers(c.Principal, c.Request) })
-	if !applied { // its entry may still be in flight, and is applied before this one
+	if !applied { // the acquire may still be in flight; if so, it is applied before this Tick
 		if err := n.proposer.submit(ctx, n.machine.Tick()); err != nil {
 			return none, err
 		}
 		n.waits.Withdraw(ctx, c)
 	}
-	var remains bool
+	var remains bool // the acquire is still queued or granted
 	n.machine.View(func(s *fsm.State) { _, _, remains = s.Attempt(c.Principal, c.Request) })
 	return Reply[*fsmpb.Outcome]{Outcome: &fsmpb.Outcome{Name: c.Name, Cancelled: !remains}}, nil
 }
 
-// Write proposes a guarded write. If its request has no key, but a time until when one would be
-// usable, it gets one.
+// Write proposes a guarded write, which may share a log entry with other writes. A caller can ask the node to make up
+// the idempotency key, by giving c.Request an expiry time but no Key. If the outcome is unknown, Reply.Key has the
+// key that the node made up.
 func (n *Node) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (Reply[*fsmpb.Outcome], error) {
 	command := &fsmpb.Command{Op: &fsmpb.Command_Write{Write: c}}
 	if err := n.quotas.checkQuota(command); err != nil {
@@ -156,18 +171,20 @@ func (n *Node) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (R
 	return n.proposer.proposeShared(ctx, received, n.writes, batch.Urgency{}, command)
 }
 
-// Release proposes a release. received is when the request came in.
+// Release proposes a release. received is when the request arrived.
 //
-// Releases share an entry, which grants nothing. So one that somebody waits for gets its own, and hands the
-// lease over at once. If a waiter arrives after this check, the next Advance grants it.
+// Releases usually share a log entry, and a shared entry can't grant a lease. So the release of a lease with
+// waiters gets its own entry, which grants the lease to the next waiter immediately. If a waiter arrives after
+// this check, the next Advance grants it the lease.
 func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release) (Reply[*fsmpb.Outcome], error) {
 	var hasWaiters bool
 	n.machine.View(func(s *fsm.State) {
 		if !n.quotas.canRemember(s, c) {
-			c.Request = nil // a token is released once, however often it is asked for
+			c.Request = nil // release without remembering it: a retry can't release the same token twice
 		}
 		hasWaiters = s.QueueLength(c.Name) > 0
 	})
+	// Forced only tells the history that the release was forced. Drop it if a member is too old for it.
 	c.Forced = c.Forced && n.proposer.allUnderstand(fsm.SinceForcedRelease)
 	command := &fsmpb.Command{Op: &fsmpb.Command_Release{Release: c}}
 	if hasWaiters || !n.proposer.allUnderstand(fsm.SinceSharedReleases) {
@@ -186,21 +203,22 @@ func (n *Node) proposeWithinQuota(ctx context.Context, received time.Time, c *fs
 	return n.proposer.propose(ctx, received, c)
 }
 
-// renewCall holds the renewals that need a log entry.
+// renewCall holds those renewals of one call of Renew that need a log entry.
 type renewCall struct {
 	renewals []*fsmpb.Renewal
-	leftMS   uint64 // of the lease among them that ends first
+	leftMS   uint64 // the least time that any of their leases has left
 }
 
-// RenewOptions are the optional arguments of RenewWith.
+// RenewOptions are the optional arguments of Renew.
 type RenewOptions struct {
-	// Queued is called if the renewals begin to wait for a log entry: from then on they are no work.
+	// Queued is called if the renewals start to wait for a log entry. They then cost no more work, so the caller
+	// can free its admission slot.
 	Queued func()
 	// CanWait lets the renewals wait some tens of milliseconds, to share their log entry with others.
 	CanWait bool
 }
 
-// minLeftToWaitMS is how much time each lease of a call must have left for CanWait to count.
+// CanWait is ignored if any lease of the call has less than minLeftToWaitMS left.
 const minLeftToWaitMS = 1000
 
 // Renew extends leases, and returns one outcome for each renewal, in the same order.
@@ -213,7 +231,7 @@ func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal, options Ren
 	if n.life.closing.Load() {
 		return none, ErrShuttingDown
 	}
-	if why := n.life.replaced.Load(); why != nil {
+	if why := n.life.replaced.Load(); why != nil { // a recovery has replaced this cluster
 		return none, why
 	}
 	answer := Reply[[]*fsmpb.Outcome]{Outcome: make([]*fsmpb.Outcome, len(renewals))}
@@ -238,18 +256,22 @@ func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal, options Ren
 	if len(call.renewals) == 0 {
 		return answer, nil
 	}
+	// From now on the leader won't cancel these grants as undelivered. If it is already cancelling one, that would
+	// undo the renewal. ErrOverloaded tells the client that nothing was applied, and that it may retry.
 	if !n.waits.Renewing(call.renewals) {
 		return none, fmt.Errorf("%w: a lease is being cancelled, because its acquire was abandoned", ErrOverloaded)
 	}
 	if options.Queued != nil {
 		options.Queued()
 	}
+	// The lowest rank goes first, so the renewals with the least time left do.
 	urgency := batch.Urgency{Rank: call.leftMS, CanWait: options.CanWait && call.leftMS >= minLeftToWaitMS}
 	reply, err := n.proposer.proposeShared(ctx, time.Now(), n.renewals, urgency, batch.RenewalsOf(call.renewals))
 	if err != nil {
 		return none, err
 	}
 	answer.Index = reply.Index
+	// Fill the gaps that refuseDead has left with the entry's outcomes, which are in the same order.
 	outcomes := reply.Outcome.Renewals
 	for i, o := range answer.Outcome {
 		if o == nil {

@@ -12,29 +12,34 @@ import (
 	"fencepost/cluster/internal/await"
 )
 
+// This file makes a starting node wait until its own host names resolve. In Kubernetes, for example, a name may
+// come to exist only after the node has started.
+
 const (
-	// resolveEvery is how often a name is looked up while it doesn't resolve, and resolveReminder how
-	// often the log repeats that.
+	// resolveEvery is how often a name is looked up while it doesn't resolve. resolveReminder is how often the
+	// warning about that is repeated.
 	resolveEvery    = 500 * time.Millisecond
 	resolveReminder = 30 * time.Second
-	// resolveQuiet is how long a lookup may take before the node says that it waits for it.
+	// resolveQuiet is how long the first lookup may take before the node reports that it is waiting.
 	resolveQuiet = time.Second
 )
 
-// ownAddress is an address of this node. If it has a name, that may come to exist only after the
-// node has started, as in Kubernetes.
+// ownAddress is one of this node's addresses.
 type ownAddress struct {
-	flag, address string
-	listens       bool // the name must be of this machine, and not still of its predecessor
+	flag, address string // the flag that sets it, and its host:port
+	listens       bool   // the node listens on it, so the name must point to this machine, and not to where it ran before
 }
 
-// usable says why the address can't be used yet. What waiting can't cure is left to whoever uses it.
+// usable returns an error if the address has a host name that does not resolve yet. For a listen address, the name
+// must also point to this machine. Faults that waiting can't cure, such as a malformed address, give nil: the code
+// that uses the address reports them.
 func (a ownAddress) usable(ctx context.Context) error {
 	host, _, err := net.SplitHostPort(a.address)
 	if err != nil || host == "" || net.ParseIP(host) != nil {
 		return nil
 	}
 	if a.listens {
+		// Listening on any free port (0) succeeds only if the name points to this machine.
 		var l net.Listener
 		if l, err = new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0")); err == nil {
 			return l.Close()
@@ -45,43 +50,47 @@ func (a ownAddress) usable(ctx context.Context) error {
 	return fmt.Errorf("%s %s: %w", a.flag, a.address, err)
 }
 
-// usableSoon is usable without waiting long for a name server.
+// usableSoon is like usable, but waits at most resolveQuiet for the name server.
 func (a ownAddress) usableSoon(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, resolveQuiet)
 	defer cancel()
 	return a.usable(ctx)
 }
 
-// await returns true once the address is usable, and false if ctx ends first. It tells failed each reason.
+// await waits until the address is usable, and returns false if ctx is done first. It calls failed with the error
+// of each failed check.
 func (a ownAddress) await(ctx context.Context, log hclog.Logger, failed func(error)) bool {
-	var said time.Time
+	var lastWarned time.Time
 	for err := a.usableSoon(ctx); err != nil && ctx.Err() == nil; err = a.usable(ctx) {
 		failed(err)
-		if time.Since(said) >= resolveReminder {
-			said = time.Now()
+		if time.Since(lastWarned) >= resolveReminder {
+			lastWarned = time.Now()
 			log.Warn("waiting for a name to resolve: check its spelling and your DNS", "error", err)
 		}
 		await.Sleep(ctx, resolveEvery)
 	}
-	if !said.IsZero() && ctx.Err() == nil {
+	if !lastWarned.IsZero() && ctx.Err() == nil {
 		log.Info("the name resolves now", "address", a.address)
 	}
 	return ctx.Err() == nil
 }
 
-// AwaitHTTPAddr waits until the name in the API's listen address is one of this machine, and logs
-// that it does. False: ctx has ended.
+// AwaitHTTPAddr waits until the host name in the API's listen address points to this machine, and logs while it
+// waits. It returns false if ctx is done first.
 func AwaitHTTPAddr(ctx context.Context, log hclog.Logger, address string) bool {
-	return ownAddress{"--http-addr", address, true}.await(ctx, log, func(error) {})
+	return ownAddress{"--http-addr", address, true}.await(ctx, log, func(error) {}) // true: the node listens on it
 }
 
+// raftAddresses returns the Raft address on which the node listens, and the one that it only advertises.
 func (c *Config) raftAddresses() []ownAddress {
 	return []ownAddress{{"--raft-addr", c.RaftAddr, true}, {"--advertise-raft", c.AdvertiseRaft, false}}
 }
 
+// advertisedAPI returns the API's address that the node advertises, which need not be one that it listens on.
 func (c *Config) advertisedAPI() ownAddress { return ownAddress{"--advertise-http", c.HTTPAddr, false} }
 
-// awaitNames waits for addresses. Meanwhile Ready names the one that is missing.
+// awaitNames waits until all addresses are usable, and returns false if the node is closed first. Meanwhile,
+// Node.Ready reports the name that it is waiting for.
 func (n *Node) awaitNames(addresses ...ownAddress) bool {
 	defer n.report.unresolved.Store(nil)
 	for _, a := range addresses {
@@ -92,8 +101,9 @@ func (n *Node) awaitNames(addresses ...ownAddress) bool {
 	return true
 }
 
-// rejoin is join for a node that starts with its data. If it has to wait for a name, it joins in
-// the background. It doesn't wait for the name of its API: its vote counts without that.
+// rejoin starts Raft on a node whose data directory already belongs to a cluster. If a Raft address does not
+// resolve yet, it returns nil, and starts Raft later in the background. For the API's name it only logs a
+// warning, because the node's vote counts without that name.
 func (n *Node) rejoin() error {
 	n.wg.Go(func() {
 		if err := n.cfg.advertisedAPI().usable(n.life.closed); err != nil && n.life.closed.Err() == nil {
@@ -105,23 +115,25 @@ func (n *Node) rejoin() error {
 		err = errors.Join(err, a.usableSoon(n.life.closed))
 	}
 	if err == nil {
+		// join starts Raft. Unless it fails because of a name, its result is final.
 		if err = n.join(); !isUnresolved(err) {
 			return err
 		}
 	}
 	n.wg.Go(func() {
 		if err := n.joinOnceResolved(); err != nil {
-			n.cfg.broken(err)
+			n.cfg.broken(err) // exits the process
 		}
 	})
 	return nil
 }
 
-// joinOnceResolved returns nil, too, if the node is closed while it waits.
+// joinOnceResolved waits until the node's Raft addresses resolve, and then starts Raft. It also returns nil if
+// the node is closed while it waits.
 func (n *Node) joinOnceResolved() error {
 	for n.awaitNames(n.cfg.raftAddresses()...) {
 		err := n.join()
-		if !isUnresolved(err) { // name servers may disagree for a while
+		if !isUnresolved(err) { // a name can fail again, since name servers may disagree for a while
 			return err
 		}
 		n.cfg.Logger.Warn("a name has stopped resolving", "error", err)

@@ -18,48 +18,58 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
+// This file takes backups and restores them. A restore has three steps:
+//   - Spool saves the uploaded backup in a temporary file, the spool, and verifies it.
+//   - The leader stages the backup: it proposes the keys in chunks, and the state keeps them apart from the keys
+//     that it serves.
+//   - One last entry, the commit, replaces the served keys with the staged ones.
+//
+// Until the commit, clients see no change.
+
 const (
-	// chunkBytes is how much of a backup goes into one entry; a single key may be
-	// larger, and then has one for itself.
+	// chunkBytes is how much of a backup goes into one entry. A single key that is larger gets an entry of its
+	// own.
 	chunkBytes = 256 << 10
-	// stagingTTL is how long the state keeps a staged backup whose leader is gone.
+	// stagingTTL is how long the state keeps staged keys if no further chunk or commit arrives, as when the leader
+	// fails.
 	stagingTTL = time.Minute
 	// chunkAttempts is how many times a chunk is proposed while the leader is overloaded.
 	chunkAttempts = 30
 )
 
-// What a restore is refused with, beside a QuotaError and what a write is. Nothing
-// has changed then.
+// These errors refuse a restore, in addition to *QuotaError and the errors of any proposal. Nothing has changed
+// then.
 var (
 	ErrRestoreRunning = errors.New("another restore is under way")
 	ErrForeignBackup  = errors.New("the backup is another cluster's")
 	ErrKeyReused      = errors.New("the Idempotency-Key belongs to the restore of another backup, or above another token")
 	ErrKeyExpired     = errors.New("the Idempotency-Key has expired")
-	// ErrBrokenOff is joined to ErrNoLeader or ErrOverloaded: chunks went into the
-	// log, and nobody will see them.
+	// ErrBrokenOff means that a restore was interrupted before its commit. Chunks may be in the log, but no
+	// client will see their keys. It is wrapped together with the cause, such as ErrNoLeader or ErrOverloaded.
 	ErrBrokenOff = errors.New("the restore broke off before anything was replaced")
 )
 
-// RestoreOptions say how to restore.
+// RestoreOptions are the options of Restore.
 type RestoreOptions struct {
-	Force bool   // also another cluster's backup
-	Above uint64 // no token afterwards is at or below it
-	// ConfirmJump allows a jump that uses up more than half of all tokens.
+	Force bool   // accept a backup of another cluster
+	Above uint64 // all tokens after the restore will be greater than this
+	// ConfirmJump allows the restore to raise the index so far that more than half of all possible tokens are
+	// used up.
 	ConfirmJump bool
-	Request     *fsmpb.Request // remembered as those of other mutations are (P11); nil: it is not
+	Request     *fsmpb.Request // identifies the request, so that a retry is applied once (P11); may be nil
 }
 
-// Restored is what a restore did.
+// Restored describes a completed restore.
 type Restored struct {
-	Index       uint64 // of the entry that did it: the new floor
-	ClusterID   string // of the backup
+	Index       uint64 // the index of the commit entry, which is the new floor: all earlier tokens are refused
+	ClusterID   string // the cluster from which the backup was taken
 	BackupIndex uint64
 	TakenUnixMS int64
-	Keys        uint64 // also those that are only a watermark
+	Keys        uint64 // the number of keys, including those that have only a watermark
 	DataBytes   uint64
 }
 
-// restores takes backups of the guarded keys, and puts them in the place of those that are served.
+// restores takes backups of the stored keys, and restores them.
 type restores struct {
 	cfg       *Config
 	identity  *identity
@@ -67,12 +77,12 @@ type restores struct {
 	machine   *machine.Machine
 	lead      *leadership
 	propose   proposeFunc
-	room      func() Room
+	room      func() Room // this node's free memory, quota and disk space
 	askPeer   func(ctx context.Context, url string) (PeerStatus, error)
-	diskFree  backup.FreeSpace // nil: what the file system says
+	diskFree  backup.FreeSpace // nil means to ask the file system
 	wall      func() time.Time // the wall clock
 	restoring oneRestore
-	backups   chan struct{} // a place for each backup that is being written
+	backups   chan struct{} // a semaphore, with one element for each backup that is being written
 }
 
 // Restore replaces all stored keys with those of a verified backup. It is called on the leader. After any error
@@ -107,9 +117,10 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 	}
 	c := &fsmpb.RestoreCommit{
 		Id: stagingID, Keys: header.Keys, Checksum: spool.Backup.Checksum, BackupIndex: header.Index,
+		// SinceMs is the wall clock for the jump, in milliseconds since 2020.
 		SinceMs: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), Above: o.Above, Request: o.Request,
 	}
-	rs.machine.View(func(s *fsm.State) { c.Base = s.Base() })
+	rs.machine.View(func(s *fsm.State) { c.Base = s.Base() }) // the offset of public indexes before the jump
 	r, err := rs.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
 	if err != nil {
 		rs.cfg.Logger.Warn("restore outcome unknown", "staging", stagingID, "error", err)
@@ -128,19 +139,19 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 // its index.
 func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *RestoreOptions, result *Restored) error {
 	mb := rs.life.member.Load()
-	if mb == nil || rs.lead.reading.Load() == nil || rs.lead.ready.term() == 0 {
+	if mb == nil || rs.lead.reading.Load() == nil || rs.lead.ready.term() == 0 { // not a ready leader
 		return ErrNoLeader
 	}
 	header := spool.Backup.Header
 	var decided *fsmpb.Outcome
 	var counts fsm.Counts
-	var tooFar error
+	var tooFar error // why the index can't make the jump; nil if it can
 	rs.machine.View(func(st *fsm.State) {
-		decided, counts = st.Decided("", o.Request), st.Counts()
+		decided, counts = st.Decided("", o.Request), st.Counts() // restores are remembered under the principal ""
 		jump := fsm.Jump{SinceMS: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), BackupIndex: header.Index, Above: o.Above, Confirmed: o.ConfirmJump}
 		_, tooFar = jump.To(st.Index())
 	})
-	if decided != nil { // it comes first: what a repetition lacks does not undo the restore
+	if decided != nil { // checked first: a retry must learn the outcome even if it would now be refused
 		result.Index = decided.Index
 		return commitError(decided)
 	}
@@ -169,7 +180,7 @@ func (rs *restores) stage(ctx context.Context, id string, spool *backup.Spool) e
 	if err := rs.stageStep(ctx, &fsmpb.Command{Op: &fsmpb.Command_RestoreBegin{RestoreBegin: begin}}); err != nil {
 		return err
 	}
-	chunk, size, sent := &fsmpb.RestoreChunk{Id: id}, 0, uint64(0)
+	chunk, size, sent := &fsmpb.RestoreChunk{Id: id}, 0, uint64(0) // size: bytes in chunk; sent: keys in earlier chunks
 	flush := func() error {
 		if len(chunk.Keys) == 0 {
 			return nil
@@ -195,26 +206,26 @@ func (rs *restores) stage(ctx context.Context, id string, spool *backup.Spool) e
 	return flush()
 }
 
-// stageStep proposes one entry of a staging. Whatever becomes of it, nothing that
-// anybody sees has changed: so no error of it is "unknown".
+// stageStep proposes one entry of a staging, and retries while the leader is overloaded. It never returns
+// ErrOutcomeUnknown: whether or not the entry is applied, clients see no change.
 func (rs *restores) stageStep(ctx context.Context, c *fsmpb.Command) error {
 	for tries := 1; ; tries++ {
-		r, err := rs.propose(ctx, time.Now(), proto.CloneOf(c))
+		r, err := rs.propose(ctx, time.Now(), proto.CloneOf(c)) // a clone, because propose modifies the command
 		switch {
 		case errors.Is(err, ErrOverloaded) && tries < chunkAttempts && await.Sleep(ctx, 10*time.Millisecond):
 			continue
-		case errors.Is(err, ErrOutcomeUnknown):
+		case errors.Is(err, ErrOutcomeUnknown): // reported as ErrNoLeader, which the client may retry
 			return fmt.Errorf("%w: %w: %v", ErrBrokenOff, ErrNoLeader, err)
 		case err != nil:
 			return fmt.Errorf("%w: %w", ErrBrokenOff, err)
-		case r.Outcome.Code != fsmpb.Code_CODE_OK: // another leader's restore took its place
+		case r.Outcome.Code != fsmpb.Code_CODE_OK: // another leader's restore has replaced this staging
 			return fmt.Errorf("%w: %w: the staging was refused: %s %s", ErrBrokenOff, ErrRestoreRunning, r.Outcome.Code, r.Outcome.Field)
 		}
 		return nil
 	}
 }
 
-// commitError is what a commit that replaced nothing means.
+// commitError returns the error for the outcome of a restore's commit, or nil if the commit succeeded.
 func commitError(o *fsmpb.Outcome) error {
 	switch {
 	case o.Code == fsmpb.Code_CODE_OK:
@@ -223,37 +234,39 @@ func commitError(o *fsmpb.Outcome) error {
 		return ErrKeyReused
 	case o.Code == fsmpb.Code_CODE_KEY_EXPIRED:
 		return ErrKeyExpired
-	case o.Field == "above":
+	case o.Field == "above": // the field that the state machine names when it refuses the jump
 		return fsm.ErrJumpTooFar
 	}
 	return fmt.Errorf("%w: %w: the commit was refused: %s %s", ErrBrokenOff, ErrRestoreRunning, o.Code, o.Field)
 }
 
-// backupsAtOnce bounds how many backups a node writes at a time: each keeps alive
-// what has been overwritten or deleted since it began.
+// backupsAtOnce limits how many backups a node writes at a time, because each keeps in memory the keys that were
+// overwritten or deleted since it began.
 const backupsAtOnce = 2
 
-// ErrTooManyBackups: this node writes as many backups as it may. Another node may
-// have room.
+// ErrTooManyBackups means that this node is already writing as many backups as it may. Another node may be able
+// to write one.
 var ErrTooManyBackups = errors.New("too many backups are being written by this node")
 
-// Backup takes a backup of what this node has applied, in constant time, while
-// entries go on applying. The caller must Close it. It may be taken on any node;
-// Ready says whether this one is close to the leader. The error is
-// ErrTooManyBackups, ErrShuttingDown, or ErrNoLeader of a node that is of no
-// cluster yet.
+// Backup takes a backup of the state that this node has applied. That takes constant time, and entries continue
+// to be applied while the backup is written. The caller must Close it.
+//
+// Any node can take a backup, and Node.Ready tells whether this one is close to the leader's state. The error is
+// ErrTooManyBackups, ErrShuttingDown or ErrNoLeader. The last means that the node has no cluster yet, or that a
+// recovery has replaced its cluster.
 func (n *Node) Backup() (*backup.Backup, error) { return n.restores.Backup() }
 
 func (rs *restores) Backup() (*backup.Backup, error) {
 	if rs.life.closing.Load() {
 		return nil, ErrShuttingDown
 	}
-	if why := rs.life.replaced.Load(); why != nil { // after a restart, it may have applied only its snapshot
+	// A node of a replaced cluster refuses: if it was restarted, its state may be only that of an old snapshot.
+	if why := rs.life.replaced.Load(); why != nil {
 		return nil, why
 	}
 	id := rs.identity.get().ClusterID
 	if id == "" {
-		return nil, ErrNoLeader // it is of no cluster yet
+		return nil, ErrNoLeader // the node has no cluster yet
 	}
 	select {
 	case rs.backups <- struct{}{}:
@@ -265,12 +278,15 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 	return backup.New(snapshot, id, rs.wall(), func() { <-rs.backups }), nil
 }
 
-// Spool writes an upload to the data directory, which is where its size was planned
-// for, and verifies it (see backup.NewSpool). The caller must Close the spool.
+// Spool verifies an uploaded backup, and saves it in a temporary file (see backup.NewSpool). The file is in the
+// data directory, whose disk is sized for it. The caller must Close the spool.
 //
-// Of id, the key and path count. If a restore under it was decided, the upload is only
-// read: a disk that this restore has filled must not refuse to tell what became of it,
-// nor may what is too much now be told as refused while the same goes on here (P10).
+// id identifies the request by its idempotency key and URL path. If a restore with that key was already decided, the
+// upload is verified but not saved. So a retry learns the outcome even if the restore has filled the disk.
+//
+// An upload is normally refused if it is too large, or the disk is full. But another attempt with the same
+// idempotency key may be running here, or may have been decided during this upload. Spool then returns
+// ErrOutcomeUnknown, because a refusal would wrongly suggest that nothing was restored (P10).
 func (n *Node) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, error) {
 	return n.restores.Spool(upload, id)
 }
@@ -283,6 +299,7 @@ func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, e
 	if rs.identity.dir != nil {
 		dir = rs.identity.dir.Path
 	}
+	// An upload may be as large as the quota on data, plus a backup's overhead. 1<<62 keeps the sum from overflowing.
 	s, err := backup.NewSpool(dir, int64(min(rs.cfg.MaxDataBytes, 1<<62))+fsm.BackupOverheadBytes, upload, rs.diskFree)
 	if _, large := errors.AsType[*backup.TooLargeError](err); (large || errors.Is(err, backup.ErrDiskFull)) && (rs.restoring.runs(id) || rs.knowsRestore(id)) {
 		return nil, fmt.Errorf("%w: it is under way: %w", ErrOutcomeUnknown, err)
@@ -290,15 +307,16 @@ func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, e
 	return s, err
 }
 
-// oneRestore lets one restore run on this node at a time. Its zero value is ready.
+// oneRestore lets only one restore run on this node at a time. The zero value is ready to use.
 type oneRestore struct {
-	mu    sync.Mutex    // guards all
-	key   string        // Idempotency-Key of the one that runs; "": it has none
-	ended chan struct{} // closed when it ends; nil: none runs
+	mu    sync.Mutex    // guards the other fields
+	key   string        // the idempotency key of the running restore; "" if it has none
+	ended chan struct{} // closed when the running restore ends; nil if none is running
 }
 
-// begin waits if a restore with the same key runs. This one is a repetition of it, and must not be
-// refused if that one succeeds (P10). If another restore runs, the error is ErrRestoreRunning.
+// begin starts a restore, which the caller finishes by calling end. If another restore is running, it returns
+// ErrRestoreRunning. But if that restore has the same idempotency key, begin waits for it to end: this call is a
+// retry, and must not be refused while the earlier attempt may succeed (P10).
 func (o *oneRestore) begin(ctx, closed context.Context, id *fsmpb.Request) (end func(), err error) {
 	for {
 		ended, sameKey := o.enter(id)
@@ -337,7 +355,7 @@ func (o *oneRestore) leave() {
 	o.key, o.ended = "", nil
 }
 
-// runs says that a restore is under way under the key of this request.
+// runs reports whether a restore with the idempotency key of id is running.
 func (o *oneRestore) runs(id *fsmpb.Request) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

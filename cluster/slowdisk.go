@@ -11,11 +11,14 @@ import (
 	"fencepost/cluster/internal/await"
 )
 
-// logSlowDisk logs when this node's disk becomes slow, and when it recovers.
+// This file deals with a slow or full disk: it reports a slow one, lets a leader commit without waiting for its own,
+// and retries writes to a full one.
+
+// logSlowDisk runs until ctx is done, and logs when this node's disk becomes slow, and when it recovers.
 func logSlowDisk(ctx context.Context, mb *member, log hclog.Logger) {
 	wasSlow := false
 	for await.Sleep(ctx, problemsCheckEvery) {
-		flush := mb.store.Flushes().Slow
+		flush := mb.store.Flushes().Slow // the usual flush time of a slow disk; 0 if the disk is not slow
 		switch {
 		case flush > 0 && !wasSlow:
 			log.Warn("this node's disk is slow: look for other load on it, or replace it", "flush", flush.Round(time.Millisecond))
@@ -26,29 +29,33 @@ func logSlowDisk(ctx context.Context, mb *member, log hclog.Logger) {
 	}
 }
 
-// slowDiskProblem is what the status says of this node's disk; "": it is not slow.
+// slowDiskProblem describes this node's slow disk for the status. It returns "" if the disk is not slow, or mb is
+// nil.
 func slowDiskProblem(mb *member) string {
 	if mb == nil {
 		return ""
 	}
-	slow := mb.store.Flushes().Slow
+	slow := mb.store.Flushes().Slow // the usual flush time; 0 if the disk is not slow
 	if slow == 0 {
 		return ""
 	}
 	return fmt.Sprintf("its disk is slow: a flush takes %s. Look for other load on the disk, or replace it", slow.Round(time.Millisecond))
 }
 
-// storedByFollowers says that a majority without this leader has stored an entry of its term.
+// storedByFollowers reports whether a majority of the voters has stored the entry at index, without counting this
+// leader. term is the leader's term. A leader with a slow disk may then apply the entry without waiting for its own
+// flush.
 func (n *Node) storedByFollowers(index, term uint64) bool {
 	mb := n.life.member.Load()
 	if mb == nil {
 		return false
 	}
+	// Matched is the last index that a follower has acknowledged in that term.
 	stored := func(id raft.ServerID) bool { return mb.transport.Matched(id, term) >= index }
 	return mb.majorityWithout(n.identity.get().ID, stored)
 }
 
-// diskError is why the disk has no room for the log; nil: it has, or m is nil.
+// diskError returns why the disk has no space for the log. It returns nil if there is space, or m is nil.
 func (m *member) diskError() error {
 	if m == nil {
 		return nil
@@ -56,9 +63,10 @@ func (m *member) diskError() error {
 	return m.store.Full()
 }
 
-// retryFullDisk tries every second to write what has found no room.
+// retryFullDisk runs until ctx is done. Whenever the disk becomes full, it retries the failed write every second
+// until there is space again.
 func (m *member) retryFullDisk(ctx context.Context) {
-	for await.Next(ctx, m.store.Filled()) {
+	for await.Next(ctx, m.store.Filled()) { // waits until the disk becomes full
 		for m.store.Full() != nil && await.Sleep(ctx, time.Second) {
 			m.store.Retry()
 		}

@@ -16,84 +16,89 @@ import (
 	"fencepost/internal/peers"
 )
 
-// reporter says how a node is doing.
+// reporter works out this node's status, readiness, lag and problems from the node's other parts.
 type reporter struct {
 	cfg       *Config
 	identity  *identity
 	life      *lifecycle
 	machine   *machine.Machine
 	lead      *leadership
-	condition func() *Condition
+	condition func() *Condition // the use of each limit, and the state of the permissions and TLS files
 	started   time.Time
 	copies    *copyGuard
 	addresses *addresses
 	monitor   *peers.Monitor
-	rule      *eligibility
-	files     *lostFiles
+	rule      *eligibility // whether this node may lead
+	files     *lostFiles   // whether files of the data directory were deleted
 
-	replayed   atomic.Bool            // see caughtUp
-	unresolved atomic.Pointer[error]  // why it waits for a name of its own; nil: it doesn't
-	forming    atomic.Pointer[string] // why it has no cluster yet; nil: it has not asked its peers
+	replayed   atomic.Bool            // caughtUp has returned true, which it then always does
+	unresolved atomic.Pointer[error]  // why one of the node's own host names is not usable yet; nil unless it waits for one
+	forming    atomic.Pointer[string] // why the node has no cluster yet; nil until it has asked its peers
 }
 
-// Status is what a node knows of itself and the cluster without asking anybody.
+// Status is what a node knows about itself and the cluster without asking other nodes.
 type Status struct {
 	Name      string
-	ID        string // Raft id, made with the data directory
-	ClusterID string // "": not a member of a cluster yet
-	IsLeader  bool   // by Raft's word on this node; a read is what proves it
-	LeaderURL string // http(s)://host:port of the leader; "": unknown
+	ID        string // the Raft id, which is created with the data directory
+	ClusterID string // "" until the node belongs to a cluster
+	IsLeader  bool   // according to this node's Raft; only a linearizable read proves it
+	LeaderURL string // http(s)://host:port of the leader; "" if unknown
 	LeaderID  string
 	Term      uint64
 	Index     uint64 // public index of the last entry applied here
-	ClockMS   uint64 // the cluster clock after it
+	ClockMS   uint64 // the cluster clock after that entry
 	// LastContact is how long ago this node heard from the leader; 0 on the leader.
 	LastContact time.Duration
 	Watchers    int // watches that are open on this node
-	// Removed says that the cluster does not have this node any more. It answers
-	// nothing from its data, and must be wiped to join again.
+	// Removed is true if this node was removed from its cluster. It then answers nothing from its data, and must
+	// be wiped to join again.
 	Removed bool
-	// ReplacedBy is the id of the cluster that a recovery has put in the place of this node's. The node
-	// then answers nothing from its data until it restarts, and Ready says why.
+	// ReplacedBy is the id of the new cluster, if a recovery has replaced this node's cluster. The node then
+	// answers nothing from its data until it restarts, and Ready says why.
 	ReplacedBy string
 }
 
-// Member is a node of the cluster as the leader sees it.
+// Member describes a node of the cluster, as the node that lists the members sees it.
 type Member struct {
 	Name, ID, RaftAddr, HTTPAddr, Version string
 	Voter, Leader, Healthy                bool
-	Unfit                                 bool   // it should not lead, as it says or its certificate shows (not healthy then), or its member list may differ
-	AppliedIndex                          uint64 // public; 0: unknown
-	LastContact                           time.Duration
-	Permissions                           string     // as in Config; "": none, or unknown
-	Condition                             *Condition // nil: unknown
-	Problem                               string     // for people: a copy of it runs, or an address is wrong; "": none is known
+	// Unfit is true if the member should not lead: it says so itself, its certificate is refused, or its member list
+	// may differ from the leader's. In the first two cases, Healthy is false too.
+	Unfit        bool
+	AppliedIndex uint64        // a public index; 0 if unknown
+	LastContact  time.Duration // how long ago the member heard from the leader
+	Permissions  string        // its Config.Permissions; "" if it has none, or they are unknown
+	Condition    *Condition    // its use of each limit, and the state of its files; nil if unknown
+	Problem      string        // human-readable, such as that a copy of it runs; "" if none is known
 }
 
-// Reply is the outcome of a proposal.
+// Reply is the result of a proposal.
 type Reply[T any] struct {
 	Outcome T
-	// Index is the public index of the entry that this reply rests on.
+	// Index is the public index of the entry that this reply is based on.
 	Index uint64
-	// Waited is how long this node had held the request when it stamped that
-	// entry with the cluster clock (P7).
+	// Waited is the time from the request's arrival until this node stamped that entry with the cluster clock. The
+	// outcome's ExpiresInMs counts from that stamp. So a lease lasts at least Waited plus ExpiresInMs, counted from
+	// when the client sent the request (P7).
 	Waited time.Duration
-	// Claim is not 0 if a lease has to be claimed with it before the client is answered:
-	// see Node.Claim.
+	// Claim is set if a grant from the queue goes to a forwarding node, and has not been delivered yet. Otherwise it
+	// is 0. That node must pass it to Node.Claim before it answers its client, or the leader cancels the grant.
 	Claim uint64
-	// Key is the Idempotency-Key of a write, which may have come without one. It is told with
-	// ErrOutcomeUnknown.
+	// Key is the idempotency key of a write, which the node may have generated. It is set along with
+	// ErrOutcomeUnknown, so that the client can retry under that key.
 	Key string
 }
 
-// ReadInfo says what a read saw.
+// ReadInfo says how current the state was that a read saw.
 type ReadInfo struct {
-	Index uint64        // public index that it reflects
-	Lag   time.Duration // of a stale read: time since this node last had all that the leader had committed; 10^12 ms if not since its start
+	Index uint64 // the public index of the last entry that the state included
+	// Lag is set for a stale read. It is the time since this node last had everything that the leader had
+	// committed, or 10^12 ms if that has not been so since the node started.
+	Lag time.Duration
 }
 
-// Status is what this node knows without asking anybody. It is cheap: every
-// request looks at it.
+// Status returns what this node knows without asking other nodes. It is cheap enough to be called for every
+// request.
 func (n *Node) Status() Status { return n.report.Status() }
 
 func (rp *reporter) Status() Status {
@@ -116,25 +121,27 @@ func (rp *reporter) Status() Status {
 	}
 	_, leader := mb.raft.LeaderWithID()
 	s.LeaderID = string(leader)
+	// If the leader's recorded URL does not answer, the monitor may have found another that does.
 	s.LeaderURL = cmp.Or(rp.monitor.LeaderURL(s.LeaderID, s.Term), rp.recordedURL(s.LeaderID))
-	s.LastContact = time.Since(cmp.Or(mb.raft.LastContact(), rp.started)) // it may not have been heard of since then
+	s.LastContact = time.Since(cmp.Or(mb.raft.LastContact(), rp.started)) // counts from the start if no leader was heard yet
 	return s
 }
 
-// conditionWithProblems adds what an operator has to repair on this node.
+// conditionWithProblems returns the node's Condition, with the problems that an operator has to repair.
 func (rp *reporter) conditionWithProblems() *Condition {
 	c := rp.condition()
 	if full := rp.life.member.Load().diskError(); full != nil {
-		state, remedy := noroom.Describe(full)
+		state, remedy := noroom.Describe(full) // state is a phrase such as "is full"
 		c.Problems = append(c.Problems, "its disk "+state+", so its log can't grow. "+remedy)
 	}
 	for _, cert := range rp.cfg.certificates() {
-		c.Problems = append(c.Problems, cert.Endings()...)
+		c.Problems = append(c.Problems, cert.Endings()...) // warnings about certificates that expire
 	}
 	return c
 }
 
-// startProblems say why this node has no cluster yet.
+// startProblems explains why this node has no cluster yet. It returns nil once the node runs Raft, or was
+// removed.
 func (rp *reporter) startProblems() (problems []string) {
 	if rp.life.member.Load() != nil || rp.life.removed.Load() {
 		return nil
@@ -147,8 +154,8 @@ func (rp *reporter) startProblems() (problems []string) {
 	return append(problems, rp.conditionWithProblems().Problems...)
 }
 
-// Live says why this process should be restarted, if it should. A node that was removed
-// would come back as it is, so it is not ready, and live.
+// Live is the liveness check: it returns an error if this process should be restarted. A removed node passes it,
+// because a restart would not help. It fails only the readiness check.
 func (n *Node) Live() error {
 	if n.machine.Failed.Load() {
 		return errors.New("an entry of the log could not be applied")
@@ -159,8 +166,8 @@ func (n *Node) Live() error {
 // ErrCatchingUp means that this node has not applied all that the cluster has committed.
 var ErrCatchingUp = errors.New("this node is still catching up with the log")
 
-// caughtUp reports whether this node has applied what was committed when it first heard from a
-// leader after its start. Until then its state may be older than what it has served before.
+// caughtUp reports whether this node has applied everything that was committed when it first heard from a leader
+// after its start. Until then, its state may be older than what it served before the restart.
 func (rp *reporter) caughtUp() bool {
 	if rp.replayed.Load() {
 		return true
@@ -169,8 +176,8 @@ func (rp *reporter) caughtUp() bool {
 	if mb == nil {
 		return false
 	}
-	own := mb.raft.CommitIndex() // counts if this node was the first leader that it knew
-	first, _ := mb.transport.LeaderCommits()
+	own := mb.raft.CommitIndex()             // used if no other leader has announced one, because this node leads
+	first, _ := mb.transport.LeaderCommits() // the first commit index that a leader has announced, or 0
 	target := cmp.Or(first, own)
 	if target == 0 || !rp.hasApplied(mb, target) {
 		return false
@@ -179,10 +186,11 @@ func (rp *reporter) caughtUp() bool {
 	return true
 }
 
-// unknownLag is the lag of a node that has not caught up since its start: about 32 years. Its state may be of any age.
+// unknownLag, about 32 years, is the lag that a node reports until it has caught up after its start. Until then,
+// its state may be of any age.
 const unknownLag = 1e12 * time.Millisecond
 
-// lag is the time since this node last had all that the leader had committed.
+// lag returns the time since this node last had everything that the leader had committed.
 func (rp *reporter) lag() time.Duration {
 	current := rp.currentAt()
 	if current.IsZero() {
@@ -191,44 +199,50 @@ func (rp *reporter) lag() time.Duration {
 	return time.Since(current)
 }
 
-// currentAt is when this node last had all that the leader had committed; zero: not since its start.
+// currentAt returns when this node last had everything that the leader had committed. It returns the zero time if
+// that has not been so since the node started.
 func (rp *reporter) currentAt() time.Time {
 	mb := rp.life.member.Load()
 	if mb == nil {
 		return time.Time{}
 	}
+	// The transport knows when each commit index was current. ready.term is 0 unless this node is a ready leader.
 	return mb.transport.CurrentAt(rp.lead.ready.term(), func(index uint64) bool { return rp.hasApplied(mb, index) })
 }
 
-// hasApplied reports whether the state has all commands up to a Raft index. Raft's own applied
-// index also counts entries that are only queued for the state machine.
+// hasApplied reports whether the state includes all commands up to a Raft index. Raft's own applied index can't
+// tell, because it also counts entries that are only queued for the state machine.
 func (rp *reporter) hasApplied(mb *member, index uint64) bool {
 	if mb.raft.AppliedIndex() < index {
 		return false
 	}
-	for ; index > 0; index-- { // back to the last command: other entries don't reach the state
+	// Raft's own entries, such as changes of members, never reach the state machine. So step back over them to the
+	// last command, and check whether the state includes that.
+	for ; index > 0; index-- {
 		applied := false
 		rp.machine.View(func(s *fsm.State) { applied = s.PublicIndex(index) <= s.Index() })
 		if applied {
 			return true
 		}
 		var entry raft.Log
+		// If this entry is a command, the state does not include it yet. If the entry is no longer in the log, a
+		// snapshot covers it, so it has been applied.
 		if err := mb.store.GetLog(index, &entry); err != nil || entry.Type == raft.LogCommand {
-			return errors.Is(err, raft.ErrLogNotFound) // then a snapshot covers it
+			return errors.Is(err, raft.ErrLogNotFound) // false for a command, and for any other error
 		}
 	}
 	return true
 }
 
-// entriesBehind is how many committed entries this node has yet to receive or apply.
+// entriesBehind returns how many committed entries this node has yet to receive or apply.
 func (mb *member) entriesBehind() uint64 {
-	_, latest := mb.transport.LeaderCommits()
+	_, latest := mb.transport.LeaderCommits() // the highest commit index that a leader has announced
 	committed := max(latest, mb.raft.CommitIndex())
-	return committed - min(committed, mb.raft.AppliedIndex())
+	return committed - min(committed, mb.raft.AppliedIndex()) // the difference, but not below 0
 }
 
-// Ready says why this node does not do its part yet, or nil. It may have no vote, know no
-// leader, or be far behind, for example.
+// Ready is the readiness check. It returns nil if this node is a fully working member, and otherwise the reason
+// why not: for example, it has no vote, knows no leader, or is far behind.
 func (n *Node) Ready() error { return n.report.Ready() }
 
 func (rp *reporter) Ready() error {
@@ -243,15 +257,16 @@ func (rp *reporter) Ready() error {
 			return fmt.Errorf("waiting for a name to resolve: %w", *why)
 		}
 		return errors.New("not a member of a cluster yet")
-	case rp.copies.Abstains() != nil:
+	case rp.copies.Abstains() != nil: // this node is a copy
 		return rp.copies.Abstains()
-	case rp.addresses.refusal() != "":
+	case rp.addresses.refusal() != "": // the leader refuses to record its addresses
 		return errors.New("not registered with the others: " + rp.addresses.refusal())
 	case !mb.votes(rp.identity.get().ID):
-		// Whoever replaces nodes one after another by this must not lose the quorum.
+		// An operator who replaces nodes one by one, and waits for each to be ready, must not lose the majority.
 		return errors.New("a member without a vote yet")
-	case rp.identity.dir != nil && !registered(rp.machine, rp.cfg.ownRecord(rp.identity.get())): // else another does it, see OpenOn
-		if s.LeaderID == "" { // without one it can't register
+	// The node's member record is missing or outdated. A simulated node, which has no data directory, needs none.
+	case rp.identity.dir != nil && !registered(rp.machine, rp.cfg.ownRecord(rp.identity.get())):
+		if s.LeaderID == "" { // it can't register without a leader
 			return errors.New("no leader is known")
 		}
 		return errors.New("not registered with the others yet")
@@ -279,7 +294,7 @@ func (rp *reporter) Ready() error {
 // clockIsStopped reports whether the cluster clock has stopped although something has a deadline. The clock stops
 // when this leader has seen no commit for two seconds (clock.Standstill).
 func (rp *reporter) clockIsStopped() bool {
-	r := rp.lead.reading.Load()
+	r := rp.lead.reading.Load() // the clock at the last commit; nil unless this node leads
 	hasDeadline := false
 	rp.machine.View(func(s *fsm.State) { hasDeadline = s.HasDeadline() })
 	return hasDeadline && r != nil && r.Age() > clock.Standstill

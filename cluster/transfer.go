@@ -16,23 +16,28 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
+// This file hands leadership over to another voter. That happens on request (Transfer), when the leadership rule
+// demands it (yieldWhenDue), and when the leader stops (handOverBeforeStop). All three use stepDownFor.
+
 const (
 	// handOverCheckEvery is how often a node checks whether the rule wants it to hand over.
 	handOverCheckEvery = 250 * time.Millisecond
-	// An attempt to hand over may pause proposals, so the pause after it doubles from yieldRetry
-	// to yieldRetryMax. That still lets an unreachable leader go within ten seconds (P8).
+	// An attempt to hand over may pause proposals, so the backoff between attempts doubles from yieldRetry to
+	// yieldRetryMax. That maximum still lets an unreachable leader hand over within ten seconds (P8). ("Yield" means
+	// a hand-over that the leadership rule demands.)
 	yieldRetry, yieldRetryMax = time.Second, 8 * time.Second
 )
 
-// ErrNotEligible says that leadership cannot be handed to a node now: it has no vote,
-// or does not work. Nothing has changed.
+// ErrNotEligible means that a node can't be given leadership now, because it has no vote or is not healthy.
+// Nothing has changed.
 var ErrNotEligible = errors.New("the node cannot lead now")
 
-// Transfer hands leadership to the member with this name; "": to the healthy voter
-// that is furthest. It is called on the leader, and returns the name of the node that
-// leads then. If it is this one already, nothing is done. ErrOutcomeUnknown: it may
-// have been handed over, or may be yet; ErrUnknownMember, ErrNotEligible, and all that
-// a read fails with: nothing was done.
+// Transfer hands leadership to the member with the given name. If the name is "", it chooses a healthy voter (see
+// successor). It is called on the leader, and returns the name of the new leader. If the name is this node's, it
+// does nothing.
+//
+// After ErrOutcomeUnknown, leadership may have been handed over, or may still be. After ErrUnknownMember,
+// ErrNotEligible, or any error of a read, nothing has changed.
 func (n *Node) Transfer(ctx context.Context, to string) (leader string, err error) {
 	return n.members.Transfer(ctx, to)
 }
@@ -44,7 +49,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	}
 	defer done()
 	var node *fsmpb.Node
-	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(to) }); err != nil {
+	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(to) }); err != nil { // a linearizable read
 		return "", err
 	}
 	mb := ms.life.member.Load()
@@ -55,11 +60,12 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 			return "", err
 		}
 		return ms.leaderName(), nil
-	case id == "":
+	case id == "": // no member record has that name
 		return "", ErrUnknownMember
 	case id == self.ID:
 		return self.Name, nil
 	}
+	// Wait for up to an election timeout until the target is known to be a working voter.
 	alive := ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool { _, ok := alive[id]; return ok })
 	target, ok := alive[id]
 	if !ok || target.Unfit {
@@ -74,7 +80,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	return to, nil
 }
 
-// transfers hands leadership over.
+// transfers chooses a successor for this leader, and hands leadership over to it.
 type transfers struct {
 	cfg      *Config
 	identity *identity
@@ -82,19 +88,20 @@ type transfers struct {
 	lead     *leadership
 	roster   *roster
 	rule     *eligibility
-	atRaft   func() int64 // proposals that Raft has not answered
+	atRaft   func() int64 // returns how many proposals Raft has not answered yet
 }
 
-// yieldWhenDue hands leadership over whenever the rule says so. If nobody can take it, this node leads on.
+// yieldWhenDue runs until ctx is done, and hands leadership over whenever the rule in leadrule.go says so. If no
+// other node can take over, this node keeps leading.
 func (tr *transfers) yieldWhenDue(ctx context.Context, mb *member) {
-	tried := map[string]int{}
+	tried := map[string]int{} // attempts so far, by the successor's id
 	for backoff := yieldRetry; await.Sleep(ctx, handOverCheckEvery); {
-		why := tr.rule.whyGiveWay(ctx, mb)
+		why := tr.rule.whyGiveWay(ctx, mb) // "" if this node may go on leading
 		switch {
 		case why == "":
 			backoff = yieldRetry
 			clear(tried)
-		case mb.raft.State() != raft.Leader: // the pause stays, or unfit nodes would pass leadership round quickly
+		case mb.raft.State() != raft.Leader: // keep the backoff, or unfit nodes would pass leadership round quickly
 		case tr.yield(ctx, mb, why, tried):
 			await.Sleep(ctx, backoff)
 			backoff = min(2*backoff, yieldRetryMax)
@@ -104,25 +111,29 @@ func (tr *transfers) yieldWhenDue(ctx context.Context, mb *member) {
 	}
 }
 
-// yield asks one successor, if there is any. Only a leader that will soon fail anyway risks one of unknown health.
+// yield makes one attempt to hand over for the reason why, and reports whether it found a successor to ask. It
+// accepts a successor of unknown health only if this leader will soon fail anyway.
 func (tr *transfers) yield(ctx context.Context, mb *member, why string, tried map[string]int) (asked bool) {
 	term := mb.raft.CurrentTerm()
 	to, ok := tr.successor(ctx, mb, tried)
+	// runningOut is set if this leader's disk is full, or its certificate is about to expire.
 	if !ok || !to.Healthy && tr.rule.verdict().runningOut == "" {
 		return false
 	}
 	tried[to.ID]++
 	tr.cfg.Logger.Warn("this node gives leadership away", "why", why)
-	tr.rule.abstain(term, why)
+	tr.rule.abstain(term, why) // so that this node does not win leadership right back
 	if err := tr.stepDownFor(ctx, mb, to); err != nil {
 		tr.cfg.Logger.Warn("the other node has not taken over", "name", to.Name, "error", err)
 	}
 	return true
 }
 
-// handOverToAny makes the healthy voter that is furthest the leader.
+// handOverToAny hands leadership to the best healthy voter (see successor). If that one does not catch up, it
+// tries the next, each at most once.
 func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
 	self := tr.identity.get().ID
+	// Wait until at least one other voter is known to work.
 	tr.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
 		delete(alive, self)
 		return len(alive) > 0
@@ -139,13 +150,13 @@ func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
 	return err
 }
 
-// successor chooses the voter to hand leadership to. It prefers those that say they are healthy,
-// then those that were tried less often, then those that acknowledge entries quickly, then the one
-// that has applied most. It never chooses one that should not lead.
+// successor chooses the voter to hand leadership to, and never one that is unfit to lead. tried counts the
+// earlier attempts by id. It prefers, in this order, voters that report being healthy, that were tried less
+// often, that acknowledge entries quickly, and that have applied the most.
 //
-// If none is healthy, it takes one that does not answer, but gets heartbeats: a leader whose own
-// certificate has expired may be unable to ask anybody. It takes the next one in the order of the
-// configuration. So leadership goes round until it reaches a node that is fit.
+// If none is known to be healthy, it chooses one that answers heartbeats, even though its API does not answer: a
+// leader whose own certificate has expired may be unable to ask anybody. Ties go to the next voter after this
+// node in Raft's configuration, so that leadership goes round until it reaches a fit node.
 func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string]int) (to Member, ok bool) {
 	list := tr.roster.Members(ctx)
 	servers, self := mb.configuration().Servers, tr.identity.get().ID
@@ -153,13 +164,14 @@ func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string
 		return slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 	}
 	stepsAfterSelf := func(m Member) int { return (position(m.ID) - position(self) + len(servers)) % len(servers) }
+	// Keep the other voters that are fit to lead, are in Raft's configuration, and answer heartbeats.
 	list = slices.DeleteFunc(list, func(m Member) bool {
 		return !m.Voter || m.Unfit || m.ID == self || position(m.ID) < 0 || !mb.healthy(m.ID)
 	})
 	if len(list) == 0 {
 		return Member{}, false
 	}
-	rank := map[bool]int{true: 0, false: 1}
+	rank := map[bool]int{true: 0, false: 1} // true sorts first
 	quick := func(m Member) bool {
 		took, _ := mb.transport.AppendTime(raft.ServerID(m.ID))
 		return took < storage.SlowFlush
@@ -170,7 +182,7 @@ func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string
 	}), true
 }
 
-// handOverTo makes another voter the leader, and returns when this node knows the new one.
+// handOverTo hands leadership to a voter, and waits until this node knows the new leader.
 func (tr *transfers) handOverTo(ctx context.Context, mb *member, to Member) error {
 	if err := tr.stepDownFor(ctx, mb, to); err != nil {
 		return err
@@ -184,11 +196,12 @@ func (tr *transfers) handOverTo(ctx context.Context, mb *member, to Member) erro
 	return nil
 }
 
-// stepDownFor brings another voter up to date and has it start an election. Proposals pause only
-// once that voter has shown that it takes entries, and for two election timeouts at most.
+// stepDownFor waits until the successor, to, has this leader's whole log, and then tells it to start an election. It
+// first lets the successor catch up while proposals continue. Only then does it refuse new proposals, for at most two
+// election timeouts.
 //
-// It replaces Raft's LeadershipTransfer, which refuses all proposals while it waits for a stalled
-// follower, and can go on refusing them until the process ends (hashicorp/raft#696).
+// It replaces Raft's LeadershipTransfer, which refuses all proposals while it waits for a stalled follower, and
+// can go on refusing them until the process exits (hashicorp/raft#696).
 func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) error {
 	if tr.life.closed.Err() != nil {
 		return ErrShuttingDown
@@ -198,9 +211,10 @@ func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) err
 	successorHas := func(index uint64) bool { return mb.transport.Matched(raft.ServerID(to.ID), term) >= index }
 	ready := await.Until(ctx, tr.cfg.Election, func() bool { return successorHas(last) || !mb.leads(term) })
 	if ready {
+		// New proposals are refused while the counter leaving is above 0.
 		defer tr.lead.leaving.Add(-1)
 		if tr.lead.leaving.Add(1) > 1 {
-			return ErrNoLeader // another transfer came first
+			return ErrNoLeader // another hand-over, or a resignation, is already in progress
 		}
 		// Give the proposals in flight time to finish, so that they get a definite answer. Go on even if they
 		// don't finish: this node's own slow disk is no reason to stay the leader.
@@ -216,12 +230,12 @@ func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) err
 	return tr.callElection(ctx, mb, term, to)
 }
 
-// callElection tells a voter to start an election at once, and waits until that ends this term.
+// callElection tells a voter to start an election immediately, and waits until this node no longer leads in term.
 func (tr *transfers) callElection(ctx context.Context, mb *member, term uint64, to Member) error {
 	tr.cfg.Logger.Info("handing leadership over", "to", to.Name)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // ends by the transport's timeout, which is too long to pause proposals for
+	go func() { // TimeoutNow may block until the transport's timeout, which is too long to pause proposals for
 		request := &raft.TimeoutNowRequest{RPCHeader: mb.rpcHeader(tr.identity.get().ID)}
 		if mb.transport.TimeoutNow(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr), request, new(raft.TimeoutNowResponse)) != nil {
 			cancel()
@@ -253,14 +267,14 @@ func (tr *transfers) handOverBeforeStop(mb *member) {
 				return
 			}
 		}
-		if !await.Sleep(ctx, leaderRetry) {
+		if !await.Sleep(ctx, leaderRetry) { // a short pause before the next attempt
 			tr.cfg.Logger.Warn("no other node took over leadership before this one stopped")
 			return
 		}
 	}
 }
 
-// leaderName is the name of the node that leads, as far as this one knows.
+// leaderName returns the name of the leader, as far as this node knows it, or "".
 func (ms *membership) leaderName() string {
 	return ms.machine.Member(ms.report.Status().LeaderID).GetName()
 }

@@ -10,73 +10,76 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// NotUnderstoodError says that a command was not proposed, because a member would
-// have to stop at it: that member runs an older version. Nothing has changed.
+// During a rolling upgrade, the members run different versions. A node exits at a command that it does not
+// understand. So each member announces in its record the newest log format that it understands, and the leader
+// proposes only commands that all members understand.
+
+// NotUnderstoodError means that a command was not proposed, because a member runs an older version, and would
+// have to exit at that command. Nothing has changed.
 type NotUnderstoodError struct {
-	Member            string // its name, or its Raft id if it has not said its name yet
-	Understands, Need uint32 // command versions (see fsm.Understands)
+	Member            string // its name, or its Raft id if it has no member record yet
+	Understands, Need uint32 // the log format that the member understands, and the one that the command needs
 }
 
 func (e *NotUnderstoodError) Error() string {
 	return fmt.Sprintf("member %s understands version %d of the log, and this needs version %d: upgrade all members first", e.Member, e.Understands, e.Need)
 }
 
-// schema is what this program knows of command versions. Tests put a later
-// version's in its place.
+// schema is what this program knows about log formats. Tests replace it to simulate a later version.
 type schema struct {
-	newest uint32 // fsm.Understands
-	needs  func(*fsmpb.Command) uint32
+	newest uint32                      // the newest format that this program understands
+	needs  func(*fsmpb.Command) uint32 // returns the format that a command needs
 }
 
+// ownSchema returns the real schema of this program.
 func ownSchema() schema { return schema{fsm.Understands, fsm.Needs} }
 
-// understoodByAll is nil if every member has announced that it can apply the
-// command. A node that joins between this look and the entry, with an older
-// version, stops at the entry: that is safe, and its operator is told why (P14).
-func (q *proposer) understoodByAll(mb *member, c *fsmpb.Command) error {
-	if q.schema.newest == 1 {
-		return nil // there is no member that doesn't understand the first version
+// understoodByAll returns nil if every member has announced that it can apply the command, and otherwise a
+// *NotUnderstoodError. If an older node joins between this check and the command's entry, it exits at that entry.
+// That is safe, because it never applies the entry wrongly, and it tells its operator why (P14).
+func (pr *proposer) understoodByAll(mb *member, c *fsmpb.Command) error {
+	if pr.schema.newest == 1 {
+		return nil // every member understands the first format
 	}
-	name, lowest := oldestMember(q.machine, mb)
-	if lowest >= q.schema.newest {
+	name, lowest := oldestMember(pr.machine, mb)
+	if lowest >= pr.schema.newest {
 		return nil
 	}
-	if need := q.schema.needs(c); need > lowest {
+	if need := pr.schema.needs(c); need > lowest {
 		return &NotUnderstoodError{name, lowest, need}
 	}
 	return nil
 }
 
-// AllUnderstand says whether every member has announced at least this version of the log format.
+// AllUnderstand reports whether every member has announced at least this version of the log format.
 func (n *Node) AllUnderstand(version uint32) bool { return n.proposer.allUnderstand(version) }
 
-// allUnderstand says whether every member has announced at least this version.
-func (q *proposer) allUnderstand(version uint32) bool {
-	mb := q.life.member.Load()
+func (pr *proposer) allUnderstand(version uint32) bool {
+	mb := pr.life.member.Load()
 	if mb == nil {
 		return false
 	}
-	_, lowest := oldestMember(q.machine, mb)
+	_, lowest := oldestMember(pr.machine, mb)
 	return lowest >= version
 }
 
-// oldestMember is the one that understands least, of those that are recorded and
-// those that are only in Raft's configuration. One that has announced nothing is
-// taken to understand the first version.
+// oldestMember returns the member that understands the lowest log format, and that format. It includes members
+// that are only in Raft's configuration, and names those by their id. A member that has announced no format
+// counts as understanding format 1.
 func oldestMember(state *machine.Machine, mb *member) (name string, lowest uint32) {
 	lowest = math.MaxUint32
-	note := func(of string, understands uint32) {
+	consider := func(memberName string, understands uint32) {
 		if understands = max(understands, 1); understands < lowest {
-			name, lowest = of, understands
+			name, lowest = memberName, understands
 		}
 	}
 	members := state.Members()
 	for _, m := range members {
-		note(m.Name, m.Understands)
+		consider(m.Name, m.Understands)
 	}
 	for _, s := range mb.configuration().Servers {
 		if !slices.ContainsFunc(members, func(m *fsmpb.Node) bool { return m.Id == string(s.ID) }) {
-			note(string(s.ID), 1)
+			consider(string(s.ID), 1)
 		}
 	}
 	return name, lowest

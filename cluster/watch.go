@@ -10,25 +10,29 @@ import (
 )
 
 const (
-	// announcePace is the least time between two broadcasts to watchers. A lone
-	// event goes out at once; under load each watcher is woken, and writes to its
-	// connection, at most a hundred times a second, and watchers take half the time at most.
+	// announcePace is the least time between two wake-ups of the watchers. After a quiet period, an event is sent
+	// immediately. Under load, each watcher is woken, and writes to its connection, at most a hundred times a second.
 	announcePace = 10 * time.Millisecond
 	// lagCheckEvery is how often a node checks whether it is too far behind for watchers.
 	lagCheckEvery = 250 * time.Millisecond
 )
 
-// Watch opens a watch of this node's events from a public index on, inclusive; 0:
-// from now on. The error is ErrNoLeader, ErrShuttingDown, ErrCatchingUp, ErrTooManyWatchers or
-// a *CompactedError. A node that falls behind, or shuts down, ends its
-// watches with these errors as well: another node may know more (P13).
+// Watch opens a watch of this node's events, starting at the public index from, inclusive. If from is 0, it
+// starts now. The watch includes renewals of leases only if renewals is true.
+//
+// The error is ErrNoLeader, ErrShuttingDown, ErrCatchingUp, feed.ErrTooManyWatchers, or a *feed.CompactedError if the
+// events at from are no longer kept. A node that falls behind or shuts down also closes its open watches with these
+// errors, so that their clients move to a node that may know more (P13).
 func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
-	replaying := from == 0 && !n.report.caughtUp() // old events would come as new ones
+	// After its start, a node replays its log until it has caught up. A watch that starts "now" would get those old
+	// events as new ones.
+	replaying := from == 0 && !n.report.caughtUp()
 	w, err := n.machine.Feed.Watch(from, renewals)
 	if err != nil {
 		return nil, err
 	}
-	// After it was opened: what ends all watches from here on ends this one, too.
+	// Check only after the watch is open. Otherwise the node could close all watches between the check and the
+	// opening, and this one would stay open.
 	switch {
 	case n.life.closing.Load():
 		err = ErrShuttingDown
@@ -46,10 +50,11 @@ func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 	return w, nil
 }
 
-// checkWatchLag returns an error if watchers should go to another node. This one may be cut off, or
-// hear a leader whose entries it doesn't get or can't store.
+// checkWatchLag returns an error if this node lags so much that watchers should move to another node. It may be
+// cut off, or it may hear a leader whose entries it doesn't receive or can't store.
 func (n *Node) checkWatchLag() error {
 	switch {
+	// The lag counts from when this node last had everything that was committed, or from its start if it never had.
 	case time.Since(cmp.Or(n.report.currentAt(), n.report.started)) < n.cfg.maxWatchLag():
 		return nil
 	case n.life.knowsLeader():
@@ -58,21 +63,26 @@ func (n *Node) checkWatchLag() error {
 	return ErrNoLeader
 }
 
-// EventsSince says where a watch of the events from a time on begins: see feed.Feed.Since.
+// EventsSince returns the index from which a watch gets the events since time t. If some of them may have been
+// dropped, complete is false, and from is about the oldest index that is still available. kept is then the time after
+// which no event is missing, or zero if that is unknown.
 func (n *Node) EventsSince(t time.Time, renewals bool) (from uint64, kept time.Time, complete bool) {
 	return n.machine.Feed.Since(t, renewals)
 }
 
-// tendWatches tells watchers what is new, and ends their watches when checkLag fails.
+// tendWatches runs until ctx is done. It wakes the watchers when there are new events, and closes all watches
+// whenever checkLag fails.
 func tendWatches(ctx context.Context, events *feed.Feed, checkLag func() error) {
 	lagTicks := time.Tick(lagCheckEvery)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-events.Due():
+		case <-events.Due(): // there are new events
 			began := time.Now()
-			events.Announce()
+			events.Announce() // wakes the watchers
+			// Pause for at least as long as the announcement took, so that watchers take at most half of the
+			// time.
 			if !await.Sleep(ctx, max(announcePace, time.Since(began))) {
 				return
 			}

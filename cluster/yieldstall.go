@@ -17,20 +17,24 @@ const (
 	// A leader resigns once stallChecks checks have found it with work but without progress: five seconds by default.
 	// Checks are counted instead of time, so that a process that was paused still gets its chance to commit.
 	stallChecks = 20
-	// stuckDiskBounds is how many times DiskBound Raft may take to step down after that.
+	// stuckDiskBounds is how long Raft may take to step down after a resignation, in multiples of Config.DiskBound,
+	// the longest time that a write to the log may take.
 	stuckDiskBounds = 3
 )
 
-// watchCommits makes a leader resign that has work and applies nothing, or whose disk hangs. Raft keeps
-// a leader as long as its heartbeats are answered, even if its entries don't get through, or one of
-// its goroutines is stuck. This takes no lock that such a goroutine could hold.
+// watchCommits runs until ctx is done. It makes a leader resign if it has work but applies nothing, or if its
+// disk hangs. Raft itself keeps a leader as long as its heartbeats are answered, even if its entries don't get
+// through, or one of its goroutines is stuck. watchCommits takes no lock that such a goroutine could hold. self
+// is this node's id.
 func (w *leaderWork) watchCommits(ctx context.Context, mb *member, self string) {
 	interval := max(minStallCheckEvery, w.cfg.Election/2)
-	var term, applied, begun uint64
+	var term, applied, begun uint64 // as of the previous check: Raft's term, entries applied, proposals begun
 	// stalled counts the checks without progress. w.lead.ready.term() is 0 until this node is ready as leader.
 	for stalled := 0; await.Sleep(ctx, interval); {
 		nowApplied, nowBegun := w.machine.Entries.Load(), w.proposer.begun.Load()
-		if w.lead.ready.term() == 0 { // a new leader's first entries are Raft's own, and each takes two flushes
+		// A new leader's first entries are Raft's own, which the state machine does not count, and each takes two
+		// flushes. So until the leader is ready, commits count as progress too.
+		if w.lead.ready.term() == 0 {
 			nowApplied += mb.raft.CommitIndex()
 		}
 		switch {
@@ -41,6 +45,7 @@ func (w *leaderWork) watchCommits(ctx context.Context, mb *member, self string) 
 			stalled += stallChecks / 2
 		case !mb.leads(term) || nowApplied != applied:
 			stalled = 0
+		// There is no progress, but there is work: new or unanswered proposals, or the leader is not ready yet.
 		case nowBegun != begun || w.proposer.atRaft.Load() > 0 || w.lead.ready.term() == 0:
 			stalled++
 		}
@@ -78,15 +83,17 @@ func (m *member) anotherMayDoBetter(self string, term uint64, window time.Durati
 	return withRoom && (!reached || caughtUp)
 }
 
-// resign gives up the leadership of a term. If Raft does not even notice that, the node exits.
+// resign stops this leader's heartbeats in term, so that the others elect a new leader, and waits for Raft to
+// step down. If Raft does not, it is stuck, and the process exits.
 func (w *leaderWork) resign(ctx context.Context, mb *member, term uint64) {
 	w.cfg.Logger.Error("this leader cannot commit, and resigns: check its disk, and that large packets reach the other nodes", "term", term)
-	w.lead.leaving.Add(1)
+	w.lead.leaving.Add(1) // refuses new proposals
 	defer w.lead.leaving.Add(-1)
+	// Let the others stand for election first.
 	w.rule.abstain(term, "it could not commit as leader. Check its disk, and that large packets reach the other nodes")
-	mb.transport.Resign(term, 0)
+	mb.transport.Resign(term, 0) // 0: the transport adds no abstention of its own
 	bound := stuckDiskBounds*w.cfg.DiskBound + 2*w.cfg.LeaderLease
-	for range bound / leaderRetry {
+	for range bound / leaderRetry { // polls every leaderRetry, for bound in total
 		if !await.Sleep(ctx, leaderRetry) || !mb.leads(term) {
 			return
 		}

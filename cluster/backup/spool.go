@@ -14,72 +14,79 @@ import (
 )
 
 const (
-	spoolPattern = "restore-*.spool"
-	spoolStep    = 8 << 20 // bytes that are written before they are flushed
-	// spoolReserve is what an upload leaves free on the disk, in bytes.
+	spoolPattern = "restore-*.spool" // the names of the temporary files, for os.CreateTemp and filepath.Glob
+	spoolStep    = 8 << 20           // how many bytes are written between two flushes
+	// spoolReserve is how many bytes an upload must leave free on the disk.
 	spoolReserve = 128 << 20
 )
 
-// ErrDiskFull: an upload would have taken the room that the log needs.
+// ErrDiskFull means that an upload was refused because it would use up disk space that the Raft log needs.
 var ErrDiskFull = errors.New("the data directory's disk is almost full")
 
-// TooLargeError says that a backup is larger than what this node's data quota
-// leaves room for.
+// TooLargeError means that an uploaded backup is larger than this node's data quota allows.
 type TooLargeError struct {
-	Limit     int64
-	DataBytes uint64 // what its header says that it needs of the quota; 0: unknown
+	Limit     int64  // the largest accepted upload, in bytes
+	DataBytes uint64 // how much of the quota the backup needs, according to its header; 0 if unknown
 }
 
 func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("the backup is larger than %d bytes", e.Limit)
 }
 
-// Spool is an uploaded backup on this node's disk, which has been verified whole.
+// Spool is an uploaded backup that has been verified completely, and is kept in a temporary file until it is
+// restored.
 type Spool struct {
-	Backup      *fsm.Backup
-	MemoryBytes uint64   // an estimate of what its keys take in a node; 0 unless Kept
-	file        *os.File // nil: see VerifyOnly
+	Backup      *fsm.Backup // the backup's description, without its keys
+	MemoryBytes uint64      // an estimate of the keys' size in a node's memory; 0 if the Spool is from VerifyOnly
+	file        *os.File    // nil if the Spool is from VerifyOnly
 }
 
-// VerifyOnly reads an upload to its end and keeps nothing of it.
+// VerifyOnly verifies an upload without storing it, so the result has no keys to read. It is used when a client
+// retries a restore whose outcome the cluster remembers. That retry needs no keys, and must be answered even if the
+// disk is full by now.
 func VerifyOnly(upload io.Reader) (*Spool, error) {
-	b, err := fsm.ReadBackup(upload, nil)
+	b, err := fsm.ReadBackup(upload, nil) // nil: no callback for the keys
 	if err != nil {
 		return nil, err
 	}
 	return &Spool{Backup: b}, nil
 }
 
-// Kept says that the keys can be read again.
+// Kept reports whether the upload was stored, so that Each can read its keys.
 func (s *Spool) Kept() bool { return s.file != nil }
 
-// FreeSpace is how many bytes an ordinary process may still write to the file system of a
-// directory; false: not known.
+// FreeSpace is the type of DiskFree, which tests can replace.
 type FreeSpace func(dir string) (bytes uint64, known bool)
 
-// DiskNeeded is the free space that a node needs to restore a backup of this size: for the log, for
-// the upload or the next snapshot, and a reserve.
+// DiskNeeded returns the free disk space that a node needs to restore a backup of this size. That is the sum of:
+//   - one copy in the Raft log;
+//   - one copy, of at least spoolStep bytes, for the spool, whose space the next Raft snapshot reuses;
+//   - the reserve.
 func DiskNeeded(backupBytes uint64) uint64 {
 	return backupBytes + max(backupBytes, spoolStep) + spoolReserve
 }
 
-// NewSpool writes an upload of at most limit bytes to a directory, and verifies it to the last
-// byte. A nil free asks the file system. Errors are a *TooLargeError or ErrDiskFull, or wrap
-// fsm.ErrBadSnapshot, which is the backup's own fault, or what reading or writing has met.
+// NewSpool writes an upload of at most limit bytes to a temporary file in dir, and verifies all of it. free
+// reports the free disk space; nil means DiskFree. The caller must Close the spool.
+//
+// The error is a *TooLargeError or ErrDiskFull, or wraps fsm.ErrBadSnapshot if the backup is invalid. Any other
+// error is from reading the upload or writing the file.
 func NewSpool(dir string, limit int64, upload io.Reader, free FreeSpace) (*Spool, error) {
 	if free == nil {
 		free = DiskFree
 	}
 	f, err := os.CreateTemp(dir, spoolPattern)
 	if err != nil {
-		return nil, fmt.Errorf("spool the backup: %w", noroom.Explain(err))
+		return nil, fmt.Errorf("spool the backup: %w", noroom.Explain(err)) // Explain may add a hint about inodes
 	}
 	s := &Spool{file: f}
-	room := func(bytes int64) bool {
+	// hasRoom reports whether this many more bytes would leave the reserve free. If the free space is unknown, it
+	// assumes so.
+	hasRoom := func(bytes int64) bool {
 		n, known := free(filepath.Dir(f.Name()))
 		return !known || n >= spoolReserve+uint64(bytes)
 	}
-	if err := s.fill(upload, limit, room); err != nil {
+	if err := s.fill(upload, limit, hasRoom); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	measure := func(k *fsmpb.KeyRecord) error {
@@ -89,23 +96,27 @@ func NewSpool(dir string, limit int64, upload io.Reader, free FreeSpace) (*Spool
 	if s.Backup, err = s.read(measure); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	// Its entries go into the log, and with the spool gone, into a snapshot.
-	if size, err := f.Seek(0, io.SeekEnd); err != nil || !room(max(size, spoolStep)) {
+	// Refuse the upload unless the disk has space for a second copy, which the restore writes to the Raft log. The
+	// next Raft snapshot needs no extra space, because the spool is removed by then.
+	if size, err := f.Seek(0, io.SeekEnd); err != nil || !hasRoom(max(size, spoolStep)) {
 		return nil, errors.Join(cmp.Or(err, ErrDiskFull), s.Close())
 	}
 	return s, nil
 }
 
-// fill goes to the disk step by step: a whole backup that is written back at once
-// would hold up the log beside it, and a log that has no room left ends the node.
-func (s *Spool) fill(upload io.Reader, limit int64, room func(bytes int64) bool) error {
+// fill copies the upload to the file in steps of spoolStep. It flushes after each step, because one flush of the
+// whole backup would delay writes to the Raft log on the same disk. It checks the free space before each step,
+// because a log that runs out of space can stop the node.
+func (s *Spool) fill(upload io.Reader, limit int64, hasRoom func(bytes int64) bool) error {
 	for size := int64(0); ; {
-		if !room(spoolStep) {
+		if !hasRoom(spoolStep) {
 			return ErrDiskFull
 		}
 		n, err := io.CopyN(s.file, upload, spoolStep)
 		if size += n; size > limit {
-			header, _ := fsm.PeekBackup(io.NewSectionReader(s.file, 0, size)) // nil: it is no backup
+			// Read the backup's header, so that the error can say how much quota the backup needs. If the upload is
+			// not a backup, header is nil, and GetDataBytes returns 0.
+			header, _ := fsm.PeekBackup(io.NewSectionReader(s.file, 0, size))
 			return &TooLargeError{limit, header.GetDataBytes()}
 		}
 		if err == io.EOF {
@@ -120,20 +131,21 @@ func (s *Spool) fill(upload io.Reader, limit int64, room func(bytes int64) bool)
 	}
 }
 
-func (s *Spool) read(see func(*fsmpb.KeyRecord) error) (*fsm.Backup, error) {
+// read verifies the file from its start, and calls visit for each key.
+func (s *Spool) read(visit func(*fsmpb.KeyRecord) error) (*fsm.Backup, error) {
 	if _, err := s.file.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("read the spooled backup: %w", err)
 	}
-	return fsm.ReadBackup(s.file, see)
+	return fsm.ReadBackup(s.file, visit)
 }
 
-// Each reads the keys again, in ascending order; see may keep them.
-func (s *Spool) Each(see func(*fsmpb.KeyRecord) error) error {
-	_, err := s.read(see)
+// Each calls visit for each key of the backup, in ascending order. visit may retain the key records.
+func (s *Spool) Each(visit func(*fsmpb.KeyRecord) error) error {
+	_, err := s.read(visit)
 	return err
 }
 
-// Close removes the spool. It is called once.
+// Close removes the temporary file. Call it only once.
 func (s *Spool) Close() error {
 	if s.file == nil {
 		return nil
@@ -141,10 +153,11 @@ func (s *Spool) Close() error {
 	return errors.Join(s.file.Close(), os.Remove(s.file.Name()))
 }
 
-// ClearSpools removes what a process that ended in the middle of an upload left in a directory.
+// ClearSpools removes the spool files that an earlier process left in dir, for example by crashing during an
+// upload.
 func ClearSpools(dir string) (err error) {
-	left, _ := filepath.Glob(filepath.Join(dir, spoolPattern)) // an error is of the pattern
-	for _, path := range left {
+	leftovers, _ := filepath.Glob(filepath.Join(dir, spoolPattern)) // Glob fails only for an invalid pattern
+	for _, path := range leftovers {
 		err = errors.Join(err, os.Remove(path))
 	}
 	return err

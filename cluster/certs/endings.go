@@ -8,13 +8,20 @@ import (
 	"time"
 )
 
+// This file describes certificates that expire soon, which it calls endings. It reads these fields of the set in use:
+//   - pair is this process's certificate and private key.
+//   - begins and ends are the period in which that certificate is usable. If Options.Host is set, ends is before the
+//     certificate's own expiry if a CA in its chain expires earlier.
+//   - authorities are the CAs that verify servers, and clientCAs are those that verify clients.
+
 const day = 24 * time.Hour
 
-// maxEndingCAs bounds how many CAs of one file Endings names.
+// maxEndingCAs is the most client CAs that Endings reports.
 const maxEndingCAs = 3
 
-// Endings says, for people, what has expired or is about to, and what to do: the certificate, a CA
-// that vouches for it, or another CA that clients are checked against.
+// Endings returns human-readable warnings, each with advice, about certificates that have expired or soon will. It
+// covers this process's own certificate (also if it is not yet valid), the CAs in its chain, and the CAs against
+// which clients are verified. It returns nil if the process has no certificate of its own.
 func (s *Source) Endings() (problems []string) {
 	loaded, now := s.current.Load(), s.Now()
 	if loaded.pair == nil {
@@ -52,8 +59,11 @@ func (s *Source) Endings() (problems []string) {
 	return problems
 }
 
-// endsSoon is true in the last 30 days. A certificate with a short life is renewed later than that,
-// so for it the time is a quarter of its life, and at least the week of the alert.
+// endsSoon reports whether a certificate that is valid from begins to ends has expired, or is due for a warning.
+//
+// The warning period is normally the last 30 days. A short-lived certificate is renewed later than that, so it gets
+// only the last quarter of its lifetime. But the period is at least 7 days, which is also the threshold of the
+// Prometheus alert in deploy/alerts.yaml.
 func endsSoon(begins, ends, now time.Time) bool {
 	notice := max(7*day, min(30*day, ends.Sub(begins)/4))
 	return ends.Sub(now) < notice
@@ -75,7 +85,7 @@ func describeExpiry(ends, now time.Time) string {
 	}
 }
 
-// certificatesIn returns the certificates of a PEM file that has been checked.
+// certificatesIn returns the certificates in a PEM file that was already validated. It skips all other blocks.
 func certificatesIn(text []byte) (list []*x509.Certificate) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil {

@@ -12,10 +12,10 @@ import (
 // hand over leadership while its connections still work.
 const handOverMargin = 10 * time.Second
 
-// warning is what the log was told last of a certificate's end.
+// warning records the last expiry warning that was logged, so that each is logged only once.
 type warning struct {
 	expiry time.Time // the expiry time that the warning was about
-	stage  int
+	stage  int       // how many of the warningThresholds that warning had reached; 0 if none was logged
 }
 
 // warningThresholds returns how long before the expiry each warning is logged. The last, 0, is the expiry itself.
@@ -50,7 +50,8 @@ func (s *Source) warn(loaded *set, now time.Time) {
 	s.Logger.Warn("the certificate runs out: it expires soon", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(loaded.ends), "in", left.Round(time.Minute))
 }
 
-// Left is how long the certificate is valid still; negative: it has run out.
+// Left returns the time until the certificate expires, which is negative afterwards. If Options.Host is set, an
+// earlier expiry of a CA in the certificate's chain counts too.
 func (s *Source) Left() time.Duration { return s.current.Load().ends.Sub(s.Now()) }
 
 // CheckValidity returns an error if, by the local clock, the certificate is not yet valid, has expired, or is
@@ -67,4 +68,5 @@ func (s *Source) CheckValidity() error {
 	return nil
 }
 
+// stamp formats a time for messages.
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -8,45 +8,58 @@ import (
 )
 
 const (
-	// staleAfter is the wait after which a client is likely to give up before its handshake ends.
+	// staleAfter is the waiting time after which a client will probably time out before its handshake finishes.
 	staleAfter = 500 * time.Millisecond
-	// One turn in oldestEvery goes to the client that has waited for longest, to prevent starvation.
+	// Every oldestEvery-th turn goes to the client that has waited longest, to prevent starvation.
 	oldestEvery = 8
 )
 
-// A handshakeQueue starts one handshake in each round of Go's scheduler. A handshake takes as much processor
-// time as several renewals, and after a failover thousands arrive together. So whatever else is ready
-// to run goes first: heartbeats, Raft's own handshakes, and requests on open connections.
+// A handshakeQueue gives the TLS handshakes of the HTTP server a lower priority than all other work. A handshake
+// takes as much processor time as several lease renewals, and after a failover, thousands arrive together.
 //
-// A handshake queues once its hello has arrived, and gives up its turn before it reads or writes again.
-// So a client that stalls holds nothing.
+// Handshakes take turns. The one whose turn it is yields to Go's scheduler, so that all other runnable goroutines go
+// first: heartbeats, handshakes of Raft connections, and requests on open connections. When it runs again, it passes
+// the turn to the next handshake, and only then does its own work. So one handshake starts in each round of the
+// scheduler.
 //
-// Nodes go before clients, because they forward renewals. Clients are served in order, until the oldest
-// is stale. Then the newest goes first, or all would wait until just before they give up.
+// A handshake joins the queue once its ClientHello has arrived, and does no I/O while it has the turn. So a client
+// that stalls blocks nobody.
+//
+// Every oldestEvery-th turn goes to the oldest client. The other turns are chosen like this:
+//
+//   - Other nodes go before clients, because they forward renewals.
+//   - Clients normally go oldest first.
+//   - If the oldest client has waited longer than staleAfter, the newest goes first. Otherwise, in a long queue,
+//     every client would wait until just before its timeout.
+//
 // The server's limit on connections bounds the queue. The zero value is ready for use.
 type handshakeQueue struct {
 	mu             sync.Mutex // guards what follows
-	taken          bool       // somebody has the turn
-	started        int        // handshakes so far
+	taken          bool       // a handshake has the turn
+	started        int        // how many handshakes have started
 	nodes, clients list.List  // of *queued, the oldest first
 }
 
+// queued is a handshake that waits for its turn.
 type queued struct {
 	since time.Time
-	turn  chan struct{} // closed when it has the turn
+	turn  chan struct{} // closed when the handshake gets the turn
 }
 
-// await waits for a handshake's turn, and reports whether its client is still there.
+// await waits for a handshake's turn, and passes the turn on. fromNode is true if the peer is another node. gone
+// reports whether the peer has disconnected meanwhile. await returns false if it has, and the handshake should then
+// be dropped.
 func (q *handshakeQueue) await(fromNode bool, gone func() bool) bool {
 	q.takeTurn(fromNode)
 	starts := !gone()
 	if starts {
-		runtime.Gosched() // to the end of the global run queue; see admission.Turnstile
+		runtime.Gosched() // let the other runnable goroutines go first
 	}
 	q.passTurn(starts)
 	return starts
 }
 
+// takeTurn blocks until the caller has the turn.
 func (q *handshakeQueue) takeTurn(fromNode bool) {
 	q.mu.Lock()
 	if !q.taken {
@@ -54,16 +67,17 @@ func (q *handshakeQueue) takeTurn(fromNode bool) {
 		q.mu.Unlock()
 		return
 	}
-	own := &queued{since: time.Now(), turn: make(chan struct{})}
+	waiter := &queued{since: time.Now(), turn: make(chan struct{})}
 	if fromNode {
-		q.nodes.PushBack(own)
+		q.nodes.PushBack(waiter)
 	} else {
-		q.clients.PushBack(own)
+		q.clients.PushBack(waiter)
 	}
 	q.mu.Unlock()
-	<-own.turn
+	<-waiter.turn
 }
 
+// passTurn gives the turn to the next waiting handshake. started is false if the caller's client had disconnected.
 func (q *handshakeQueue) passTurn(started bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -78,11 +92,11 @@ func (q *handshakeQueue) passTurn(started bool) {
 	close(next.turn)
 }
 
-// takeNext returns nil if nobody waits. The caller has the mutex.
+// takeNext removes and returns the handshake that gets the next turn, or nil if none waits. The caller holds mu.
 func (q *handshakeQueue) takeNext() *queued {
 	oldest := q.clients.Front()
 	switch {
-	case oldest != nil && q.started%oldestEvery == 0:
+	case oldest != nil && q.started%oldestEvery == 0: // prevent starvation
 		return q.clients.Remove(oldest).(*queued)
 	case q.nodes.Len() > 0:
 		return q.nodes.Remove(q.nodes.Front()).(*queued)
@@ -91,5 +105,5 @@ func (q *handshakeQueue) takeNext() *queued {
 	case time.Since(oldest.Value.(*queued).since) < staleAfter:
 		return q.clients.Remove(oldest).(*queued)
 	}
-	return q.clients.Remove(q.clients.Back()).(*queued)
+	return q.clients.Remove(q.clients.Back()).(*queued) // the oldest client has waited too long, so take the newest
 }

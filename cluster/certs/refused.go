@@ -15,19 +15,21 @@ import (
 )
 
 const (
-	// refusalEvery is how often the same refusal of the same host is told.
+	// refusalEvery is the minimum interval between two log lines about the same host and the same kind of failure.
 	refusalEvery = time.Minute
-	maxRefusals  = 64 // lines in that time
+	maxRefusals  = 64 // the most lines that are logged within that interval, for all hosts together
 )
 
-// refusals tells which check a handshake failed, without a flood.
+// refusals logs failed TLS handshakes. Each line has a field "check", which is a short name for the kind of failure,
+// such as "expired" or "wrong name". refusals limits the rate of those lines, so that they can't flood the log.
 type refusals struct {
-	Options
+	Options // the Source's options, for the logger, the clock (Now), and the Source's purpose (Use)
 
-	mu       sync.Mutex           // guards told
+	mu       sync.Mutex           // guards loggedAt
 	loggedAt map[string]time.Time // when each pair of host and check was last logged
 }
 
+// note logs a handshake with peer that failed with err, subject to the rate limit.
 func (r *refusals) note(peer string, err error) {
 	check, detail := r.classify(err)
 	r.report(peer, check, detail)
@@ -61,6 +63,7 @@ func (r *refusals) classify(err error) (check, detail string) {
 	var name x509.HostnameError
 	var record tls.RecordHeaderError
 	var op *net.OpError
+	// x509 also gives the reason Expired for a certificate that is not yet valid, so the first case tests for that.
 	switch now := r.Now(); {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.Before(invalid.Cert.NotBefore):
 		return "not yet valid", fmt.Sprintf("the certificate of %s is valid from %s on, and the clock here says %s: one of the two clocks may be wrong",
@@ -74,14 +77,14 @@ func (r *refusals) classify(err error) (check, detail string) {
 		return "wrong name", err.Error()
 	case errors.As(err, &record):
 		return "no TLS", "the other side does not speak TLS: " + err.Error()
-	case errors.As(err, &op) && op.Op == "remote error":
+	case errors.As(err, &op) && op.Op == "remote error": // the peer sent a TLS alert
 		return "refused by the other side", err.Error()
 	}
 	return "handshake", err.Error()
 }
 
-// handshakePrefix begins net/http's line on a handshake that failed; it tells that in
-// no other way.
+// handshakePrefix begins the line that net/http logs for a failed handshake. net/http reports such failures in no
+// other way.
 const handshakePrefix = "http: TLS handshake error from "
 
 // ErrorLog returns a logger for http.Server.ErrorLog. It logs the HTTP server's failed TLS handshakes through the
@@ -93,6 +96,7 @@ func (s *Source) ErrorLog(fallback *log.Logger) *log.Logger {
 	return log.New(serverLog{&s.refused, fallback}, "", 0)
 }
 
+// serverLog is the writer behind ErrorLog. Each Write gets one line of net/http's log.
 type serverLog struct {
 	refused  *refusals
 	fallback *log.Logger
@@ -100,13 +104,16 @@ type serverLog struct {
 
 func (l serverLog) Write(line []byte) (int, error) {
 	text := strings.TrimSuffix(string(line), "\n")
+	// The line for a failed handshake is handshakePrefix, the peer's address, ": ", and the reason.
 	peer, reason, ok := strings.Cut(strings.TrimPrefix(text, handshakePrefix), ": ")
-	// One that only connects and goes, as some do to see whether a port is open, is
-	// none to speak of.
+	// Pass the line on if it has another form, or if its reason is not a TLS error. The latter happens, for example,
+	// when a port check connects and disconnects immediately.
 	if !ok || !strings.HasPrefix(text, handshakePrefix) || !strings.Contains(reason, "tls: ") {
 		l.fallback.Print(text)
 		return len(line), nil
 	}
+	// The reason serves as the check. For an expired certificate, it includes the current time. Cut that off, so that
+	// the rate limit recognizes repeated failures.
 	check, _, _ := strings.Cut(reason, ": current time ")
 	l.refused.report(peer, check, reason)
 	return len(line), nil

@@ -1,9 +1,12 @@
-// Package certs holds the certificates that a process shows and those that it trusts. They are read
-// from files, which are looked at again while the process runs: what replaces them counts from the
-// next handshake on, and what cannot be used is refused while the old ones go on.
+// Package certs provides the TLS certificate that a process presents, and the certificate authorities (CAs) that
+// it trusts. A Source loads them from files, and reloads the files while the process runs. New contents take
+// effect from the next handshake on. Unusable contents are rejected, and the previous certificates stay in use.
 //
 //	s, err := certs.Open(certs.Files{Cert: "n1.crt", Key: "n1.key", CA: "ca.crt", ClientCA: "ca.crt"}, certs.Options{Use: "raft"})
-//	conn, end, err := s.Client(ctx, raw, "10.0.0.2") // or s.Server(ctx, raw)
+//	conn, expires, err := s.Client(ctx, raw, "10.0.0.2") // or s.Server(ctx, raw)
+//
+// Inside the package, a set is one parsed version of the files. Source.current holds the set in use, and
+// Source.look returns it after reloading the files if a reload is due.
 package certs
 
 import (
@@ -35,58 +38,58 @@ const (
 	hungAfter = 10 * time.Second
 )
 
-// Files are PEM files.
+// Files are the paths of a Source's PEM files.
 type Files struct {
-	Cert, Key string // what this process shows, chain first to last, and its key; "": nothing
-	CA        string // by which those that it dials are verified; "": by the system's
-	ClientCA  string // by which those that dial it are; "": they need no certificate
+	Cert, Key string // this process's certificate chain, leaf first, and its private key; empty for none
+	CA        string // the CAs that verify the servers that this process dials; empty for the system's CAs
+	ClientCA  string // the CAs that verify clients; empty if clients need no certificate
 }
 
-// Options are what a Source has beside its files.
+// Options configure a Source.
 type Options struct {
-	Use string // what for, in messages and metrics: raft, http
-	// Host is where the other nodes reach this one. If it is set, they trust what
-	// this process trusts, and a certificate that they would refuse is refused here.
+	Use string // names the Source's purpose in messages and metrics, such as "raft" or "http"
+	// Host is the name or address at which the other nodes reach this node. If it is set, the Source verifies its own
+	// certificate as those nodes would, assuming that they trust the same CAs. It rejects a certificate that fails
+	// this check, and logs warnings before the certificate expires.
 	Host   string
-	Logger hclog.Logger     // nil: none
-	Now    func() time.Time // the world's; nil: time.Now
+	Logger hclog.Logger     // nil discards the log
+	Now    func() time.Time // the wall clock; nil means time.Now
 }
 
-// Source is the certificates of one use. All its methods may be called from any
-// goroutine.
+// Source holds the current certificates for one purpose, such as Raft or HTTP. It is safe for concurrent use.
 type Source struct {
 	files Files
 	Options
-	refused refusals
+	refused refusals // logs failed handshakes, with a rate limit
 
-	current  atomic.Pointer[set]
-	rejected atomic.Pointer[error]     // the result of the last reload; nil: there was none
-	reading  atomic.Pointer[time.Time] // when the running reload began; nil: none runs
+	current  atomic.Pointer[set]       // the certificates in use
+	rejected atomic.Pointer[error]     // the last reload's error, which is nil on success; unset before the first reload
+	reading  atomic.Pointer[time.Time] // when the running reload began; nil if none is running
 
 	// reloadMu is held during a reload, and guards the fields below. Handshakes never wait for it.
 	reloadMu   sync.Mutex
 	lastReload time.Time
 	lastBad    [sha256.Size]byte // a hash that identifies the last logged problem, so that it is not logged again
-	warned     warning
+	warned     warning           // the last expiry warning that was logged
 }
 
-// set is what the files had at one time. It does not change.
+// set is one immutable version of the files' contents, parsed.
 type set struct {
-	raw     [4][]byte
-	pair    *tls.Certificate // nil: none
-	begins  time.Time
-	ends    time.Time      // of what is shown, and of what vouches for it
-	roots   *x509.CertPool // nil: the system's
-	clients *x509.CertPool // nil: nobody has to show anything
+	raw     [4][]byte        // the contents of Cert, Key, CA and ClientCA, in that order
+	pair    *tls.Certificate // this process's certificate and private key; nil if it has none
+	begins  time.Time        // when that certificate becomes valid
+	ends    time.Time        // when it expires; with Host set, an earlier expiry of a CA in its chain counts too
+	roots   *x509.CertPool   // the CAs from Files.CA; nil means the system's
+	clients *x509.CertPool   // the CAs from Files.ClientCA; nil if clients need no certificate
 
-	authorities, clientCAs []*x509.Certificate // as in roots and clients
+	authorities, clientCAs []*x509.Certificate // the certificates in roots and in clients
 
-	rootKeys, clientKeys publicKeys    // of the CAs in the two pools
-	replaced             chan struct{} // closed when another set is in use
+	rootKeys, clientKeys publicKeys    // the public keys of the CAs in roots and in clients
+	replaced             chan struct{} // closed when a newer set replaces this one
 }
 
-// Open reads the files. The error names the one that is wrong. A certificate that is
-// not valid at this time is no error: what refuses it says so.
+// Open loads the files. An error names the file that is wrong. A certificate that has expired or is not yet valid
+// is not an error here: the handshakes that fail because of it report that.
 func Open(f Files, o Options) (*Source, error) {
 	o.Logger = cmp.Or(o.Logger, hclog.NewNullLogger())
 	if o.Now == nil {
@@ -111,12 +114,12 @@ func Open(f Files, o Options) (*Source, error) {
 	return s, nil
 }
 
-// Look reads the files anew, if the last time was not just now, and says what has
-// become of that in the log. It is called at each handshake; who has none for long
-// calls it by itself.
+// Look reloads the files, and logs any change or problem. It does nothing if the last reload was less than
+// reloadInterval ago. Each handshake does the same. A process that may go long without handshakes should call Look
+// periodically.
 func (s *Source) Look() { s.look() }
 
-// Reload reads the files now, and waits for that. It returns what Rejected says then.
+// Reload reloads the files now, and waits until that is done. It returns an error if the files were rejected.
 func (s *Source) Reload() error {
 	s.reloadMu.Lock()
 	defer s.reloadMu.Unlock()
@@ -128,10 +131,11 @@ func (s *Source) Reload() error {
 	return s.Rejected()
 }
 
-// Changed is closed when other files than the present ones are in use.
+// Changed returns a channel that is closed when a reload replaces the certificates that are now in use.
 func (s *Source) Changed() <-chan struct{} { return s.current.Load().replaced }
 
-// Rejected says why the files on disk are not the ones in use; nil: they are.
+// Rejected returns why the last reload rejected the files on disk, or an error if a reload hangs. It returns nil
+// if the files were accepted.
 func (s *Source) Rejected() error {
 	if began := s.reading.Load(); began != nil && s.Now().Sub(*began) > hungAfter {
 		return fmt.Errorf("reading %s, its key or its CA has taken more than %s", s.files.Cert, hungAfter)
@@ -142,6 +146,8 @@ func (s *Source) Rejected() error {
 	return nil
 }
 
+// look implements Look, and returns the set to use. If the reload takes longer than reloadWait, look returns the old
+// set, and the reload continues in the background. If another reload is already running, look doesn't wait at all.
 func (s *Source) look() *set {
 	if !s.reloadMu.TryLock() {
 		return s.current.Load()
@@ -178,7 +184,7 @@ func (s *Source) update(loaded *set, now time.Time) {
 	case err != nil:
 		s.Logger.Error("certificate files were changed and cannot be used: what was read before stays", "use", s.Use, "error", err)
 	case next != nil:
-		close(s.current.Swap(next).replaced)
+		close(s.current.Swap(next).replaced) // use the new set, and wake those who wait on Changed
 		loaded = next
 		s.Logger.Info("certificate files were read anew", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(next.ends))
 	}
@@ -216,7 +222,7 @@ func (s *Source) readIfChanged(loaded *set, now time.Time) (*set, error) {
 	}
 	// The files are unusable. Identify the problem by a hash of their contents, to return it only once.
 	fingerprint := sha256.Sum256(bytes.Join(raw[:], []byte{0}))
-	if len(raw[0])+len(raw[1])+len(raw[2])+len(raw[3]) == 0 { // not even read
+	if len(raw[0])+len(raw[1])+len(raw[2])+len(raw[3]) == 0 { // nothing was read, so identify the problem by its error
 		fingerprint = sha256.Sum256([]byte(err.Error()))
 	}
 	if fingerprint == s.lastBad {
@@ -226,7 +232,8 @@ func (s *Source) readIfChanged(loaded *set, now time.Time) (*set, error) {
 	return nil, err
 }
 
-// cutOff refuses half of a file of CAs, which would drop the others.
+// cutOff returns an error if a CA file ends in the middle of a certificate. Loading such a partly written file
+// would drop the CAs in its missing part.
 func cutOff(file string, text []byte) error {
 	if bytes.Count(text, []byte("-----BEGIN ")) > bytes.Count(text, []byte("-----END ")) {
 		return fmt.Errorf("authority %s ends in the middle of a certificate", file)
@@ -234,10 +241,13 @@ func cutOff(file string, text []byte) error {
 	return nil
 }
 
+// valid reports whether the set's certificate is valid at the given time. A set without a certificate is always
+// valid.
 func (s *set) valid(now time.Time) bool {
 	return s.pair == nil || !now.Before(s.begins) && !now.After(s.ends)
 }
 
+// read returns the contents of the four files, in the order of set.raw. A file without a path has nil contents.
 func (f *Files) read() (raw [4][]byte, err error) {
 	for i, name := range [...]string{f.Cert, f.Key, f.CA, f.ClientCA} {
 		if name == "" {
@@ -250,6 +260,8 @@ func (f *Files) read() (raw [4][]byte, err error) {
 	return raw, nil
 }
 
+// parse builds a set from the files' contents. If s.Host is set, it also checks that other nodes would accept the
+// certificate.
 func (s *Source) parse(raw [4][]byte) (*set, error) {
 	parsed := &set{raw: raw, rootKeys: publicKeys{}, clientKeys: publicKeys{}, replaced: make(chan struct{})}
 	var err error
@@ -297,6 +309,7 @@ func (s *Source) verifyAsPeer(parsed *set) error {
 		}
 		intermediates.AddCert(c)
 	}
+	// Verify at a time within the certificate's validity, so that its expiry doesn't hide other problems.
 	at := s.Now()
 	if at.Before(parsed.begins) {
 		at = parsed.begins
@@ -331,7 +344,8 @@ func (s *Source) verifyAsPeer(parsed *set) error {
 	return err
 }
 
-// endOf is until when one of the chains holds.
+// endOf returns the time until which at least one of the chains is valid, or the zero time if there are none. A
+// chain is valid until the first of its certificates expires.
 func endOf(chains [][]*x509.Certificate) (end time.Time) {
 	for _, chain := range chains {
 		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
@@ -342,15 +356,16 @@ func endOf(chains [][]*x509.Certificate) (end time.Time) {
 	return end
 }
 
-// publicKeys identify CAs, also after their certificates were renewed.
+// publicKeys is a set of CAs, identified by their public keys, so that a CA is still recognized after its
+// certificate was renewed.
 type publicKeys map[string]bool
 
-// vouchFor says whether one of the chains ends at one of the CAs.
+// vouchFor reports whether the root of at least one of the chains is in the set.
 func (k publicKeys) vouchFor(chains [][]*x509.Certificate) bool {
 	return slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return k[string(chain[len(chain)-1].RawSubjectPublicKeyInfo)] })
 }
 
-// authorities reads a file of CAs, and adds their public keys to keys.
+// authorities parses the contents of a CA file into a pool, and adds the CAs' public keys to keys.
 func authorities(file string, text []byte, keys publicKeys) (*x509.CertPool, error) {
 	pool, found := x509.NewCertPool(), false
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {

@@ -5,8 +5,10 @@ import (
 	"sync"
 )
 
-// Following replaces a transport with a copy whenever the files change. So no request uses a pooled
-// connection that rests on a dropped CA or on the previous certificate. Without a Source, it returns t.
+// Following returns a RoundTripper that follows the reloads of s. It sends requests through t until a reload replaces
+// the certificates. It then switches to t.Clone(), which has the same settings but no open connections. So no new
+// request uses a connection that was made with a removed CA or with the previous certificate. If s is nil, Following
+// returns t.
 func (s *Source) Following(t *http.Transport) http.RoundTripper {
 	if s == nil {
 		return t
@@ -14,24 +16,25 @@ func (s *Source) Following(t *http.Transport) http.RoundTripper {
 	return &followingTransport{source: s, current: t, files: s.current.Load()}
 }
 
+// followingTransport is the RoundTripper that Following returns.
 type followingTransport struct {
 	source *Source
 
-	mu      sync.Mutex // guards what follows
-	current *http.Transport
-	files   *set // when current was made
+	mu      sync.Mutex      // guards what follows
+	current *http.Transport // the transport for new requests
+	files   *set            // the certificates that were in use when current was created
 }
 
 func (f *followingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	f.mu.Lock()
 	old := f.current
-	if now := f.source.current.Load(); now != f.files {
-		f.current, f.files = old.Clone(), now
+	if loaded := f.source.current.Load(); loaded != f.files { // a reload has replaced the certificates
+		f.current, f.files = old.Clone(), loaded
 	}
 	t := f.current
 	f.mu.Unlock()
 	if t != old {
-		old.CloseIdleConnections() // and the others, once their requests have ended
+		old.CloseIdleConnections() // busy connections are closed when their requests finish
 	}
 	return t.RoundTrip(r)
 }

@@ -1,3 +1,4 @@
-// Package datadir knows a node's data directory: which node it belongs to, that only one process
-// uses it, and how a file in it is replaced so that a crash leaves the old one or the new one.
+// Package datadir manages a node's data directory. It stores the node's identity (node.json), and locks the
+// directory so that only one process uses it. It also has helpers that replace a file atomically, so that a crash
+// leaves either the old file or the new one.
 package datadir

@@ -13,40 +13,40 @@ import (
 	"fencepost/cluster/internal/filelock"
 )
 
-// Identity says which node a data directory belongs to. It is made once, with the directory: a
-// node that was wiped is another node to Raft, so it cannot vote twice in a term under its old
-// name (P9).
+// Identity is the content of node.json, and says which node a data directory belongs to. Its ID is random, and is
+// created together with the directory. So a wiped node, which has forgotten its votes, is a new node to Raft even
+// under its old name, and can't vote twice in one term (P9).
 type Identity struct {
-	Version   int      `json:"version"`
-	Name      string   `json:"name"`
-	ID        string   `json:"id"`
-	ClusterID string   `json:"cluster_id,omitempty"`
-	Bootstrap []Server `json:"bootstrap,omitempty"` // the members that this node formed the cluster with
-	// HasLog says that the log has been made, and marked with the ID. A log that
-	// is lost after that took votes and acknowledged entries with it.
+	Version   int      `json:"version"`              // the format of the data directory
+	Name      string   `json:"name"`                 // the node's name, which the operator chose
+	ID        string   `json:"id"`                   // the node's Raft id: its name and a random suffix
+	ClusterID string   `json:"cluster_id,omitempty"` // empty until the node has entered a cluster
+	Bootstrap []Server `json:"bootstrap,omitempty"`  // the members that this node formed the cluster with
+	// HasLog is true once the Raft log has been created and marked with ID. If the log is missing after that,
+	// votes and acknowledged entries were lost.
 	HasLog bool `json:"has_log,omitempty"`
-	// Removed says that the cluster has had this node and does not have it any more:
-	// only a wiped node joins again.
+	// Removed is true if the cluster has removed this node. The node must be wiped before it can join again.
 	Removed bool `json:"removed,omitempty"`
-	// Copy is the evidence that this directory is a copy of a member's. The node takes no part in
-	// elections while there is any.
+	// Copy, if not empty, says why this directory is believed to be a duplicate of a member's, which would give two
+	// processes the same ID. While it is set, the node takes no part in elections (see cluster/copies.go).
 	Copy string `json:"copy,omitempty"`
-	// Known are the URLs of the other members when this node last heard a leader: all
-	// of its peers may have been replaced since it was configured, and a restarted node
-	// has no state before it hears one again.
+	// Known are the URLs of the other members, as of the last time that this node heard from a leader. A restarted
+	// node needs them to find its cluster. The nodes in its --peers flag may all have been replaced, and its
+	// replicated state may be empty or outdated until it hears from a leader again.
 	Known []string `json:"known,omitempty"`
 }
 
-// Server is a member as Raft knows it.
+// Server is a member's Raft id and Raft address.
 type Server struct {
 	ID   string `json:"id"`
 	Addr string `json:"addr"`
 }
 
-// Version is the format of a data directory.
+// Version is the number of the data directory's format that this program reads and writes.
 const Version = 2
 
-// migrationSteps lead from format 1 to this one. 'make compat' runs the commands in them.
+// migrationSteps is the part of an error message that tells the operator how to migrate a directory of format 1. The
+// compatibility test, 'make compat', runs the commands in this text.
 const migrationSteps = `Its data is unchanged. Migrate it through a backup:
   1. Stop all clients: their leases are not carried over.
   2. Start the nodes with the old version, and run against their leader:
@@ -56,13 +56,13 @@ const migrationSteps = `Its data is unchanged. Migrate it through a backup:
        fencepost snapshot restore migration.fp --force --yes
 More is in docs/operations/upgrades.md`
 
-// Dir is a data directory that no other process uses.
+// Dir is a data directory that this process has locked.
 type Dir struct {
 	Path string
-	lock *os.File
+	lock *os.File // the file "lock" in the directory, which stays locked until Close
 }
 
-// Open makes the directory if there is none, and locks it.
+// Open creates the directory if it does not exist, and locks it. It fails if another process holds the lock.
 func Open(path string) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("make the data directory: %w", err)
@@ -71,9 +71,9 @@ func Open(path string) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the lock of the data directory: %w", err)
 	}
-	if err := Lock(lock, TryExclusive); err != nil {
+	if err := Lock(lock, TryExclusive); err != nil { // fails immediately if the file is locked
 		lock.Close()
-		if errors.Is(err, errors.ErrUnsupported) {
+		if errors.Is(err, errors.ErrUnsupported) { // this system has no such locks
 			return nil, fmt.Errorf("lock data directory %s: %w", path, err)
 		}
 		return nil, fmt.Errorf("data directory %s is in use by another process", path)
@@ -81,16 +81,18 @@ func Open(path string) (*Dir, error) {
 	return &Dir{path, lock}, nil
 }
 
-// File is the path of a file in the directory.
+// File returns the path of a file in the directory.
 func (d *Dir) File(name string) string { return filepath.Join(d.Path, name) }
 
 // Close unlocks the directory.
 func (d *Dir) Close() error { return filelock.Close(d.lock) }
 
-// Identity reads node.json. A new directory is given one, for a node with this name.
+// Identity reads node.json, and checks that it belongs to the node with this name. In a new directory, it creates
+// and saves a new identity.
 func (d *Dir) Identity(name string) (Identity, error) {
 	id, err := ReadIdentity(d.Path)
 	if errors.Is(err, os.ErrNotExist) {
+		// raft.db is part of the Raft log. If it exists, the directory is not new, and has lost its node.json.
 		if _, err := os.Stat(d.File("raft.db")); err == nil {
 			return Identity{}, fmt.Errorf("data directory %s has a log but no node.json: its identity is lost, so it must be wiped and join again", d.Path)
 		}
@@ -107,7 +109,8 @@ func (d *Dir) Identity(name string) (Identity, error) {
 	return id, nil
 }
 
-// ReadIdentity reads node.json; os.ErrNotExist: there is none yet.
+// ReadIdentity reads node.json from the data directory at path. The error wraps os.ErrNotExist if there is no such
+// file.
 func ReadIdentity(path string) (Identity, error) {
 	b, err := os.ReadFile(filepath.Join(path, "node.json"))
 	if err != nil {
@@ -127,7 +130,7 @@ func ReadIdentity(path string) (Identity, error) {
 	return id, nil
 }
 
-// Save replaces node.json whole or not at all.
+// Save replaces node.json atomically.
 func (d *Dir) Save(id Identity) error {
 	b, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
@@ -139,7 +142,7 @@ func (d *Dir) Save(id Identity) error {
 	return nil
 }
 
-// ReplaceFile writes a file so that after a crash it is the old one or the new one.
+// ReplaceFile writes a file atomically and durably: a crash leaves either the old contents or the new.
 func ReplaceFile(path string, b []byte) error {
 	tmp := path + ".tmp"
 	if err := WriteSynced(tmp, b); err != nil {
@@ -170,18 +173,20 @@ func SyncPath(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// RandomHex makes an id of so many random bytes.
+// RandomHex returns the given number of random bytes, encoded in hexadecimal.
 func RandomHex(bytes int) string {
 	b := make([]byte, bytes)
 	rand.Read(b)
 	return hex.EncodeToString(b)
 }
 
-// Recovered is the directory inside a data directory in which a recovery leaves the files of
-// the new node, before they are moved into their places.
+// Recovered is the name of a subdirectory that exists only during a recovery (see cluster/recovery). A recovery
+// writes a complete set of new files, and commits itself by giving their directory this name. It then moves the files
+// into the data directory, and removes the subdirectory.
 const Recovered = "recovered"
 
-// RecoveryPending says that a recovery was decided, and not all files are in their places.
+// RecoveryPending reports whether the subdirectory Recovered exists, which means that a recovery has not finished
+// moving its files.
 func RecoveryPending(path string) (bool, error) {
 	_, err := os.Stat(filepath.Join(path, Recovered))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -9,21 +9,23 @@ import (
 	"syscall"
 )
 
-// maxLinks is the longest chain of symbolic links that is followed, as in Linux.
+// maxLinks is the longest chain of symbolic links that RegularFile follows. Linux has the same limit.
 const maxLinks = 40
 
-// RegularFile follows symbolic links to a regular file, which need not exist yet.
-// It refuses directories, pipes and devices.
+// RegularFile resolves the symbolic links in path, and returns the path of the regular file that they lead to.
+// That file need not exist yet. Directories, pipes and devices are errors.
 func RegularFile(path string) (string, error) {
-	// Stat also lets the kernel refuse links that it protects (fs.protected_symlinks).
+	// Let the kernel follow the links first, with Stat. It refuses links that Linux's setting fs.protected_symlinks
+	// forbids, which the loop below would follow.
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return "", fmt.Errorf("%s is not a regular file, so it can't be replaced: name a file", path)
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
+	// Follow the links one at a time, because filepath.EvalSymlinks fails if the final file does not exist yet.
 	for range maxLinks {
 		dir, name := filepath.Split(path)
-		dir, err := filepath.EvalSymlinks(dir + ".")
+		dir, err := filepath.EvalSymlinks(dir + ".") // dir is empty or ends in a slash, so "." names that directory
 		if err != nil {
 			return "", fmt.Errorf("find the directory of %s: %w", path, err)
 		}
@@ -34,17 +36,19 @@ func RegularFile(path string) (string, error) {
 		}
 		path = target
 		if !filepath.IsAbs(target) {
-			path = dir + "/" + target // Join would cancel a ".." against a link
+			// Don't use filepath.Join. It would shorten "a/../b" to "b", which is wrong if a is a symbolic link.
+			path = dir + "/" + target
 		}
 	}
 	return "", fmt.Errorf("%s: %w", path, syscall.ELOOP)
 }
 
-// A Replacement is a temporary file with mode 0600 that atomically replaces a file
-// named by an operator. Symbolic links to that file stay.
+// A Replacement is a temporary file, with mode 0600, that atomically replaces a file whose path an operator has
+// given. Write to it, and then call Commit. If the path is a symbolic link, the link stays, and its target is
+// replaced.
 type Replacement struct {
 	*os.File
-	target string
+	target string // the file to replace, with symbolic links resolved
 }
 
 // NewReplacement starts replacing or creating path. The caller defers Discard.
@@ -63,7 +67,7 @@ func NewReplacement(path string) (*Replacement, error) {
 // KeepAccess copies the access rights of the file being replaced, if there is one.
 func (r *Replacement) KeepAccess() error { return CopyAccess(r.File, r.target) }
 
-// Commit puts the file in place, durably.
+// Commit flushes and closes the temporary file, renames it to the target, and makes the rename durable.
 func (r *Replacement) Commit() error {
 	if err := errors.Join(r.Sync(), r.Close()); err != nil {
 		return err
@@ -71,10 +75,12 @@ func (r *Replacement) Commit() error {
 	if err := os.Rename(r.Name(), r.target); err != nil {
 		return err
 	}
+	// Flush the directory. Two errors are ignored, because they mean that a flush is impossible here: the directory
+	// may be written but not read (ErrPermission), or its file system can't flush directories (EINVAL).
 	if err := SyncPath(filepath.Dir(r.target)); !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EINVAL) {
 		return err
 	}
-	return nil // a write-only directory, or a file system that can't sync directories
+	return nil
 }
 
 // Discard removes the temporary file. After Commit it does nothing.
@@ -93,7 +99,8 @@ func CopyAccess(f *os.File, from string) error {
 	}
 	old := StatOf(info)
 	if err := f.Chown(old.UID, old.GID); err != nil {
-		// An owner may be outside the file's group. That is harmless if the group has no rights.
+		// The failure is an error if the old file belongs to another user, or gives any access to its group or to
+		// others. Otherwise only the group could not be kept, and the group makes no difference for such a file.
 		if old.UID != os.Geteuid() || info.Mode().Perm()&0o077 != 0 {
 			return fmt.Errorf("can't keep owner %d and group %d of %s: %w", old.UID, old.GID, from, errors.Unwrap(err))
 		}

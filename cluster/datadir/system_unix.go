@@ -19,13 +19,13 @@ func Lock(f *os.File, mode LockMode) error {
 	return unix.Flock(int(f.Fd()), how[mode])
 }
 
-// StatOf takes a result of os.Stat.
+// StatOf extracts the Unix attributes from a result of os.Stat.
 func StatOf(info fs.FileInfo) Stat {
 	s := info.Sys().(*syscall.Stat_t)
 	return Stat{int(s.Uid), int(s.Gid), uint64(s.Dev), uint64(s.Nlink)}
 }
 
-// MaxOpenFiles is how many files this process may have open, if that is known.
+// MaxOpenFiles returns how many files this process may have open. known is false if the limit can't be read.
 func MaxOpenFiles() (n uint64, known bool) {
 	var files unix.Rlimit
 	err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files)

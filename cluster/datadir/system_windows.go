@@ -6,7 +6,8 @@ import (
 	"os"
 )
 
-// Only clients run on Windows. Lock fails, so no data directory is ever opened.
+// These are stubs for the declarations in system_unix.go, so that the program compiles on Windows, where only its
+// client commands work. Lock fails, so no data directory is ever opened.
 
 const NoFollow = 0
 

@@ -1,4 +1,8 @@
-// Package feed keeps a node's recent events, and passes them on to its watchers.
+// Package feed keeps a node's recent events in memory, and delivers them to watchers.
+//
+// An event is a change to a lease or a key (fsm.Event). The events that one log entry caused are kept together, as
+// an Entry. A watcher is a reader of the feed, and serves one watch request. All indexes are public indexes, the
+// ones that clients see. A ring is a bounded queue of the newest entries, which drops the oldest ones.
 package feed
 
 import (
@@ -14,54 +18,58 @@ import (
 	"fencepost/fsm"
 )
 
-// ErrTooManyWatchers: this node serves as many watchers as it may. Another node
-// may have room.
+// ErrTooManyWatchers means that this node has reached its limit of watchers. Another node may have capacity.
 var ErrTooManyWatchers = errors.New("too many watchers on this node")
 
-// CompactedError says that events which a watcher has not had are not kept any
-// more. It must list what it watches anew.
+// CompactedError means that the feed has dropped events that a watcher has not read. The client must list the
+// watched leases or keys again.
 type CompactedError struct {
-	Oldest uint64 // the first index from which on everything is kept
+	Oldest uint64 // the feed has all events from this index on
 }
 
 func (e *CompactedError) Error() string {
 	return fmt.Sprintf("events before index %d are not kept any more", e.Oldest)
 }
 
-// entriesAtOnce is the most entries that a watcher takes in one go. It bounds
-// what a watcher that is stuck holds on to.
+// entriesAtOnce is the most entries that one call of Next returns. It bounds the memory that a stuck watcher
+// retains.
 const entriesAtOnce = 64
 
-// Feed keeps the newest events of a node for its watchers (P13).
+// Feed keeps the newest events of a node for its watchers (P13). All methods may be called from any goroutine.
 //
-// A watcher is only a place in it: nothing is buffered for one, so a slow
-// watcher costs no memory and holds nobody up, and is told when what it has not
-// had yet is dropped. All methods may be called from any goroutine.
+// A watcher is only a position in the feed, and has no queue of its own. So a slow watcher costs no memory and
+// delays nobody. If the feed drops events that the watcher has not read, the watcher gets a CompactedError.
 //
-// Renewals are many and interest few, so they are kept apart, and do not push
-// anything else out.
+// Renewals are frequent, and few watchers want them. They have a ring buffer of their own, so that they don't push
+// out other events.
+//
+// The methods read two fields of a ring:
+//
+//   - oldest is the index from which the ring has all events. It is 1 as long as nothing is missing.
+//   - goneUntil is a time: the missing entries, before oldest, are from that time or earlier. It is zero if nothing
+//     is missing, or the time is unknown.
 type Feed struct {
-	max      int           // watchers
-	wake     chan struct{} // buffer of one: Announce has something to do
-	watchers atomic.Int64  // raised under mu
+	max      int           // the limit on open watchers
+	wake     chan struct{} // signalled when Announce has watchers to wake; has a buffer of one
+	watchers atomic.Int64  // the number of open watchers; incremented only under mu
 
-	mu       sync.RWMutex // guards what follows; watchers read
+	mu       sync.RWMutex // guards the fields below; watchers read events under the read lock
 	history  ring         // all events but renewals
-	renewals ring
-	index    uint64 // of the last entry, with or without events
-	few, all signal // for watchers without and with renewals
-	ended    uint64 // counts calls of End
-	why      error  // given to the last End
+	renewals ring         // only the renewals
+	index    uint64       // the index of the last appended entry, even if it had no events
+	few, all signal       // the waiting watchers: those that skip renewals are in few, and the others in all
+	ended    uint64       // how often End, which makes all open watchers fail, has been called
+	why      error        // the error that was passed to the last End
 }
 
-// signal is for those who have found nothing to read.
+// signal is a set of watchers that have read everything, and wait for new events.
 type signal struct {
-	due     bool // there is something now
+	due     bool // there are new events or an error for them, so the next Announce must wake them
 	waiting map[*Watcher]struct{}
 }
 
-// wakeAtOnce is how many watchers are woken before others have a turn: if thousands wanted the
-// processor at once, Raft's heartbeats would wait behind them.
+// wakeAtOnce returns how many watchers Announce wakes before it yields the processor. If thousands became runnable
+// together, Raft's heartbeats would have to wait behind them.
 func wakeAtOnce() int {
 	if runtime.GOMAXPROCS(0) == 1 {
 		return 8
@@ -78,8 +86,8 @@ func New(maxEvents, maxWatchers int) *Feed {
 	}
 }
 
-// Append adds an entry, whose index must be above all before. It copies events
-// and does not block on watchers; Announce tells them.
+// Append adds a copy of the events of a log entry, whose index must be greater than all earlier ones. at is the
+// entry's wall-clock time. Append never waits for watchers, and doesn't wake them: Announce does that.
 func (f *Feed) Append(index uint64, at time.Time, events []fsm.Event) {
 	others, renewed := split(index, events)
 	others.Time, renewed.Time = at, at
@@ -87,7 +95,9 @@ func (f *Feed) Append(index uint64, at time.Time, events []fsm.Event) {
 	defer f.mu.Unlock()
 	f.index = index
 	for _, r := range [...]*ring{&f.history, &f.renewals} {
-		if r.oldest > 1 && r.goneUntil.IsZero() { // the first entry after a snapshot
+		// After a Reset, entries are missing, and their times are unknown. They came before this entry, so use its
+		// time.
+		if r.oldest > 1 && r.goneUntil.IsZero() {
 			r.goneUntil = at
 		}
 	}
@@ -103,7 +113,7 @@ func (f *Feed) Append(index uint64, at time.Time, events []fsm.Event) {
 	}
 }
 
-// split copies events, the renewals apart.
+// split copies events into two entries: one with the renewals, and one with all other events.
 func split(index uint64, events []fsm.Event) (others, renewed Entry) {
 	n := 0
 	for i := range events {
@@ -114,7 +124,7 @@ func split(index uint64, events []fsm.Event) (others, renewed Entry) {
 	others = Entry{Index: index, Events: make([]fsm.Event, 0, len(events)-n)}
 	renewed = Entry{Index: index, Events: make([]fsm.Event, 0, n)}
 	for _, e := range events {
-		e.Decided = nil // for the leader alone, and not small
+		e.Decided = nil // the outcome of a wait; only the leader needs it, and it is large
 		copyStrings(&e)
 		if e.Kind == fsm.EventRenewed {
 			renewed.Events = append(renewed.Events, e)
@@ -135,17 +145,18 @@ func copyStrings(e *fsm.Event) {
 	}
 }
 
-// note makes an announcement due if anybody waits for it.
+// note records that there is news for the watchers in s, and signals the channel from Due, so that Announce gets
+// called. It does nothing if no watcher waits in s. The caller holds mu.
 func (f *Feed) note(s *signal) {
 	if len(s.waiting) == 0 {
 		return
 	}
 	s.due = true
-	await.Signal(f.wake)
+	await.Signal(f.wake) // a send that never blocks
 }
 
-// Reset forgets all events: the state is now that of a snapshot at this index,
-// and how it came about is not known.
+// Reset drops all events. It is called when the node has loaded a Raft snapshot at this index, because the events
+// that led to that state are unknown.
 func (f *Feed) Reset(index uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -156,19 +167,18 @@ func (f *Feed) Reset(index uint64) {
 	f.note(&f.all)
 }
 
-// Due tells when Announce has something to do.
+// Due returns a channel that receives a value when Announce should be called.
 func (f *Feed) Due() <-chan struct{} { return f.wake }
 
-// Kept is how many events the feed has.
+// Kept returns how many events the feed holds, including renewals.
 func (f *Feed) Kept() int {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.history.events + f.renewals.events
 }
 
-// Announce wakes the watchers that wait for what has been appended. It is not a
-// part of Append, so that applying entries does not pay for waking thousands. It
-// wakes some at a time.
+// Announce wakes the waiting watchers for which there is news, in batches of wakeAtOnce. It is separate from
+// Append, so that waking thousands of watchers does not slow down the applying of entries.
 func (f *Feed) Announce() {
 	f.mu.Lock()
 	var toWake []map[*Watcher]struct{}
@@ -192,8 +202,7 @@ func (f *Feed) Announce() {
 	}
 }
 
-// End ends all watches that are open, with this error. New ones are not
-// affected.
+// End makes all open watchers fail with the error why. Watchers that are opened later are not affected.
 func (f *Feed) End(why error) {
 	f.mu.Lock()
 	f.ended++
@@ -203,13 +212,14 @@ func (f *Feed) End(why error) {
 	f.Announce()
 }
 
-// Watchers is how many watches are open.
+// Watchers returns how many watchers are open.
 func (f *Feed) Watchers() int { return int(f.watchers.Load()) }
 
-// Watch opens a watch of everything from an index on, inclusive; 0: of what
-// comes after the last entry. An index that has not been reached is waited for.
-// With renewals it has those, too. The error is a *CompactedError or
-// ErrTooManyWatchers. The caller must Close the watcher.
+// Watch returns a watcher that reads the events from index from on, inclusive. If from is 0, it reads only future
+// events. If from is ahead of the feed, the watcher waits for that index. It includes renewals only if renewals is
+// true.
+//
+// The error is a *CompactedError or ErrTooManyWatchers. The caller must Close the watcher.
 func (f *Feed) Watch(from uint64, renewals bool) (*Watcher, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -227,12 +237,19 @@ func (f *Feed) Watch(from uint64, renewals bool) (*Watcher, error) {
 	return w, nil
 }
 
-// Since returns the index from which a watch gets the events from a time on. If some of those may be gone,
-// complete is false, and kept is the time from which on it gets all; zero: unknown.
+// Since returns from, the index at which a watch must start to get the events from time t on. renewals says whether
+// the watch includes renewals.
+//
+// If the feed still has all those events, complete is true, and kept is zero.
+//
+// If some of them may have been dropped, complete is false, and from is the oldest available index, or a slightly
+// later one. kept then says how far back such a watch reaches: it gets all events after that time. kept is zero if
+// that time is unknown.
 func (f *Feed) Since(t time.Time, renewals bool) (from uint64, kept time.Time, complete bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	shorter := &f.history
+	shorter := &f.history // of the rings that the watch reads, the one that reaches back less far
+	// since returns the index of a ring's first entry from time t on, or its second argument if there is none.
 	from = f.history.since(t, f.index+1)
 	if renewals {
 		from = min(from, f.renewals.since(t, from))
@@ -240,10 +257,13 @@ func (f *Feed) Since(t time.Time, renewals bool) (from uint64, kept time.Time, c
 			shorter = &f.renewals
 		}
 	}
+	// The result is complete if nothing was ever dropped, or if all that was dropped is older than t.
 	if shorter.oldest == 1 || !shorter.goneUntil.IsZero() && shorter.goneUntil.Before(t) {
 		return max(from, shorter.oldest), time.Time{}, true
 	}
-	// A full ring drops its oldest entry with each new one, so a watch that began there would be overtaken at once.
+	// The result is incomplete, so the watch starts near the ring's oldest entry. But a full ring drops that entry
+	// with the next append, and a watch that began there would fail immediately. So if the ring is more than half
+	// full, skip the oldest sixteenth of its entries.
 	entries := shorter.from(shorter.oldest)
 	if skip := len(entries) / 16; skip > 0 && 2*shorter.events > shorter.maxEvents {
 		return entries[skip].Index, entries[skip-1].Time, false
@@ -251,6 +271,7 @@ func (f *Feed) Since(t time.Time, renewals bool) (from uint64, kept time.Time, c
 	return shorter.oldest, shorter.goneUntil, false
 }
 
+// oldest returns the lowest index at which a watch with or without renewals can start. The caller holds mu.
 func (f *Feed) oldest(renewals bool) uint64 {
 	if renewals {
 		return max(f.history.oldest, f.renewals.oldest)
@@ -258,32 +279,32 @@ func (f *Feed) oldest(renewals bool) uint64 {
 	return f.history.oldest
 }
 
-// Watcher is a place in a node's events. It is for one goroutine.
+// Watcher reads a feed's events in order. It is not safe for concurrent use.
 type Watcher struct {
 	feed     *Feed
-	next     uint64 // index that is looked at next
-	renewals bool
-	ended    uint64        // of the feed, when the watch was opened
-	wake     chan struct{} // buffer of one: there may be something to read
-	buffer   []Entry
+	next     uint64        // the lowest index that has not been read yet
+	renewals bool          // whether the watcher also gets renewals
+	ended    uint64        // Feed.ended when the watcher was opened; a later End makes them differ
+	wake     chan struct{} // signalled when there may be something to read; has a buffer of one
+	buffer   []Entry       // reused for the results of Next
 	closed   bool
 }
 
-// Reached is the index up to which the watcher has had everything.
+// Reached returns the index up to which the watcher has read all events.
 func (w *Watcher) Reached() uint64 { return w.next - 1 }
 
-// Next returns the next entries that have events, in the order of their indexes
-// and each whole; Reached then includes them, and all entries without events
-// that were between and after them. It waits for some, but not longer than
-// quiet: then there are none, and that is no error. The entries are good until
-// the next call.
+// Next returns the next entries that have events for this watcher, in index order. If there are none yet, it waits
+// for them. If none come within the timeout quiet, it returns no entries and no error. The result is valid until the
+// next call.
 //
-// The error is a *CompactedError, what the watch was ended with, or the
-// context's; Reached still holds then, and later calls fail again.
+// Next advances Reached past the returned entries, and also past log entries that had no events for this watcher.
+//
+// The error is a *CompactedError, the error that was passed to Feed.End, or the cause of ctx. Reached stays correct
+// after an error, and later calls fail again.
 func (w *Watcher) Next(ctx context.Context, quiet time.Duration) ([]Entry, error) {
 	var timeout <-chan time.Time
 	for {
-		entries, err := w.read(true)
+		entries, err := w.read(true) // true: if there is nothing to read, ask to be woken
 		if err != nil || len(entries) > 0 {
 			return entries, err
 		}
@@ -293,7 +314,9 @@ func (w *Watcher) Next(ctx context.Context, quiet time.Duration) ([]Entry, error
 		select {
 		case <-w.wake:
 		case <-timeout:
-			return w.read(false) // entries without events wake nobody
+			// Read once more, without asking to be woken. Log entries without events wake no watcher, so only this
+			// read advances Reached past them.
+			return w.read(false)
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -312,12 +335,13 @@ func (w *Watcher) read(register bool) ([]Entry, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if entries, err = w.take(); err == nil && len(entries) == 0 { // still
+	if entries, err = w.take(); err == nil && len(entries) == 0 { // check again: mu was unlocked in between
 		w.signal().waiting[w] = struct{}{}
 	}
 	return entries, err
 }
 
+// signal returns the set in which this watcher waits.
 func (w *Watcher) signal() *signal {
 	if w.renewals {
 		return &w.feed.all
@@ -325,10 +349,11 @@ func (w *Watcher) signal() *signal {
 	return &w.feed.few
 }
 
-// take is read, called with the feed's lock held.
+// take returns up to entriesAtOnce unread entries, and advances w.next. The caller holds the feed's mu, at least
+// for reading.
 func (w *Watcher) take() ([]Entry, error) {
 	f := w.feed
-	if f.ended != w.ended {
+	if f.ended != w.ended { // End was called after this watcher was opened
 		return nil, f.why
 	}
 	if oldest := f.oldest(w.renewals); w.next < oldest {
@@ -341,7 +366,7 @@ func (w *Watcher) take() ([]Entry, error) {
 	}
 	if len(others)+len(renewed) == 0 {
 		w.next = max(w.next, f.index+1)
-		clear(w.buffer[:cap(w.buffer)]) // an idle watcher holds on to nothing
+		clear(w.buffer[:cap(w.buffer)]) // so that an idle watcher keeps no events in memory
 		return nil, nil
 	}
 	if w.buffer == nil {
@@ -355,7 +380,7 @@ func (w *Watcher) take() ([]Entry, error) {
 	return entries, nil
 }
 
-// Close gives the place back. It may be called again.
+// Close unregisters the watcher, so that it no longer counts towards the limit. It is safe to call it again.
 func (w *Watcher) Close() {
 	if w.closed {
 		return

@@ -8,31 +8,31 @@ import (
 	"fencepost/fsm"
 )
 
-// bytesPerEvent is what an event may take on the average, beside its fixed
-// part: a ring of n events holds at most n times as many bytes of names,
-// holders and metadata.
+// bytesPerEvent is the average size of an event's strings (names, holders and metadata) that a ring allows. A ring
+// for n events holds at most n*bytesPerEvent bytes of them.
 const bytesPerEvent = 1 << 10
 
-// An Entry is an entry of the log, by its public index, with the events that it
-// brought. All watchers share it, and nobody may change it.
+// An Entry holds the events that one log entry caused. All watchers share it, so it must not be modified.
 type Entry struct {
-	Index  uint64
-	Time   time.Time   // of the leader's wall clock when it took the entry, for people; zero: unknown
+	Index  uint64      // the public index of the log entry
+	Time   time.Time   // the leader's wall clock when it appended the entry; informational, and zero if unknown
 	Events []fsm.Event // at least one
 }
 
-// ring keeps the newest entries, whole, up to a number of events and of bytes.
-// The newest one stays however large it is: an entry's size has its own limits.
-// Who uses it sees to locking.
+// ring is a queue of the newest entries, limited by a number of events and a number of bytes. It drops only whole
+// entries, oldest first. It always keeps the newest entry, even if that alone exceeds the limits. That is safe
+// because log entries have a size limit of their own. The caller is responsible for locking.
 type ring struct {
 	maxEvents, maxBytes int
 
-	entries []Entry // those from head on are kept, in the order of their indexes
-	head    int
-	events  int
-	bytes   int
-	oldest  uint64 // every entry from here on is kept, or had no events
-	// goneUntil is not before the time of any entry that is not kept. It is zero while that is unknown, or all are.
+	entries []Entry // entries[head:] are the kept entries, in index order
+	head    int     // how many items at the start of entries have been dropped
+	events  int     // the number of kept events
+	bytes   int     // the total length of those events' strings (see weight)
+	oldest  uint64  // the ring has all entries from this index on; 1 if none is missing
+	// goneUntil is a time such that all missing entries are from then or earlier. Normally, it is the latest time
+	// of a dropped entry. After clear, it is unknown, until Feed.Append sets it to the time of the next entry. It is
+	// zero if no entry is missing, or the time is unknown.
 	goneUntil time.Time
 }
 
@@ -40,6 +40,7 @@ func newRing(maxEvents int) ring {
 	return ring{maxEvents: maxEvents, maxBytes: maxEvents * bytesPerEvent, oldest: 1}
 }
 
+// push adds an entry, and drops the oldest entries until the ring is within its limits.
 func (r *ring) push(e Entry) {
 	r.entries = append(r.entries, e)
 	r.events += len(e.Events)
@@ -49,6 +50,7 @@ func (r *ring) push(e Entry) {
 	}
 }
 
+// drop removes the oldest entry.
 func (r *ring) drop() {
 	e := &r.entries[r.head]
 	r.events -= len(e.Events)
@@ -60,20 +62,20 @@ func (r *ring) drop() {
 	*e = Entry{} // for the garbage collector
 	r.head++
 	if kept := len(r.entries) - r.head; r.head > kept {
-		// More was dropped than is left, so moving that costs each entry O(1).
+		// Move the kept entries to the front. Doing so only when most of the slice is unused costs amortized O(1).
 		copy(r.entries, r.entries[r.head:])
 		clear(r.entries[kept:])
 		r.entries, r.head = r.entries[:kept], 0
 	}
 }
 
-// clear forgets everything; what comes next is not before oldest.
+// clear drops all entries. oldest is the lowest index that a later entry can have.
 func (r *ring) clear(oldest uint64) {
 	*r = newRing(r.maxEvents)
 	r.oldest = oldest
 }
 
-// from is what is kept from an index on.
+// from returns the kept entries whose indexes are at least index.
 func (r *ring) from(index uint64) []Entry {
 	kept := r.entries[r.head:]
 	at, _ := slices.BinarySearchFunc(kept, index, func(e Entry, index uint64) int { return cmp.Compare(e.Index, index) })
@@ -82,7 +84,7 @@ func (r *ring) from(index uint64) []Entry {
 
 // since returns the index of the first kept entry whose time is t or later, or fallback if there is none.
 func (r *ring) since(t time.Time, fallback uint64) uint64 {
-	for _, e := range r.entries[r.head:] { // clocks of leaders differ, so times are not sorted
+	for _, e := range r.entries[r.head:] { // no binary search: leaders' clocks differ, so the times are not sorted
 		if !e.Time.Before(t) {
 			return e.Index
 		}
@@ -90,7 +92,7 @@ func (r *ring) since(t time.Time, fallback uint64) uint64 {
 	return fallback
 }
 
-// weight is how many bytes of text events hold on to.
+// weight returns the total length of the events' strings, in bytes.
 func weight(events []fsm.Event) (bytes int) {
 	for i := range events {
 		e := &events[i]
@@ -102,8 +104,8 @@ func weight(events []fsm.Event) (bytes int) {
 	return bytes
 }
 
-// merge appends the entries of two lists in the order of their indexes, until
-// into is full. An index that both have becomes one entry.
+// merge merges a and b, which are sorted by index, and appends the result to the slice into. It stops when that
+// slice's capacity is reached. Two entries with the same index are combined into one.
 func merge(into, a, b []Entry) []Entry {
 	for len(into) < cap(into) && (len(a) > 0 || len(b) > 0) {
 		switch {

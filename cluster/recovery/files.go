@@ -16,22 +16,32 @@ import (
 	"fencepost/cluster/storage"
 )
 
-// A recovery writes everything that the new directory consists of beside the old
-// files, into a directory of its own, and renames that: this is the one step that
-// decides. What follows only moves files, and is done again by whoever opens the
-// directory next, be it the node. So after a crash the directory is the old one or
-// the new one. raft.RecoverCluster works in place, and is not crash-safe.
+// This file replaces the contents of a data directory with those of the recovered node, in a crash-safe way. We
+// don't use raft.RecoverCluster, because it works in place and is not crash-safe. There are three phases:
+//
+//   - Commit writes all new files into a subdirectory, the draft (draftDir). The old files stay untouched.
+//   - Commit renames the draft to "recovered" (datadir.Recovered). This atomic step commits the recovery.
+//   - finish moves the new files over the old ones. If it is interrupted, the next recovery or start of the node
+//     runs it again.
+//
+// So after a crash, the directory is in effect either the old one or the new one.
+//
+// A data directory has node.json (the node's identity), raft.db and the journal files (together the Raft log), and
+// the directory snapshots. In a Recovery, id is the node's new identity, and term is its first Raft term. log has
+// the recovered state, and the Raft index and term of the last entry in that state.
 const (
 	draftDir   = "recovered.tmp"
 	reportFile = "recovery.json"
 )
 
-// step is one step; a crash may come behind each.
+// step is one named action on the files. The order of the steps makes a crash after any of them safe.
 type step struct {
 	what string
 	do   func() error
 }
 
+// runSteps runs the steps in order, until one fails. If after is not nil, it is called after each step, so that
+// tests can simulate a crash there.
 func runSteps(steps []step, after func(string) error) error {
 	for _, s := range steps {
 		if err := s.do(); err != nil {
@@ -47,36 +57,41 @@ func runSteps(steps []step, after func(string) error) error {
 	return nil
 }
 
-// Commit makes the directory the new one. After an error it is the old one or the
-// new one; a recovery that is opened then goes on from there.
+// Commit replaces the directory's contents with those of the recovered node. After an error, the recovery has
+// either not happened, or is committed but unfinished. Open can continue from both states.
 func (r *Recovery) Commit() error {
-	draft, done := r.dir.File(draftDir), r.dir.File(datadir.Recovered)
+	draft, done := r.dir.File(draftDir), r.dir.File(datadir.Recovered) // done is the draft's path after the rename
 	steps := []step{
 		{"clear what an earlier attempt left", func() error { return errors.Join(os.RemoveAll(draft), os.Mkdir(draft, 0o700)) }},
 		{"write the new snapshot", func() error { return r.writeSnapshot(draft) }},
 		{"check the new snapshot", func() error { return r.checkSnapshot(draft) }},
 		{"write the new log", func() error { return storage.CreateLog(filepath.Join(draft, "raft.db"), r.id.ID, r.term) }},
 		{"write the report", func() error { return r.writeReport(filepath.Join(draft, reportFile)) }},
-		{"write the new identity", func() error { return (&datadir.Dir{Path: draft}).Save(r.id) }}, // and syncs the directory
+		{"write the new identity", func() error { return (&datadir.Dir{Path: draft}).Save(r.id) }}, // Save also flushes the draft directory
+		// The recovery may run as root, so give the new files the owners and modes of the old ones.
 		{"give it to the directory's owner", func() error { return keepAccess(r.dir.Path, draft) }},
+		// This rename commits the recovery.
 		{"decide", func() error { return errors.Join(os.Rename(draft, done), datadir.SyncPath(r.dir.Path)) }},
 	}
-	if err := runSteps(steps, r.after); err != nil {
+	if err := runSteps(steps, r.after); err != nil { // r.after is nil except in tests
 		return err
 	}
 	return finish(r.dir.Path, r.after)
 }
 
-// writeSnapshot writes the state as a snapshot whose only member is the new node.
+// writeSnapshot writes the recovered state into the draft, as a Raft snapshot whose only member is the new node.
 func (r *Recovery) writeSnapshot(draft string) error {
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(draft, 1, hclog.NewNullLogger())
+	snaps, err := raft.NewFileSnapshotStoreWithLogger(draft, 1, hclog.NewNullLogger()) // retains 1 snapshot
 	if err != nil {
 		return err
 	}
-	addr := raft.ServerAddress(cmp.Or(r.addr, "unknown.invalid:1")) // if it never was recorded, the node corrects it when it starts
-	_, transport := raft.NewInmemTransport(addr)                    // which only spells the address
+	// r.addr is the node's Raft address. If the state has none, use a placeholder, which the node corrects at its
+	// start.
+	addr := raft.ServerAddress(cmp.Or(r.addr, "unknown.invalid:1"))
+	_, transport := raft.NewInmemTransport(addr) // Create needs a transport only to encode the address
 	defer transport.Close()
 	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(r.id.ID), Address: addr}}}
+	// The second r.log.Index is the index from which these members apply.
 	sink, err := snaps.Create(raft.SnapshotVersionMax, r.log.Index, r.log.Term, members, r.log.Index, transport)
 	if err != nil {
 		return err
@@ -87,29 +102,34 @@ func (r *Recovery) writeSnapshot(draft string) error {
 	return sink.Close()
 }
 
-// checkSnapshot reads the snapshot from the disk as a start would.
+// checkSnapshot reads the new snapshot back as a starting node would, and compares it with the recovered state.
 func (r *Recovery) checkSnapshot(draft string) error {
 	stored, err := storage.NewestSnapshot(draft, r.id.ClusterID)
 	if err != nil {
 		return err
 	}
-	s, err := stored.Read()
+	got, err := stored.Read()
 	if err != nil {
 		return err
 	}
 	want := r.log.State
-	if stored.Index != r.log.Index || stored.Term != r.log.Term || s.Base() != want.Base() || s.Floor() != r.report.Floor ||
-		s.ClusterID() != r.id.ClusterID || s.Digest() != want.Digest() {
+	// Compare the last entry, the offset of public indexes (Base), the floor, the cluster id, and a hash of the whole
+	// state (Digest).
+	if stored.Index != r.log.Index || stored.Term != r.log.Term || got.Base() != want.Base() || got.Floor() != r.report.Floor ||
+		got.ClusterID() != r.id.ClusterID || got.Digest() != want.Digest() {
 		return fmt.Errorf("it is at entry %d of term %d with base %d and floor %d, and not at entry %d of term %d with base %d and floor %d",
-			stored.Index, stored.Term, s.Base(), s.Floor(), r.log.Index, r.log.Term, want.Base(), r.report.Floor)
+			stored.Index, stored.Term, got.Base(), got.Floor(), r.log.Index, r.log.Term, want.Base(), r.report.Floor)
 	}
 	return nil
 }
 
-// writeReport writes the file from which the node learns, at each start, whom it has replaced (cluster/replaced.go).
+// writeReport writes recovery.json. At each start, the node reads its former cluster id and member id from that file.
+// It announces them, so that surviving nodes of the old cluster stop (see cluster/replaced.go).
 func (r *Recovery) writeReport(path string) error {
 	stored := struct {
 		Report
+		// Removed is true if the old cluster had removed this node. The node then announces nothing, because that
+		// cluster went on without it.
 		Removed bool `json:"removed,omitempty"`
 	}{r.report, r.removed}
 	b, err := json.MarshalIndent(stored, "", "  ")
@@ -119,6 +139,7 @@ func (r *Recovery) writeReport(path string) error {
 	return datadir.WriteSynced(path, append(b, '\n'))
 }
 
+// readReport reads recovery.json from the data directory at path.
 func readReport(path string) (report Report, err error) {
 	b, err := os.ReadFile(filepath.Join(path, reportFile))
 	if err == nil {
@@ -130,13 +151,14 @@ func readReport(path string) (report Report, err error) {
 	return report, nil
 }
 
-// Finish ends a recovery that was interrupted after it was decided: it moves the new files into
-// their places. Without one it does nothing.
+// Finish completes a recovery that was committed and then interrupted, by moving the new files into place. It does
+// nothing if the data directory has no such recovery.
 func Finish(path string) error { return finish(path, nil) }
 
-// finish is Finish, with what tests do behind a step. Each step may have been done already.
-// node.json comes last: until then the directory is not that of any node that an older program
-// would start.
+// finish implements Finish; after is the test hook of runSteps. Every step is safe to repeat.
+//
+// node.json is moved last. Until then, the old id in node.json differs from the id in the new raft.db. So even an
+// older version of Fencepost refuses to start from the half-finished directory.
 func finish(path string, after func(string) error) error {
 	if pending, err := datadir.RecoveryPending(path); err != nil || !pending {
 		return err
@@ -144,14 +166,15 @@ func finish(path string, after func(string) error) error {
 	from, to := filepath.Join(path, datadir.Recovered), path
 	move := func(name string) func() error {
 		return func() error {
-			return ignoreMissing(os.Rename(filepath.Join(from, name), filepath.Join(to, name))) // it may have been moved before
+			return ignoreMissing(os.Rename(filepath.Join(from, name), filepath.Join(to, name))) // an earlier attempt may have moved it
 		}
 	}
 	steps := []step{
 		{"replace the log", move("raft.db")},
-		{"remove the journal", func() error { return storage.RemoveJournal(to) }}, // the new log has none yet
+		{"remove the journal", func() error { return storage.RemoveJournal(to) }}, // the new log has no journal files yet
 		{"remove the older snapshots", func() error {
-			if _, err := os.Stat(filepath.Join(from, "snapshots")); err != nil { // it was moved before
+			// If an earlier attempt has already moved the new snapshot into place, don't remove it.
+			if _, err := os.Stat(filepath.Join(from, "snapshots")); err != nil {
 				return ignoreMissing(err)
 			}
 			return os.RemoveAll(filepath.Join(to, "snapshots"))
@@ -168,8 +191,8 @@ func finish(path string, after func(string) error) error {
 	return nil
 }
 
-// checkReplaceable refuses a data directory whose snapshots are on a file system of their
-// own: a mounted directory can be neither removed nor replaced by another one.
+// checkReplaceable returns an error if the snapshots directory is a separate file system. A recovery has to
+// replace that directory, and a mount point can be neither removed nor replaced.
 func checkReplaceable(path string) error {
 	snapshots := filepath.Join(path, "snapshots")
 	info, err := os.Lstat(snapshots)

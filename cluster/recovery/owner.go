@@ -9,8 +9,14 @@ import (
 	"fencepost/cluster/datadir"
 )
 
-// nodeUser is who the node runs as: the owner of node.json, or of the directory if root
-// has copied the files there. The directory alone does not tell: a volume is often root's.
+// An operator may run a recovery as root, while the node runs as another user. This file sets the owners and
+// permissions of the new files, so that the node can still open them.
+
+// nodeUser returns the user and group that the node in dir runs as, in the fields UID and GID.
+//
+// Normally, that is the owner of node.json, the file with the node's identity. The directory's owner is less
+// reliable, because a mounted volume often belongs to root. But if node.json belongs to root and the directory does
+// not, root has probably copied the files there, so nodeUser returns the directory's owner.
 func nodeUser(dir string) (datadir.Stat, error) {
 	file, err := os.Stat(filepath.Join(dir, "node.json"))
 	if err != nil {
@@ -26,25 +32,28 @@ func nodeUser(dir string) (datadir.Stat, error) {
 	return datadir.StatOf(file), nil
 }
 
-// giveToOwner hands what root owns in and below made to the node's user.
-func giveToOwner(dir, made string) error {
+// giveToOwner hands files over from root to the user of the node in the data directory dir. created is a file or a
+// directory tree that this process has created. Only the files in it that belong to root are changed.
+func giveToOwner(dir, created string) error {
 	user, err := nodeUser(dir)
+	// There is nothing to do if this process is not root, or if the node runs as root too.
 	if err != nil || os.Geteuid() != 0 || user.UID == 0 {
 		return err
 	}
-	return filepath.WalkDir(made, func(path string, d fs.DirEntry, err error) error {
+	return filepath.WalkDir(created, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if info, err := d.Info(); err != nil || datadir.StatOf(info).UID != 0 {
+		if info, err := d.Info(); err != nil || datadir.StatOf(info).UID != 0 { // skip a file that is not root's
 			return err
 		}
 		return os.Lchown(path, user.UID, user.GID)
 	})
 }
 
-// keepAccess gives each file of the draft the owner, group and mode of the one that it
-// replaces, and the rest to the node's user.
+// keepAccess sets the access rights of a recovery's new files, which are in the directory draft. Each gets the owner,
+// group and mode of the file with the same name in the data directory dir. Files that still belong to root
+// afterwards, such as those with no predecessor, go to the node's user.
 func keepAccess(dir, draft string) error {
 	files, err := os.ReadDir(draft)
 	if err != nil {
@@ -57,7 +66,9 @@ func keepAccess(dir, draft string) error {
 		}
 		err = datadir.CopyAccess(f, filepath.Join(dir, file.Name()))
 		f.Close()
-		if err != nil && !errors.Is(err, fs.ErrPermission) { // only root can give files away
+		// Ignore a permission error. It is expected if this process is not root, because only root may change an
+		// owner.
+		if err != nil && !errors.Is(err, fs.ErrPermission) {
 			return err
 		}
 	}

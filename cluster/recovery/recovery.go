@@ -1,5 +1,9 @@
-// Package recovery makes a new cluster of one survivor, after a majority of the nodes was lost for
-// good. It works on the data directory of a stopped node.
+// Package recovery creates a new one-node cluster from the data directory of one stopped node, the survivor, after
+// a majority of the nodes was permanently lost.
+//
+// The lost nodes may have issued tokens that the survivor never saw. So a recovery makes the public index (the
+// index that clients see, and the source of tokens) jump far ahead, normally to a number that is derived from the wall
+// clock (see fsm.Jump). The public index is Raft's index plus an offset, the base, which the jump raises.
 package recovery
 
 import (
@@ -13,80 +17,82 @@ import (
 	"fencepost/fsm"
 )
 
-// ErrRemoved: what a recovery would begin from was no member any more.
+// ErrRemoved means that the directory belongs to a node that had been removed from its cluster. To recover from it
+// anyway, set Options.Removed.
 var ErrRemoved = errors.New("the node was removed from its cluster, and has nothing of what was acknowledged afterwards")
 
-// A Recovery makes a new cluster of the data directory of one survivor. It replays the survivor's
-// log, also entries that may never have been committed, and moves the index above every token that
-// was ever issued (P1, P5; see fsm.Jump). The directory gets a new cluster id and a new Raft id, so
-// that none of the former members can speak to it.
+// A Recovery turns the data directory of one survivor into that of a new cluster. It replays the survivor's log,
+// including entries that may never have been committed, and moves the index above every token that was ever issued
+// (P1, P5; see fsm.Jump). The directory gets a new cluster id and a new Raft id, so that no former member can
+// communicate with the recovered node.
 //
-// Open changes nothing on the disk but the lock; Commit does. A Recovery is for one goroutine, and
-// no process can use the directory until Close.
+// Open prepares the recovery in memory, and Commit writes it to disk. No other process can use the directory until
+// Close. A Recovery is not safe for concurrent use.
 type Recovery struct {
 	dir    *datadir.Dir
-	log    storage.Replayed
+	log    storage.Replayed // the state built from the survivor's log, and the Raft index and term of its last entry
 	report Report
-	id     datadir.Identity // the new one
-	term   uint64           // Raft's
-	addr   string           // for Raft
+	id     datadir.Identity // the node's new identity
+	term   uint64           // the Raft term in which the new node starts
+	addr   string           // the survivor's Raft address; empty if the state has none
 
 	removed bool // the node knew that its cluster had removed it
 
-	after func(step string) error // tests: what fails behind a step
+	after func(step string) error // called after each step of Commit, so that tests can interrupt it; usually nil
 }
 
 // Report says what a recovery did, or is about to do. Indexes are public.
 // The new directory keeps it in recovery.json.
 type Report struct {
-	Node            string `json:"node"`
+	Node            string `json:"node"` // the node's name, which stays the same
 	FormerClusterID string `json:"former_cluster_id"`
-	FormerID        string `json:"former_id"`
+	FormerID        string `json:"former_id"` // the node's Raft id before the recovery
 	ClusterID       string `json:"cluster_id"`
-	ID              string `json:"id"`
-	// RecoveredTo is the last entry that the survivor has. What was acknowledged
-	// after it, on other nodes, is lost.
+	ID              string `json:"id"` // its new Raft id
+	// RecoveredTo is the index of the survivor's last entry. Later entries that other nodes acknowledged are lost.
 	RecoveredTo uint64 `json:"recovered_to"`
-	// Committed is how far the directory alone proves that entries were committed;
-	// those behind may have been acknowledged or not, and count as if they were.
+	// Committed is the highest index that the directory alone proves to have been committed by Raft. Later entries
+	// may or may not have been acknowledged, and the recovery keeps them.
 	Committed uint64 `json:"committed"`
-	// Ignored are entries at the end of the log that surely never were committed.
+	// Ignored counts the entries at the end of the log that were left out because they were definitely never
+	// committed.
 	Ignored int `json:"ignored,omitempty"`
-	// Tail says what became of an unreadable record at the end of the log.
+	// Tail describes the last write to the log if a crash or damage has left it unreadable. Otherwise it is empty.
 	Tail string `json:"tail,omitempty"`
-	// Copy is the evidence that the directory is a copy of a member's, and so may lack its writes.
+	// Copy, if not empty, says why the directory is believed to be a duplicate of the one that the real member used.
+	// It may then lack writes that the member acknowledged.
 	Copy string `json:"copy,omitempty"`
 	// Floor is the index after the jump: tokens up to it are refused on every key.
 	Floor uint64 `json:"floor"`
-	// LongestTTLMS is the longest time for which somebody outside may believe to
-	// hold a lease of those that the survivor knows of, and LongestGraceMS the
-	// longest grace.
+	// LongestTTLMS is the longest TTL among the leases that the survivor knows of. A client may believe for that
+	// long that it still holds its lease. LongestGraceMS is the longest grace among them.
 	LongestTTLMS   uint64 `json:"longest_ttl_ms"`
 	LongestGraceMS uint64 `json:"longest_grace_ms"`
-	Held           int    `json:"held"` // leases that were held
-	Keys           int    `json:"keys"`
-	// Others are the names of the former members.
+	Held           int    `json:"held"` // how many leases were held
+	Keys           int    `json:"keys"` // how many keys the recovered state has
+	// Others are the names of the former cluster's other members.
 	Others []string `json:"others"`
-	// Finished says that an earlier recovery, which was interrupted, has been
-	// finished, and nothing else was done.
+	// Finished is true if Open only completed an earlier, interrupted recovery. Commit is then not needed.
 	Finished bool `json:"-"`
 }
 
 // Options say how to recover.
 type Options struct {
-	Above       uint64 // all new tokens exceed it; 0: the operator knows of none
+	Above       uint64 // all new tokens will be greater than this; 0 sets no extra bound
 	ConfirmJump bool   // allow a jump that uses up more than half of all tokens
-	// Removed takes the directory of a node that was removed. It stopped following its
-	// cluster then, which may have gone on for long.
+	// Removed allows the directory of a node that was removed from its cluster. Such a node has received no
+	// entries since its removal, so its data may be far out of date.
 	Removed bool
 }
 
-// Open reads a stopped node's directory and finds out what it would become.
-// The errors are those of OpenLog and of fsm.Jump, and ErrRemoved.
+// Open locks and reads a stopped node's directory, and prepares its recovery, which Report then describes. The error
+// is ErrRemoved, or one from opening the log (see storage.OpenLog) or from the jump (see fsm.Jump).
 //
-// If an earlier recovery of the directory was interrupted when it could not be taken
-// back any more, that is finished first, and Finished says so; there is then nothing
-// to commit, unless it went less far than Above.
+// Open normally changes nothing on disk but the lock file. The exception is an earlier recovery that was interrupted
+// after it was committed, while it moved its new files into place. Open completes that recovery, and then compares its
+// floor with o.Above:
+//   - If the floor is high enough, Open sets Report.Finished, and there is nothing to commit.
+//   - Otherwise, Open prepares another recovery, as usual.
 func Open(path string, o Options) (*Recovery, error) {
 	id, err := datadir.ReadIdentity(path)
 	switch {
@@ -97,10 +103,10 @@ func Open(path string, o Options) (*Recovery, error) {
 	case id.Removed && !o.Removed:
 		return nil, fmt.Errorf("%s: %w", path, ErrRemoved)
 	}
-	if err := checkReplaceable(path); err != nil {
+	if err := checkReplaceable(path); err != nil { // fails if the snapshots directory is a mount point
 		return nil, err
 	}
-	pending, err := datadir.RecoveryPending(path)
+	pending, err := datadir.RecoveryPending(path) // true if an earlier recovery was interrupted
 	if err != nil {
 		return nil, err
 	}
@@ -108,16 +114,17 @@ func Open(path string, o Options) (*Recovery, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := Finish(path); err != nil {
+	if err := Finish(path); err != nil { // moves that recovery's remaining files into place, if there are any
 		return nil, errors.Join(err, dir.Close())
 	}
 	r := &Recovery{dir: dir}
-	// Also if nothing else comes of it: the node could not open a lock of root's.
+	// If this process runs as root, it may just have created a lock file that the node could not open. So give that
+	// file to the node's user now, since Commit may never be called.
 	if err := giveToOwner(path, dir.File("lock")); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
 	if pending {
-		if r.report, err = readReport(path); err != nil {
+		if r.report, err = readReport(path); err != nil { // the earlier recovery's recovery.json
 			return nil, errors.Join(err, dir.Close())
 		}
 		if r.report.Finished = r.report.Floor >= o.Above; r.report.Finished {
@@ -133,15 +140,15 @@ func Open(path string, o Options) (*Recovery, error) {
 	return r, nil
 }
 
-// Report says what the directory becomes, or has become.
+// Report describes what the recovery will do, or has done.
 func (r *Recovery) Report() Report { return r.report }
 
-// Close lets the node start.
+// Close unlocks the directory, so that the node can start.
 func (r *Recovery) Close() error { return r.dir.Close() }
 
-// replay reads the survivor's state, as if all of its log was committed.
+// replay builds the survivor's state as if its whole log were committed, and starts the report.
 func (r *Recovery) replay() error {
-	log, err := storage.OpenLogLocked(r.dir.Path)
+	log, err := storage.OpenLogLocked(r.dir.Path) // Locked: r.dir already holds the directory's lock
 	if err != nil {
 		return err
 	}
@@ -161,11 +168,12 @@ func (r *Recovery) replay() error {
 	return err
 }
 
-// refound moves the index and makes the state another cluster's.
+// refound founds the cluster again: it turns the replayed state into that of a new cluster. It chooses new ids, makes
+// the index jump, and removes all members. It also completes the report.
 func (r *Recovery) refound(o Options) error {
 	state, report := r.log.State, &r.report
 	report.RecoveredTo = state.PublicIndex(r.log.Index)
-	report.LongestTTLMS, report.LongestGraceMS = state.LongestTTLMS()
+	report.LongestTTLMS, report.LongestGraceMS = state.LongestTTLMS() // returns the longest TTL and grace
 	report.Held, report.Keys = state.Counts().Held, state.Counts().Keys
 	for _, m := range state.Nodes() {
 		if m.Id == report.FormerID {
@@ -176,16 +184,18 @@ func (r *Recovery) refound(o Options) error {
 	}
 	report.ClusterID, report.ID = datadir.RandomHex(16), report.Node+"-"+datadir.RandomHex(8)
 	r.id = datadir.Identity{Version: datadir.Version, Name: report.Node, ID: report.ID, ClusterID: report.ClusterID, HasLog: true}
+	// The jump's target is computed from the wall clock (SinceMS). It is also above the survivor's last index
+	// (BackupIndex), and at least the operator's bound (Above).
 	jump := fsm.Jump{
 		SinceMS:     fsm.SinceJumpEpochMS(time.Now().UnixMilli()),
-		BackupIndex: report.RecoveredTo, // Raft's own entries at the end are not in the state's index
+		BackupIndex: report.RecoveredTo, // not the state's own index, which doesn't count Raft's internal entries
 		Above:       o.Above,
 		Confirmed:   o.ConfirmJump,
 	}
 	if err := state.Jump(jump); err != nil {
 		return err
 	}
-	state.Refound(report.ClusterID)
+	state.Refound(report.ClusterID) // sets the cluster id, and removes all members
 	report.Floor = state.Floor()
 	return nil
 }

@@ -14,48 +14,52 @@ const (
 	// slowWriteAfter is how long a background write may take before it counts as slow. From then on, new appends
 	// are queued instead of waiting for it, and WaitDurable also accepts the followers' copies of an entry.
 	slowWriteAfter = 50 * time.Millisecond
-	// followersPoll is how often WaitDurable then checks what the followers have stored.
+	// followersPoll is how often WaitDurable checks what the followers have stored, during a slow write.
 	followersPoll = 5 * time.Millisecond
-	// maxUnwritten is how many entries may wait for the disk. hasRoom limits their bytes.
+	// maxUnwritten is how many entries may wait for the disk. Their total size is limited too, by the disk space that
+	// is already allocated for the log.
 	maxUnwritten = 16384
 )
 
-// AsyncLog lets a leader's followers write an entry while the leader's own disk still
-// does. Raft writes an entry first and sends it to the followers then. Here a leader's
-// append returns at once and the write goes on in the background, so Raft counts this node
-// among those that have the entry too early. Four rules keep that safe:
+// AsyncLog wraps Raft's stores, so that a leader can replicate an entry while its own disk is still writing it.
 //
-//   - The state machine applies an entry only once it is durable (WaitDurable): it is written
-//     here, or a majority without this node has stored it. So no client, reader or watcher
-//     learns of it before.
-//   - The leader announces no commit beyond what is durable (CommitLimit).
-//   - A change of the term waits for all writes: this node never votes, nor answers another
-//     leader, with entries in its log that it may still lose. So does a snapshot.
-//   - Only commands are written in the background, in a term that this node has proved to
-//     lead. A change of the members takes effect as soon as Raft counts it as committed. It
-//     waits for all writes, so the members do not change while an entry is unwritten.
+// The Raft library writes an entry locally first, and sends it to the followers afterwards. With AsyncLog, a
+// leader's append returns immediately, and the write continues in the background. So Raft counts this node towards
+// the entry's majority too early, and may consider an entry committed that is not yet durable, that is, not yet on
+// a majority's disks. Four rules keep that safe:
 //
-// One write runs at a time. The entries that queue behind it share the next one.
+//   - The state machine applies an entry only once it is durable (WaitDurable): either this node has written it,
+//     or a majority without this node has stored it. No client, reader or watcher learns of it earlier.
+//   - The commit index that the leader sends to its followers never exceeds the last durable entry (CommitLimit).
+//   - A change of the term waits for all background writes. So this node never votes, or answers another leader,
+//     with entries in its log that it may still lose. A snapshot waits for the writes of its entries, too.
+//   - Only commands for the state machine are written in the background, and only in a term in which this node has
+//     proved to be the leader (Lead). A membership change is written synchronously, because it takes effect as soon as
+//     Raft counts it as committed. It also waits for all background writes, so that the members never change while an
+//     entry is unwritten.
 //
-// Raft has gone on by the time a background write fails, so a failure ends the process. An
-// append that may find the disk full is therefore not done in the background.
+// One write runs at a time. Entries that are queued meanwhile are written together by the next write.
+//
+// When a background write fails, Raft has already been told that it succeeded, so the process exits. For that
+// reason, an append that might find the disk full is never done in the background.
 type AsyncLog struct {
 	raft.LogStore
 	raft.StableStore
-	hasRoom func([]*raft.Log) bool // false: the disk may be too full for these entries; called beside a write
-	exit    func(why string)
+	// hasRoom reports whether the entries are sure to fit on the disk. It is called concurrently with writes.
+	hasRoom func([]*raft.Log) bool
+	exit    func(why string) // exits the process
 
-	termChange sync.Mutex // held while the term changes, and during HandleHeartbeat
+	termChange sync.Mutex // held while the term changes; HandleHeartbeat holds it to keep the term from changing
 
-	mu         sync.RWMutex // guards what follows
-	term       uint64       // as stored
-	ledTerm    uint64       // in which this node leads; 0: none
-	unwritten  []*raft.Log  // in index order, without a gap; never changed in place
-	pending    *write       // of the first of them: in the background, or failed; nil: there are none
-	replicated uint64       // a majority without this node has stored the log up to here
+	mu         sync.RWMutex // guards the fields below
+	term       uint64       // the current term, as in the stable store
+	ledTerm    uint64       // the term in which this node is the leader, or 0
+	unwritten  []*raft.Log  // entries not yet on disk, in index order, without gaps; never modified in place
+	pending    *write       // the write in progress, or the one that failed; nil if all entries are written
+	replicated uint64       // a majority without this node has stored the log up to this index
 }
 
-// write is an append in the background.
+// write is one append to the underlying store, which runs in the background.
 type write struct {
 	logs  []*raft.Log
 	began time.Time
@@ -63,9 +67,10 @@ type write struct {
 	err   error // to be read once done is closed
 }
 
+// first returns the index of the write's first entry.
 func (w *write) first() uint64 { return w.logs[0].Index }
 
-// endsWithin waits for the write, and returns false after the timeout.
+// endsWithin waits for the write to end, and reports whether it did so within the timeout.
 func (w *write) endsWithin(timeout time.Duration) bool {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -80,6 +85,7 @@ func (w *write) endsWithin(timeout time.Duration) bool {
 // isSlow reports whether the write takes longer than slowWriteAfter. It blocks until that is known.
 func (w *write) isSlow() bool { return !w.endsWithin(slowWriteAfter - time.Since(w.began)) }
 
+// failed reports whether the write has already ended with an error. It does not block.
 func (w *write) failed() bool {
 	select {
 	case <-w.done:
@@ -99,12 +105,12 @@ func (w *write) wait() error {
 }
 
 func newAsyncLog(logs raft.LogStore, stable raft.StableStore, hasRoom func([]*raft.Log) bool, exit func(string)) *AsyncLog {
-	term, _ := stable.GetUint64([]byte(termKey)) // 0: not yet
+	term, _ := stable.GetUint64([]byte(termKey)) // termKey is Raft's key for the current term; 0 if none is stored
 	return &AsyncLog{LogStore: logs, StableStore: stable, hasRoom: hasRoom, exit: exit, term: term}
 }
 
-// Lead says that this node leads in a term, and is ready in it. It may be called late, and
-// from any goroutine.
+// Lead allows background writes in a term in which this node is the leader and is ready to serve. It may be called
+// from any goroutine. A late call, after the term has changed, does nothing.
 func (l *AsyncLog) Lead(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,9 +119,11 @@ func (l *AsyncLog) Lead(term uint64) {
 	}
 }
 
-// StoreLogs is called by Raft's main goroutine alone.
+// StoreLogs appends entries: in the background if that is allowed, and otherwise synchronously, after all
+// background writes. Only Raft's main goroutine calls it.
 func (l *AsyncLog) StoreLogs(logs []*raft.Log) error {
-	// Behind a quick write it waits, so that Raft collects the next entries into one append.
+	// If a background write is running, wait for it, so that Raft collects more entries for its next append. Only if
+	// that write is slow, queue the entries behind it. blocking(math.MaxUint64) returns the running write.
 	for w := l.blocking(math.MaxUint64); w != nil; w = l.blocking(math.MaxUint64) {
 		if w.isSlow() && l.enqueue(logs) {
 			return nil
@@ -127,9 +135,10 @@ func (l *AsyncLog) StoreLogs(logs []*raft.Log) error {
 	if l.enqueue(logs) {
 		return nil
 	}
+	// A background write is not allowed for these entries, so write them now.
 	err := l.LogStore.StoreLogs(logs)
 	if err != nil && slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration }) {
-		// Raft would go on with the new members in memory, though no log has them.
+		// Raft would continue with the new members in memory, though no log contains the change.
 		l.exit("a change of the members cannot be written: " + err.Error())
 	}
 	return err
@@ -137,7 +146,8 @@ func (l *AsyncLog) StoreLogs(logs []*raft.Log) error {
 
 func (l *AsyncLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// enqueue has entries written in the background, or returns false if they may not be.
+// enqueue queues entries for a background write. It returns false, and queues nothing, if they must be written
+// synchronously.
 func (l *AsyncLog) enqueue(logs []*raft.Log) bool {
 	if !l.mayWriteInBackground(logs) {
 		return false
@@ -162,18 +172,19 @@ func (l *AsyncLog) enqueue(logs []*raft.Log) bool {
 	return true
 }
 
-// beginWrite writes all unwritten entries in the background. The caller has the lock.
+// beginWrite starts a background write of all unwritten entries. The caller holds mu.
 func (l *AsyncLog) beginWrite() {
 	l.pending = &write{logs: slices.Clip(l.unwritten), began: time.Now(), done: make(chan struct{})}
 	go l.write(l.pending)
 }
 
+// write performs a background write, and then starts the next one if more entries have been queued.
 func (l *AsyncLog) write(w *write) {
 	defer close(w.done)
 	w.err = l.LogStore.StoreLogs(w.logs)
 	if w.err != nil {
 		l.exit("the log cannot be written: " + w.err.Error())
-		return // stays pending: it is in no log, and Raft believes that it is
+		return // w stays pending, because Raft believes that its entries are in the log
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -196,10 +207,11 @@ func (l *AsyncLog) mayWriteInBackground(logs []*raft.Log) bool {
 	return len(logs) > 0
 }
 
-// waitAll waits until no write is in the background.
+// waitAll waits until all background writes have finished, or one has failed.
 func (l *AsyncLog) waitAll() error { return l.WaitWritten(math.MaxUint64) }
 
-// blocking returns the write that an entry has to wait for next, or nil if the entry is written.
+// blocking returns the write that a caller must wait for before the entry at index can be on disk. It returns nil if
+// that entry is already on disk, or no write is pending.
 func (l *AsyncLog) blocking(index uint64) *write {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -209,8 +221,8 @@ func (l *AsyncLog) blocking(index uint64) *write {
 	return l.pending
 }
 
-// WaitWritten waits until this node's disk has an entry, if it is being written in the
-// background. After an error it never will.
+// WaitWritten waits for the background writes of all entries up to index. An error means that a write has failed, so
+// the entry at index will never be written on this node.
 func (l *AsyncLog) WaitWritten(index uint64) error {
 	for w := l.blocking(index); w != nil; w = l.blocking(index) {
 		if err := w.wait(); err != nil {
@@ -220,9 +232,9 @@ func (l *AsyncLog) WaitWritten(index uint64) error {
 	return nil
 }
 
-// WaitDurable waits until an entry that Raft counts as committed is on a majority's disks. That is
-// so once it is written here. If this disk is slow, it is also enough that storedByFollowers
-// returns true: a majority without this node has the entry, so this node may lose it.
+// WaitDurable waits until an entry that Raft counts as committed is really on a majority's disks. Normally, that
+// is when this node has written it. If the local write is slow, WaitDurable also returns once storedByFollowers
+// reports that a majority without this node has the entry, because the local copy is then not needed.
 func (l *AsyncLog) WaitDurable(index uint64, storedByFollowers func(index, term uint64) bool) error {
 	for w := l.blocking(index); w != nil; w = l.blocking(index) {
 		if w.isSlow() && storedByFollowers(index, w.logs[0].Term) {
@@ -231,6 +243,7 @@ func (l *AsyncLog) WaitDurable(index uint64, storedByFollowers func(index, term 
 			l.mu.Unlock()
 			return nil
 		}
+		// Wait briefly for the local write, and return its error if it fails. Otherwise check again.
 		if w.endsWithin(followersPoll) && w.failed() {
 			return w.wait()
 		}
@@ -238,13 +251,15 @@ func (l *AsyncLog) WaitDurable(index uint64, storedByFollowers func(index, term 
 	return nil
 }
 
-// CommitLimit is the last index that this node may announce as committed.
+// CommitLimit returns the highest index that this node may advertise as committed. It returns math.MaxUint64 if no
+// write is pending.
 func (l *AsyncLog) CommitLimit() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if l.pending == nil {
 		return math.MaxUint64
 	}
+	// An entry is durable if it is before the pending write, or if a majority without this node has stored it.
 	return max(l.pending.first()-1, l.replicated)
 }
 
@@ -271,9 +286,12 @@ func (l *AsyncLog) HandleHeartbeat(term uint64, isFollower func() bool, handle f
 	return true
 }
 
-// SetUint64 begins a term or votes in one, once this node's log is what Raft takes it for.
-// (After a failed write the process is about to end, and there is nothing left to wait
-// for.) Raft's main goroutine calls it; a heartbeat may as well, with the stored term.
+// SetUint64 stores a new term, or the term of a vote. It first waits for all background writes, so that the disk
+// has every entry that Raft believes to be in the log. It ignores a failed write, because the process is then
+// about to exit.
+//
+// Raft's main goroutine calls SetUint64. A heartbeat handler may call it too, but only with the term that is
+// already stored.
 func (l *AsyncLog) SetUint64(key []byte, value uint64) error {
 	_ = l.waitAll()
 	isTerm := string(key) == termKey
@@ -285,7 +303,7 @@ func (l *AsyncLog) SetUint64(key []byte, value uint64) error {
 		defer l.termChange.Unlock()
 	}
 	l.mu.Lock()
-	l.ledTerm = 0
+	l.ledTerm = 0 // a new term or a vote ends the background writes, until Lead is called again
 	if isTerm {
 		l.term = value
 	}
@@ -293,17 +311,19 @@ func (l *AsyncLog) SetUint64(key []byte, value uint64) error {
 	return l.StableStore.SetUint64(key, value)
 }
 
-// DeleteRange waits if it is to delete what is being written. It also waits for the next entry, so
-// that compaction, which runs beside appends, does not empty the log under a write.
+// DeleteRange deletes entries, after waiting until they are written. It also waits for the write of entry last+1,
+// so that compaction, which runs concurrently with appends, does not empty the log during a write.
 func (l *AsyncLog) DeleteRange(first, last uint64) error {
-	if err := l.WaitWritten(max(last, last+1)); err != nil {
+	if err := l.WaitWritten(max(last, last+1)); err != nil { // max guards against overflow
 		return err
 	}
 	return l.LogStore.DeleteRange(first, last)
 }
 
+// GetLog reads an entry. Like FirstIndex and LastIndex, it treats unwritten entries as part of the log.
 func (l *AsyncLog) GetLog(index uint64, entry *raft.Log) error {
 	l.mu.RLock()
+	// If the entry is among the unwritten ones, return it from memory. l.unwritten begins at index w.first().
 	if w := l.pending; w != nil && w.first() <= index && index-w.first() < uint64(len(l.unwritten)) {
 		*entry = *l.unwritten[index-w.first()]
 		l.mu.RUnlock()
@@ -313,6 +333,8 @@ func (l *AsyncLog) GetLog(index uint64, entry *raft.Log) error {
 	return l.LogStore.GetLog(index, entry)
 }
 
+// FirstIndex returns the first index on disk. If the log on disk is empty, it returns the first unwritten index, or 0
+// if there is none.
 func (l *AsyncLog) FirstIndex() (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock() // so that a pending write does not end in between
@@ -331,8 +353,8 @@ func (l *AsyncLog) LastIndex() (uint64, error) {
 	return l.LogStore.LastIndex()
 }
 
-// snapshotsAfterLog begins a snapshot only once the log on disk reaches its index. The state of a
-// leader with a slow disk can be ahead of that.
+// snapshotsAfterLog wraps a snapshot store, and delays each new snapshot until the log on disk reaches the
+// snapshot's index. On a leader with a slow disk, the state machine can be ahead of the log on disk.
 type snapshotsAfterLog struct {
 	raft.SnapshotStore
 	log *AsyncLog

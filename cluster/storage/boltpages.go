@@ -12,39 +12,51 @@ import (
 	"slices"
 )
 
-// What bbolt writes into its file, as far as it is checked here: numbers in the
-// byte order of the machine, which is little on all that fencepost is made for.
+// This file verifies the structure of raft.db before bbolt opens it: see checkPages.
+//
+// A bbolt file consists of pages. Pages 0 and 1 are meta pages, which transactions overwrite alternately. Each
+// points to the root of a B+tree of branch and leaf pages, whose items are called elements. The leaves of that
+// root tree hold the buckets, and each bucket is another such tree. A bucket is a named set of keys and values.
+//
+// A page's header has the page's number (at byte 0), its type (8), its number of elements (10), and its number of
+// overflow pages (12). Those are the following pages into which a large page extends. u16, u32 and u64 decode
+// such numbers.
+//
+// The constants below describe bbolt's format, as far as it is checked here. Numbers are stored in the machine's
+// byte order, which is little-endian on all supported platforms.
 const (
 	boltMagic       = 0xED0CDAED
 	boltVersion     = 2
-	boltPageHead    = 16
+	boltPageHead    = 16 // this and the next two are header sizes, in bytes
 	boltElementHead = 16
 	boltBucketHead  = 16
-	boltMetaSize    = 64 // of which the last eight bytes are the checksum
-	boltBranch      = 0x01
-	boltLeaf        = 0x02
-	boltBucketLeaf  = 0x01 // an element of a leaf that is a bucket
-	maxBoltDepth    = 64
+	boltMetaSize    = 64   // of which the last eight bytes are the checksum
+	boltBranch      = 0x01 // the type of a branch page
+	boltLeaf        = 0x02 // the type of a leaf page
+	boltBucketLeaf  = 0x01 // the flag of a leaf element that is a bucket
+	maxBoltDepth    = 64   // not part of the format: the check treats a deeper tree as damaged
 )
 
-// errOneMetaPage says that one of the two meta pages is damaged, and that nothing else is.
+// errOneMetaPage means that one of the two meta pages is damaged, and that no other damage was found. Its text is
+// appended to the error about the damaged page, so "the other one" is the intact meta page.
 var errOneMetaPage = errors.New("the other one may not have the last change")
 
-// checkPages looks in a bbolt file for damage that bbolt does not report as an error:
+// checkPages looks in a bbolt file for the kinds of damage that bbolt does not report as an error:
 //
-//   - If one of the two meta pages is damaged, it takes the other, which may be the state before
-//     the last transaction: a vote less, or entries less (P9). (No loss of power leaves half of a
-//     meta page, since these are smaller than a sector.)
-//   - When it opens a file, it goes through the pages in a goroutine of its own. At a damaged one
-//     that panics, where nobody can recover; or it fills the memory, if one bit of a page's length
-//     has flipped. At keys that are out of order, it panics and leaves the file locked.
-//   - A setting is missing if its key is damaged, or the number of elements in its page: as if the
-//     node had not voted, or had no entries.
+//   - If one meta page is damaged, bbolt silently uses the other. That one may describe the state before the last
+//     transaction, so the node would lose a vote or entries (P9). A power loss can't cause such damage, because
+//     the meta data fits into one disk sector, which is written atomically.
+//   - When bbolt opens a file, it walks the pages in a separate goroutine. A damaged page makes that goroutine
+//     panic, which no caller can recover from. A flipped bit in a page's length can exhaust the memory. Keys that
+//     are out of order make bbolt panic and leave the file locked.
+//   - If a setting's key, or the element count of its page, is damaged, the setting appears to be missing. The
+//     node would conclude that it has not voted, or has no entries.
 //
-// It cannot find a wrong page number that leads to another whole page of settings. They have pages
-// of their own only if the list of the journal's files is long, or ever was.
+// checkPages misses one kind of damage: a wrong page number that leads to an intact, but outdated, page of settings.
+// Usually there is no such page, because the settings are small enough to be stored inside the root tree's leaf.
+// They get pages of their own only once the list of the journal's files grows long.
 //
-// It reads only. Nothing else may have the file open for writing.
+// checkPages only reads. The file must not be open for writing meanwhile.
 func checkPages(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -53,7 +65,7 @@ func checkPages(path string) error {
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {
-		return err // a new file, or one that could not be begun
+		return err // an empty file is new, or bbolt failed to initialize it
 	}
 	if err := walkPages(f, info.Size()); err != nil {
 		return fmt.Errorf("%s is damaged: %w", path, err)
@@ -61,14 +73,17 @@ func checkPages(path string) error {
 	return nil
 }
 
-// walkPages checks the tree that bbolt would use: that of the newest meta page that is whole.
+// walkPages checks both meta pages, and the tree that bbolt would use: that of the newest intact meta page.
 func walkPages(f io.ReaderAt, size int64) error {
+	// Meta page 0 is at offset 0, so reading it needs no page size. It gives the page size with which page 1 is
+	// found. If page 0 is damaged, assume the system's page size.
 	meta, firstErr := readMeta(f, 0, 0)
 	pageSize := cmp.Or(meta.pageSize, int64(os.Getpagesize()))
 	second, secondErr := readMeta(f, 1, pageSize)
 	if firstErr != nil && secondErr != nil {
 		return firstErr
 	}
+	// Use page 1 if it is intact and at least as new. If page 0 is damaged, its transaction id is 0 here.
 	if secondErr == nil && second.txid >= meta.txid {
 		meta = second
 	}
@@ -80,25 +95,30 @@ func walkPages(f io.ReaderAt, size int64) error {
 	return fmt.Errorf("%w, and %w", metaErr, cmp.Or(treeErr, errOneMetaPage))
 }
 
+// walkTree checks that the file is long enough, and then checks every page that is reachable from meta.
 func walkTree(f io.ReaderAt, size int64, meta boltMeta) error {
-	if have := size / meta.pageSize; int64(meta.pages) > have {
-		return fmt.Errorf("it has %d pages, and %d are in use: it was cut short", have, meta.pages)
+	if pagesInFile := size / meta.pageSize; int64(meta.pages) > pagesInFile {
+		return fmt.Errorf("it has %d pages, and %d are in use: it was cut short", pagesInFile, meta.pages)
 	}
 	w := &pageWalk{f: f, pageSize: meta.pageSize, pages: meta.pages, seen: make([]bool, meta.pages)}
+	// Start with the root page, at depth 0.
 	return w.tree(&bucketWalk{isRoot: true}, meta.root, 0)
 }
 
-// boltMeta is what a meta page says.
+// boltMeta holds the fields of a meta page that the check needs.
 type boltMeta struct {
 	pageSize          int64
-	root, pages, txid uint64
+	root, pages, txid uint64 // the root page's number, the number of pages in use, and the transaction id
 }
 
+// readMeta reads meta page id (0 or 1), and verifies its checksum.
 func readMeta(f io.ReaderAt, id, pageSize int64) (boltMeta, error) {
 	b := make([]byte, boltPageHead+boltMetaSize)
 	if _, err := f.ReadAt(b, id*pageSize); err != nil {
 		return boltMeta{}, fmt.Errorf("meta page %d cannot be read: %w", id, err)
 	}
+	// After the page's header come the magic (at byte 0), the version (4), the page size (8), the root page (16), the
+	// number of pages (40), the transaction id (48) and the checksum (56).
 	b = b[boltPageHead:]
 	h := fnv.New64a()
 	h.Write(b[:boltMetaSize-8])
@@ -108,44 +128,48 @@ func readMeta(f io.ReaderAt, id, pageSize int64) (boltMeta, error) {
 	return boltMeta{pageSize: int64(u32(b[8:])), root: u64(b[16:]), pages: u64(b[40:]), txid: u64(b[48:])}, nil
 }
 
+// pageWalk is a depth-first walk through all pages of a file.
 type pageWalk struct {
 	f        io.ReaderAt
 	pageSize int64
-	pages    uint64
-	seen     []bool // pages that are in use
+	pages    uint64 // the number of pages in use
+	seen     []bool // by page number: whether the walk has visited the page
 }
 
-// bucketWalk is how far the walk has come in one bucket.
+// bucketWalk is the state of the walk within one bucket.
 type bucketWalk struct {
-	isRoot     bool // the bucket that has the others
-	isSettings bool
+	isRoot     bool // this is the root bucket, which contains the other buckets
+	isSettings bool // this is the bucket with the settings
 
-	lastKey     []byte
-	afterBranch bool // lastKey is a branch's, which the first key below it repeats
+	lastKey     []byte // the key that the walk has visited last
+	afterBranch bool   // lastKey is from a branch element, so the first key in its child page must equal it
 }
 
-// inOrder takes the next key, and reports whether it may follow the one before.
-func (in *bucketWalk) inOrder(key []byte, branch bool) bool {
-	order := bytes.Compare(key, in.lastKey)
+// inOrder records the next key of the walk, and reports whether it may follow the previous key.
+// Keys must ascend, except that a child page starts with the key of the branch element that points to it. branch says
+// whether key is from a branch element.
+func (bucket *bucketWalk) inOrder(key []byte, branch bool) bool {
+	order := bytes.Compare(key, bucket.lastKey)
 	ok := order > 0
-	if in.afterBranch {
+	if bucket.afterBranch {
 		ok = order == 0
 	}
-	in.lastKey, in.afterBranch = key, branch
+	bucket.lastKey, bucket.afterBranch = key, branch
 	return ok
 }
 
-// settingsBucket is raft-boltdb's bucket for values.
+// settingsBucket is the bucket in which raft-boltdb keeps the values of its stable store.
 const settingsBucket = "conf"
 
-// settings are the keys in it. One that is damaged would be missed without a word:
-// as if the node had not voted, or had no log.
+// settings returns all keys that a node stores in settingsBucket. Their values are the current term, the term of the
+// last vote, the candidate of that vote, the id of the log's owner, and the list of the journal's files. Any other
+// key in that bucket is the result of damage, which would silently hide one of these settings.
 func settings() []string {
 	return []string{termKey, "LastVoteTerm", "LastVoteCand", string(logOwner), string(journalList)}
 }
 
-// tree checks a page and all below it.
-func (w *pageWalk) tree(in *bucketWalk, id uint64, depth int) error {
+// tree checks page id and all pages below it.
+func (w *pageWalk) tree(bucket *bucketWalk, id uint64, depth int) error {
 	b, err := w.page(id)
 	if err != nil {
 		return err
@@ -157,52 +181,54 @@ func (w *pageWalk) tree(in *bucketWalk, id uint64, depth int) error {
 	if err != nil {
 		return fmt.Errorf("page %d: %w", id, err)
 	}
-	if in.isSettings && len(elements) == 0 { // a bucket without settings has no page
+	// An empty bucket has no page of its own. So if a page of the settings is empty, its element count is damaged.
+	if bucket.isSettings && len(elements) == 0 {
 		return fmt.Errorf("page %d has lost its settings", id)
 	}
-	return w.elements(in, elements, depth)
+	return w.elements(bucket, elements, depth)
 }
 
-// page reads a page with what overflows from it.
+// page reads page id, including its overflow pages, and marks them as visited.
 func (w *pageWalk) page(id uint64) ([]byte, error) {
-	if id < 2 || id >= w.pages {
+	if id < 2 || id >= w.pages { // pages 0 and 1 are the meta pages
 		return nil, fmt.Errorf("it refers to page %d of %d", id, w.pages)
 	}
 	head := make([]byte, boltPageHead)
 	if _, err := w.f.ReadAt(head, int64(id)*w.pageSize); err != nil {
 		return nil, fmt.Errorf("page %d cannot be read: %w", id, err)
 	}
-	more := uint64(u32(head[12:]))
-	if u64(head) != id || more >= w.pages-id {
+	overflow := uint64(u32(head[12:]))
+	// The header must have this page's number, and the overflow pages must be among the pages in use.
+	if u64(head) != id || overflow >= w.pages-id {
 		return nil, fmt.Errorf("what is at page %d is none, or another", id)
 	}
-	for p := id; p <= id+more; p++ {
+	for p := id; p <= id+overflow; p++ {
 		if w.seen[p] {
 			return nil, fmt.Errorf("page %d is in use twice", p)
 		}
 		w.seen[p] = true
 	}
-	b := make([]byte, int64(more+1)*w.pageSize)
+	b := make([]byte, int64(overflow+1)*w.pageSize)
 	if _, err := w.f.ReadAt(b, int64(id)*w.pageSize); err != nil {
 		return nil, fmt.Errorf("page %d cannot be read: %w", id, err)
 	}
 	return b, nil
 }
 
-// elements checks the elements of a page, and all below them.
-func (w *pageWalk) elements(in *bucketWalk, elements []element, depth int) error {
+// elements checks the elements of a page, and the pages and buckets that they point to.
+func (w *pageWalk) elements(bucket *bucketWalk, elements []element, depth int) error {
 	for _, e := range elements {
 		var err error
 		switch {
-		case !in.inOrder(e.key, e.branch):
+		case !bucket.inOrder(e.key, e.branch):
 			err = fmt.Errorf("the key %q is out of order", e.key)
 		case e.branch:
-			err = w.tree(in, e.page, depth+1)
-		case in.isRoot && e.flags == boltBucketLeaf:
+			err = w.tree(bucket, e.page, depth+1)
+		case bucket.isRoot && e.flags == boltBucketLeaf:
 			err = w.bucket(string(e.key), e.value, depth+1)
-		case in.isRoot || e.flags != 0:
+		case bucket.isRoot || e.flags != 0: // the root bucket may contain only buckets, and other buckets only values
 			err = fmt.Errorf("%q is of the wrong kind", e.key)
-		case in.isSettings && !slices.Contains(settings(), string(e.key)):
+		case bucket.isSettings && !slices.Contains(settings(), string(e.key)):
 			err = fmt.Errorf("%q is nothing that a node stores", e.key)
 		}
 		if err != nil {
@@ -212,45 +238,49 @@ func (w *pageWalk) elements(in *bucketWalk, elements []element, depth int) error
 	return nil
 }
 
-// bucket checks one that has pages of its own, or is so small that its page is in its value.
+// bucket checks the bucket that a leaf element's value describes. The value begins with the number of the bucket's
+// root page. For a small bucket, that number is 0, and the bucket's only page follows inline, within the value.
 func (w *pageWalk) bucket(name string, value []byte, depth int) error {
 	if len(value) < boltBucketHead {
 		return fmt.Errorf("bucket %q is cut off", name)
 	}
-	in := &bucketWalk{isSettings: name == settingsBucket}
+	bucket := &bucketWalk{isSettings: name == settingsBucket}
 	root, inline := u64(value), value[boltBucketHead:]
 	if root != 0 && len(inline) == 0 {
-		return w.tree(in, root, depth)
+		return w.tree(bucket, root, depth)
 	}
 	elements, used, err := readElements(inline)
 	if err != nil {
 		return fmt.Errorf("bucket %q: %w", name, err)
 	}
+	// A bucket with an inline page must have no root page, and the inline page must be a leaf.
 	if root != 0 || u16(inline[8:]) != boltLeaf {
 		return fmt.Errorf("bucket %q is a value and has pages", name)
 	}
 	if used != len(inline) {
 		return fmt.Errorf("bucket %q has %d bytes, and its elements take %d", name, len(inline), used)
 	}
-	return w.elements(in, elements, depth)
+	return w.elements(bucket, elements, depth)
 }
 
+// element is one item of a page: a key with a child page (in a branch), or a key with a value (in a leaf).
 type element struct {
 	branch     bool
-	flags      uint32 // of a leaf's
-	page       uint64 // of a branch's
+	flags      uint32 // only in a leaf
+	page       uint64 // the child page; only in a branch
 	key, value []byte
 }
 
-// readElements returns the elements of a page, and how many of its bytes they use. bbolt writes
-// their heads, and then their keys and values, without any gap. So a wrong count, place or length
-// shows in the place of the next key.
+// readElements returns the elements of a page, and how many bytes of the page they use. bbolt writes all element
+// headers, and then all keys and values, without gaps. So a wrong count, position or length is detected because
+// the next key is not where its header says.
 func readElements(b []byte) (elements []element, used int, err error) {
 	if len(b) < boltPageHead {
 		return nil, 0, errors.New("it is cut off")
 	}
 	kind, count := u16(b[8:]), int(u16(b[10:]))
 	used = boltPageHead + count*boltElementHead
+	// The page must be a leaf or a branch, and must be large enough for its elements' headers.
 	if kind != boltLeaf && kind != boltBranch || used > len(b) {
 		return nil, 0, errors.New("it is neither branch nor leaf")
 	}
@@ -258,7 +288,7 @@ func readElements(b []byte) (elements []element, used int, err error) {
 		at := boltPageHead + i*boltElementHead
 		head := b[at:]
 		e := element{branch: kind == boltBranch}
-		var pos, keySize, valueSize uint32
+		var pos, keySize, valueSize uint32 // pos is the distance from the element's header to its key
 		if e.branch {
 			pos = u32(head)
 			keySize = u32(head[4:])
@@ -271,6 +301,7 @@ func readElements(b []byte) (elements []element, used int, err error) {
 		}
 		data := b[used:]
 		size := uint64(keySize) + uint64(valueSize)
+		// The key must begin where the used bytes end, and the key and the value must fit into the page.
 		if uint64(pos) != uint64(used-at) || size > uint64(len(data)) {
 			return nil, 0, fmt.Errorf("element %d is out of place", i)
 		}

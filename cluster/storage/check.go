@@ -22,6 +22,8 @@ func checkStored(files *storedFiles) error {
 	if err := stored.read(); err != nil {
 		return adviseWipe(err)
 	}
+	// Check that no entries are missing between the snapshot and the log, and that the current term is not below that
+	// of the vote, the snapshot or any later entry.
 	log := logcheck.Log{
 		Term: stored.info.CurrentTerm, VotedInTerm: stored.info.VotedInTerm,
 		SnapshotIndex: stored.snapshot.Index, SnapshotTerm: stored.snapshot.Term,
@@ -39,8 +41,9 @@ func checkStored(files *storedFiles) error {
 	return nil
 }
 
-// adviseWipe adds what to do if files are damaged. It does not if only the disk or a permission
-// prevents reading them, or if a newer version has written them, since they may be whole.
+// adviseWipe takes an error about damaged files, and adds the advice to wipe the data directory. It returns two kinds
+// of error unchanged, because the files may be intact: an I/O or permission error (unreadable), and data that a newer
+// version wrote (fsm.ErrUnsupported).
 func adviseWipe(err error) error {
 	if unreadable(err) || errors.Is(err, fsm.ErrUnsupported) {
 		return err

@@ -9,17 +9,18 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// checksumStore adds to raft-boltdb, which has the term and the vote, what that lacks: checksums of
-// values, since bbolt has none; an error where bbolt panics at a damaged page; and the right reaction
-// to a disk that fails (see disk). All methods may be called from any goroutine.
+// checksumStore is the raft.StableStore that keeps the term, the vote and the other settings in raft.db. It wraps
+// raft-boltdb, and adds three things: a checksum for each value, since bbolt has none; an error where bbolt would
+// panic at a damaged page; and the handling of full and failed disks. It is safe for concurrent use.
 type checksumStore struct {
 	bolt raft.StableStore
-	disk *disk
+	disk *disk // is told of write errors; it notes a full disk, and exits the process on any other failure
 }
 
-// catchPanic returns an error where bbolt panics: it trusts its pages, and reads beyond the
-// end of a file that has become shorter.
+// catchPanic calls do, and turns a panic or a memory fault in it into an error. bbolt causes both: it trusts the
+// contents of its pages, and reads beyond the end of a memory-mapped file that was truncated.
 func catchPanic(do func() error) (err error) {
+	// Make a memory fault panic instead of crashing the process, and restore the previous setting on return.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
@@ -29,27 +30,32 @@ func catchPanic(do func() error) (err error) {
 	return do()
 }
 
-// termKey is Raft's name for the term. Raft panics if it cannot write that.
+// termKey is the key under which Raft stores the current term.
 const termKey = "CurrentTerm"
 
+// Set stores a value with its checksum. If the disk is full, Set returns the error. On any other failure, the process
+// exits. For the term, the process exits on a full disk too, because Raft would panic.
 func (s *checksumStore) Set(key, value []byte) error {
-	err := s.disk.usable()
+	err := s.disk.usable() // an error if an earlier failure of the disk was fatal
 	if err == nil {
 		if err = catchPanic(func() error { return setValue(s.bolt, key, value) }); err == nil {
-			return nil // a small write may find room where entries find none
+			// Leave the disk marked as full, if it is: this small write may succeed where an append would not.
+			return nil
 		}
-		err = s.disk.noteWrite(err)
+		err = s.disk.noteWrite(err) // marks the disk as full, or exits the process
 	}
 	if string(key) == termKey {
-		s.disk.fail("the term cannot be written", err)
+		s.disk.fail("the term cannot be written", err) // exits the process
 	}
 	return err
 }
 
-// Get ends the process if there is a value that cannot be read: Raft cannot go on without its vote.
+// Get returns a value. If the value exists but can't be read, the process exits: Raft can't continue without its
+// vote.
 func (s *checksumStore) Get(key []byte) (value []byte, err error) {
 	err = catchPanic(func() (err error) { value, err = getValue(s.bolt, key); return err })
-	if err != nil && err.Error() != raftboltdb.ErrKeyNotFound.Error() { // by its text, as Raft does
+	// A missing key is the only harmless error. Like Raft, recognize it by its text.
+	if err != nil && err.Error() != raftboltdb.ErrKeyNotFound.Error() {
 		s.disk.fail("the log cannot be read", fmt.Errorf("%s: %w", key, err))
 	}
 	return value, err
@@ -75,9 +81,9 @@ func (s *checksumStore) GetUint64(key []byte) (uint64, error) {
 // checksumBytes is the length of a checksum in raft.db.
 const checksumBytes = 4
 
-// setValue stores a value behind a checksum of key and value.
+// setValue stores a value, prefixed with a checksum of the key and the value.
 func setValue(store raft.StableStore, key, value []byte) error {
-	b := binary.LittleEndian.AppendUint32(nil, checksum(key, value))
+	b := binary.LittleEndian.AppendUint32(nil, checksum(key, value)) // a CRC-32C
 	return store.Set(key, append(b, value...))
 }
 

@@ -15,41 +15,44 @@ import (
 	"fencepost/internal/noroom"
 )
 
-// disk is what a node knows of the disk that its log is on. There are two kinds of failure.
-// A write that finds the disk full can be repeated, so the node goes on without it, and
-// tries again. After any other failure nobody knows what the disk has: a kernel drops what it
-// could not flush, and the next flush succeeds. So the process ends. At its next start it writes the
-// last record again (see journalFile.rewriteLast).
+// disk tracks the health of the disk that holds the log, and decides what a write error leads to.
+//
+// A write that finds the disk full can be repeated, so the node keeps running, and retries later. After any other
+// failure, the disk's contents are unknown: the kernel drops the pages that it could not flush, and reports
+// success for the next flush. So the process exits. At its next start, it writes and flushes the journal's last
+// record again, in case that record never reached the disk.
 //
 // All methods may be called from any goroutine.
 type disk struct {
 	log    hclog.Logger
-	gauge  prometheus.Gauge // 1 while it is full
-	exit   func(why string)
-	filled chan struct{} // buffer of one: it has become full
+	gauge  prometheus.Gauge // 1 while the disk is full
+	exit   func(why string) // exits the process
+	filled chan struct{}    // signalled when the disk becomes full; has a buffer of one
 
-	written atomic.Uint64 // bytes of log, with what there was at the start
+	written atomic.Uint64 // the log's size at startup, plus the bytes appended since; the journal updates it
 
-	mu     sync.Mutex // guards what follows
-	full   error      // of the last write that found it full; nil: there is room, as far as is known
-	since  time.Time
-	failed error // why nothing is written any more
+	mu     sync.Mutex // guards the fields below
+	full   error      // the error of the last write that found the disk full; nil if it is not known to be full
+	since  time.Time  // when the disk became full
+	failed error      // the first fatal error; once it is set, nothing more is written
 }
 
 func newDisk(log hclog.Logger, full prometheus.Gauge, exit func(string)) *disk {
 	return &disk{log: log, gauge: full, exit: exit, filled: make(chan struct{}, 1)}
 }
 
-// isFull says that a write has found the disk, or a quota on it, full. A flush that
-// says so does not count: what it dropped had been accepted before.
+// isFull reports whether err means a full disk that the node can survive: a write system call found no space. If a
+// flush finds no space, isFull returns false, because the kernel has then dropped data that it had already accepted.
 func isFull(err error) bool {
 	var p *fs.PathError
 	return errors.As(err, &p) && p.Op == "write" && noRoom(err)
 }
 
+// noRoom reports whether any operation failed because the disk was full, or a disk quota was exceeded.
 func noRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// noteWrite takes the result of a write to the log, and returns it.
+// noteWrite updates the disk's state from the result of a write, and returns err unchanged. Any error but a full
+// disk exits the process.
 func (d *disk) noteWrite(err error) error {
 	switch {
 	case err == nil:
@@ -62,8 +65,9 @@ func (d *disk) noteWrite(err error) error {
 	return err
 }
 
-// noteUnused takes the error of making a file. It has no entries yet, so a flush without room loses
-// nothing, nor does a process that has too many files open.
+// noteUnused handles an error from preparing a journal file that is not in use yet, and returns err unchanged. Such a
+// file has no entries to lose, so the node survives two kinds of error: lack of space, even in a flush, and lack of
+// file descriptors (EMFILE, ENFILE). Any other error exits the process.
 func (d *disk) noteUnused(err error) error {
 	switch {
 	case noRoom(err):
@@ -74,7 +78,7 @@ func (d *disk) noteUnused(err error) error {
 	return err
 }
 
-// noteFull logs the first of the writes that find the disk full.
+// noteFull marks the disk as full. If it was not full before, noteFull logs that, and signals d.filled.
 func (d *disk) noteFull(err error) {
 	d.mu.Lock()
 	first := d.full == nil
@@ -87,31 +91,32 @@ func (d *disk) noteFull(err error) {
 		return
 	}
 	d.gauge.Set(1)
-	state, _ := noroom.Describe(err)
+	state, _ := noroom.Describe(err) // a phrase such as "has reached a quota of bytes or inodes"
 	d.log.Error("the disk of the log "+state+": this node gives leadership away, and acknowledges nothing that it cannot store", "error", err)
-	await.Signal(d.filled)
+	await.Signal(d.filled) // a send that never blocks
 }
 
+// noteRoom marks the disk as no longer full.
 func (d *disk) noteRoom() {
 	d.mu.Lock()
-	was, since := d.full, d.since
+	fullErr, since := d.full, d.since
 	d.full = nil
 	d.mu.Unlock()
-	if was != nil {
+	if fullErr != nil {
 		d.gauge.Set(0)
 		d.log.Info("the disk has room again", "after", time.Since(since).Round(time.Millisecond))
 	}
 }
 
-// fullError is why the disk counts as full; nil: it has room.
+// fullError returns the error that showed the disk to be full, or nil if it is not full.
 func (d *disk) fullError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.full
 }
 
-// fail ends the process: in production it does not return. From now on nothing is written,
-// so that nobody is told anything that the disk may not have.
+// fail exits the process, so in production it does not return. It first blocks all further writes, so that the
+// node acknowledges nothing that the disk may not have.
 func (d *disk) fail(what string, err error) {
 	d.mu.Lock()
 	if d.failed == nil {
@@ -121,7 +126,7 @@ func (d *disk) fail(what string, err error) {
 	d.exit(what + ": " + err.Error())
 }
 
-// usable returns an error once the disk must not be used any more.
+// usable returns nil until fail has been called, and then the fatal error.
 func (d *disk) usable() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -8,33 +8,38 @@ import (
 )
 
 const (
-	// SlowFlush is the least duration of a slow append, beyond the time that its size allows.
+	// SlowFlush is the duration from which an append counts as slow. A large append is allowed extra time.
 	SlowFlush = 80 * time.Millisecond
 	// slowDiskAfter is how long most appends must have been slow before the disk counts as slow.
 	slowDiskAfter = 5 * time.Second
 )
 
-// Flushes says how long appends to the log take.
+// Flushes describes how long appends to the log take, each including its flush. The cluster uses it to move
+// leadership away from a node with a slow disk.
 type Flushes struct {
 	// Latest is the duration of the latest append, which began at LatestBegan.
 	Latest      time.Duration
 	LatestBegan time.Time
-	// Slow is the usual duration if the disk is slow, and otherwise 0. One stall does not make
-	// a disk slow, unless it is still going on after five seconds.
+	// Slow is 0 unless the disk counts as slow, which it does in two cases:
+	//   - The median duration of recent appends has been at least SlowFlush for slowDiskAfter. Slow is that median.
+	//   - The append in progress has hung for slowDiskAfter. Slow is how long it has taken so far. A single stall
+	//     makes the disk slow only while it lasts.
 	Slow time.Duration
 }
 
-// flushMeter times the appends to the log, of which one runs at a time.
+// flushMeter measures the appends to the log. Only one append runs at a time.
 type flushMeter struct {
-	mu        sync.Mutex // guards all
-	running   time.Time  // when the append in progress began; zero: there is none
-	recent    latency.Recent
-	slowSince time.Time // zero: most of the recent appends were quick
-	flushes   Flushes
+	mu        sync.Mutex     // guards all fields
+	running   time.Time      // when the append in progress began; zero if there is none
+	recent    latency.Recent // the durations of the last three appends
+	slowSince time.Time      // since when the median of recent has been slow; zero if it is not slow
+	flushes   Flushes        // the result, as of the last finished append
 }
 
-// time runs an append. As for the watchdog, a large one counts as begun later.
+// time calls write, which appends the given number of bytes, and records its duration.
 func (m *flushMeter) time(bytes int, write func() error) error {
+	// A large append is allowed extra time, timeToWrite, which is one second per 4 MiB. Moving the start into the
+	// future subtracts that time from the measured duration.
 	began := time.Now().Add(timeToWrite(bytes))
 	m.mu.Lock()
 	m.running = began
@@ -49,12 +54,13 @@ func (m *flushMeter) time(bytes int, write func() error) error {
 	return err
 }
 
+// record adds a finished append to the measurements, and decides whether the disk is slow. The caller holds mu.
 func (m *flushMeter) record(began time.Time, took time.Duration) {
 	m.flushes.Latest = took
 	m.flushes.LatestBegan = began
 	m.recent.Add(took)
-	usual, _ := m.recent.Median()
-	if usual < SlowFlush {
+	median, _ := m.recent.Median()
+	if median < SlowFlush {
 		m.slowSince = time.Time{}
 		m.flushes.Slow = 0
 		return
@@ -62,11 +68,14 @@ func (m *flushMeter) record(began time.Time, took time.Duration) {
 	if m.slowSince.IsZero() {
 		m.slowSince = began
 	}
+	// Report a slow disk if this append was slow too, and the median has been slow for long enough.
 	if took >= SlowFlush && time.Since(m.slowSince) >= slowDiskAfter {
-		m.flushes.Slow = usual
+		m.flushes.Slow = median
 	}
 }
 
+// read returns the measurements. If the append in progress has hung for slowDiskAfter, read reports that append
+// instead.
 func (m *flushMeter) read() Flushes {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -76,5 +85,5 @@ func (m *flushMeter) read() Flushes {
 	return m.flushes
 }
 
-// Flushes says how long appends to the log take at present.
+// Flushes returns the current measurements of appends to the log. s.watched is the layer that times each write.
 func (s *Store) Flushes() Flushes { return s.watched.flushes.read() }

@@ -6,13 +6,15 @@ import (
 	"os"
 )
 
-// heldDir is an open data directory. If somebody moves it, new files still go beside the old ones, so
-// that it stays whole. Its methods have one caller at a time.
+// heldDir is a data directory that is held open, and accessed through its handle instead of its path. If the
+// directory is moved while the node runs, new files are still created next to the old ones, so the directory stays
+// complete. It is not safe for concurrent use.
 type heldDir struct {
-	root    *os.Root
+	root    *os.Root // the handle through which files are created and removed
 	entries *os.File // the directory itself, to flush it
 }
 
+// holdDir opens the directory at path. The caller must close the result.
 func holdDir(path string) (*heldDir, error) {
 	root, err := os.OpenRoot(path)
 	if err != nil {
@@ -25,7 +27,8 @@ func holdDir(path string) (*heldDir, error) {
 	return &heldDir{root, entries}, nil
 }
 
-// create makes an empty file. If the directory was deleted, it goes on in a new one.
+// create creates an empty file. If the directory was deleted, create first makes a new one at the original path,
+// and holds that one from then on.
 func (d *heldDir) create(name string) (*os.File, error) {
 	const flags = os.O_RDWR | os.O_CREATE | os.O_TRUNC
 	f, err := d.root.OpenFile(name, flags, 0o600)
@@ -37,12 +40,12 @@ func (d *heldDir) create(name string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = d.close() // nothing is left to flush
+	_ = d.close() // the deleted directory has nothing left to flush
 	*d = *remade
 	return d.root.OpenFile(name, flags, 0o600)
 }
 
-// remove accepts that the file is gone already.
+// remove deletes a file. It is not an error if the file does not exist.
 func (d *heldDir) remove(name string) error {
 	if err := d.root.Remove(name); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -50,12 +53,12 @@ func (d *heldDir) remove(name string) error {
 	return nil
 }
 
-// sync flushes the names of the files.
+// sync flushes the directory's entries, which makes the names of new files durable.
 func (d *heldDir) sync() error { return d.entries.Sync() }
 
 func (d *heldDir) close() error { return errors.Join(d.entries.Close(), d.root.Close()) }
 
-// remakeDataDir lets a node go on whose whole directory was deleted.
+// remakeDataDir creates the data directory again if it was deleted, so that a running node can keep writing.
 func remakeDataDir(path string) {
 	_ = os.MkdirAll(path, 0o700) // if it fails, so does the write that needs it
 }

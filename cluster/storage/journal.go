@@ -15,53 +15,67 @@ import (
 const (
 	// journalBytes is the size of each journal file.
 	journalBytes = 8 << 20
-	// newestBytes of entries stay in memory: followers apply them, and the leader sends them on.
+	// newestBytes is the size of the cache of the newest entries, which are soon read again: followers apply them,
+	// and the leader replicates them.
 	newestBytes = 2 << 20
-	// spareFiles are kept to be used again.
+	// spareFiles is how many files that are no longer needed are kept for reuse.
 	spareFiles = 8
 )
 
-// journal is Raft's log. Its entries are in files of a fixed size, one behind the other. An append is
-// durable after one write and one flush. A file whose entries all were deleted is used again, or removed.
+// journal is the raft.LogStore: a write-ahead log in a sequence of preallocated files of a fixed size. An append
+// is durable after one write and one flush. Once all entries of a file are deleted, the file is reused or removed.
+// journalfile.go describes the format of a file.
 //
-// A list in raft.db says which files count, and in which order. At the next start, an entry replaces all
-// earlier ones with its index or a higher one. So deleting the end of the log writes nothing. After a
-// crash, deleted entries may be back at either end, but there is never a gap.
+// A list in raft.db says which files belong to the log, and in which order. At startup, the files are replayed in
+// that order, and each entry replaces all earlier entries with the same or a higher index. So deleting the end of
+// the log needs no write. After a crash, deleted entries may reappear at either end of the log, but there is never
+// a gap.
 //
-// It is our own, because raft-boltdb flushes twice per append, and hashicorp/raft-wal (v0.4.1) is no faster
-// and needs almost as much code around it. Alone, raft-wal refuses all appends after a full disk or some
-// crashes, silently drops acknowledged entries behind damage in its newest file, and replaces a lost file
-// with an empty one. Writes go through the page cache: direct I/O is no faster, once the files are reused.
+// The methods here use these parts of other files:
 //
-// StoreLogs has one caller at a time. The other methods may be called from any goroutine,
-// but not after close.
+//   - A journalFile is one open file. Its field at is the offset of its next record, so size - at bytes are free.
+//   - A place is the location of one entry: a file's id, an offset, a length and a checksum.
+//   - logBytes is the overhead that is counted for each entry, in addition to its data. A record has a header of
+//     recordHeadSize bytes, and is padded to whole pages of journalPage bytes.
+//   - fileAfter(f) returns the file that follows f in the list. If there is none, it prepares and lists an empty one.
+//   - disk tracks the disk's health. disk.fail exits the process, and from then on, disk.usable returns an error.
+//
+// We don't use a library for this. raft-boltdb flushes twice per append. hashicorp/raft-wal (v0.4.1) is no faster
+// than the journal, and needs almost as much code around it: on its own, it refuses all appends after a full disk
+// or some crashes, silently drops acknowledged entries that follow damage in its newest file, and replaces a lost
+// file with an empty one. Writes go through the page cache, because direct I/O is no faster once the files are
+// reused.
+//
+// StoreLogs must not be called concurrently with itself. The other methods may be called from any goroutine, but
+// not after close.
 type journal struct {
-	files         journalFiles
-	fileBytes     int64 // of each
-	disk          *disk
-	appendSeconds prometheus.Observer // may be nil
-	progress      func()              // called when the disk has done a part of a write
-	buf           []byte              // of the next record
+	files         journalFiles        // opens, creates and removes the files, and stores their list
+	fileBytes     int64               // the size of each file
+	disk          *disk               // set by begin; nil if the journal is only read
+	appendSeconds prometheus.Observer // a metric of how long each append takes; may be nil
+	progress      func()              // tells the watchdog that one step of a longer write has finished
+	buf           []byte              // reused to encode each record
 	room          atomic.Int64        // bytes left in the active file after the last append
 
-	filesMu sync.Mutex // guards what follows: which files there are
-	list    []*journalFile
-	spare   []*journalFile
+	filesMu sync.Mutex     // guards list and spare
+	list    []*journalFile // the files of the log, oldest first, as listed in raft.db
+	spare   []*journalFile // files that are no longer listed, kept for reuse
 
-	making     sync.WaitGroup // files, in the background
-	background func(func())   // making.Go, but in a test that needs an order
+	making     sync.WaitGroup // counts the goroutines that prepare the next file
+	background func(func())   // starts such a goroutine: making.Go, unless a test controls the order
 
-	mu         sync.RWMutex // guards what follows
-	byID       []*journalFile
-	active     *journalFile // takes the entries
-	last       *journalFile // of the list; it is empty unless it is the active one
-	first      uint64       // index of places[0]
-	places     []place
-	newest     []*raft.Log // the last ones
-	newestSize int
+	mu         sync.RWMutex   // guards the fields below
+	byID       []*journalFile // the files, indexed by their ids
+	active     *journalFile   // the file to which entries are appended
+	last       *journalFile   // the last file in list: the active one, or an empty one prepared in advance
+	first      uint64         // the index of the log's first entry
+	places     []place        // places[i] is the location on disk of entry first+i
+	newest     []*raft.Log    // a cache of the last entries of the log
+	newestSize int            // the size of that cache, in bytes
 }
 
-// readJournal reads where the entries are, and changes nothing.
+// readJournal opens the listed files, and replays them to find the location of each entry. It changes nothing on
+// disk. Call begin before appending.
 func readJournal(files journalFiles, fileBytes int64) (*journal, error) {
 	j := &journal{files: files, fileBytes: fileBytes, progress: func() {}}
 	j.background = j.making.Go
@@ -74,21 +88,24 @@ func readJournal(files journalFiles, fileBytes int64) (*journal, error) {
 		if f.f, err = files.open(l.id); err != nil {
 			return nil, errors.Join(err, j.close())
 		}
-		j.add(f)
+		j.add(f) // appends f to j.list
 		if err := f.replay(l.generation, j.replayEntry); err != nil {
 			return nil, errors.Join(fmt.Errorf("%s: %w", journalName(l.id), err), j.close())
 		}
-		if f.records > 1 || j.active == nil { // it has more than the first record
+		// The active file is the last one that has more than its initial, empty record. If no file has, it is the
+		// first file.
+		if f.records > 1 || j.active == nil {
 			j.active = f
 		}
 	}
+	// Fail if a file before the active one ends in a damaged record that can't be corrected.
 	if err := j.checkEarlierTails(); err != nil {
 		return nil, errors.Join(err, j.close())
 	}
 	return j, nil
 }
 
-// replayEntry notes an entry in the files.
+// replayEntry records the location of an entry that was found at startup. A gap before the entry is damage.
 func (j *journal) replayEntry(index uint64, p place) error {
 	if len(j.places) > 0 && !j.follows(index) {
 		return fmt.Errorf("%w: entry %d follows entry %d", errDamaged, index, j.first+uint64(len(j.places))-1)
@@ -97,7 +114,7 @@ func (j *journal) replayEntry(index uint64, p place) error {
 	return nil
 }
 
-// setPlace notes where an entry is. It replaces all from its index on.
+// setPlace records the location of an entry, and forgets all earlier entries with the same or a higher index.
 func (j *journal) setPlace(index uint64, p place) {
 	j.truncate(index)
 	if len(j.places) == 0 {
@@ -106,32 +123,37 @@ func (j *journal) setPlace(index uint64, p place) {
 	j.places = append(j.places, p)
 }
 
-// truncate forgets the entries from an index on.
+// truncate forgets the entry at index and all later ones. It changes only the memory, not the files.
 func (j *journal) truncate(index uint64) {
+	// keep is the number of entries before index.
 	if keep := max(index, j.first) - j.first; keep < uint64(len(j.places)) {
+		// The cache ends where the log ends, so cut as many entries from its end as the log loses.
 		j.keepNewest(0, max(0, len(j.newest)-len(j.places)+int(keep)))
 		j.places = j.places[:keep]
 	}
 }
 
-// keepNewest keeps only a part of the entries in memory.
+// keepNewest shrinks the cache to j.newest[from:to].
 func (j *journal) keepNewest(from, to int) {
-	for _, gone := range [][]*raft.Log{j.newest[:from], j.newest[to:]} {
-		for _, l := range gone {
+	for _, evicted := range [][]*raft.Log{j.newest[:from], j.newest[to:]} {
+		for _, l := range evicted {
 			j.newestSize -= len(l.Data) + logBytes
 		}
-		clear(gone)
+		clear(evicted)
 	}
 	j.newest = j.newest[from:to]
 }
 
-// begin makes a journal that was read ready for appends.
+// begin prepares a journal from readJournal for appends. It repairs what a crash has left, removes unlisted files,
+// and makes sure that there is an active file and, if the disk has space, a next one.
 func (j *journal) begin(d *disk) error {
-	if err := j.refuseDamagedTail(); err != nil { // before j.disk is set, so that close writes nothing
-		return adviseWipe(err)
+	// Fail if a file's last record is provably damaged, rather than torn. Do this before j.disk is set, so that close
+	// writes nothing to the damaged log.
+	if err := j.refuseDamagedTail(); err != nil {
+		return adviseWipe(err) // adds the advice to wipe the data directory
 	}
 	j.disk = d
-	if err := j.mendTails(); err != nil {
+	if err := j.mendTails(); err != nil { // correct or erase the remaining tails on disk
 		return err
 	}
 	if err := j.files.removeUnlisted(listOf(j.list)); err != nil {
@@ -141,21 +163,24 @@ func (j *journal) begin(d *disk) error {
 		d.written.Add(uint64(f.at))
 	}
 	if j.active != nil {
+		// The previous process may have failed to flush its last record, so write that record again.
 		if err := j.active.rewriteLast(); err != nil {
 			return err
 		}
 		j.room.Store(j.active.size - j.active.at)
-	} else if err := j.rotate(); err != nil {
+	} else if err := j.rotate(); err != nil { // the log has no files yet, so create the first
 		return err
 	}
-	if _, err := j.fileAfter(j.active); err != nil && !noRoom(err) { // on a full disk, the node starts without it
+	// Prepare the next file. A full disk (noRoom) must not prevent the start.
+	if _, err := j.fileAfter(j.active); err != nil && !noRoom(err) {
 		return err
 	}
 	return nil
 }
 
-// StoreLogs makes the entries durable. They replace those that there are from their first index on.
-// The caller must not change them.
+// StoreLogs durably appends entries, which must have consecutive indexes. They replace all existing entries from
+// their first index on. If they would leave a gap, the log is emptied first. The caller must not modify the
+// entries afterwards.
 func (j *journal) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -175,7 +200,7 @@ func (j *journal) StoreLogs(logs []*raft.Log) error {
 		}
 	}
 	err := j.appendAll(logs)
-	if err != nil { // Raft believes that none of them is there
+	if err != nil { // Raft assumes that none of the entries was stored, so forget any that were
 		j.mu.Lock()
 		j.truncate(logs[0].Index)
 		j.mu.Unlock()
@@ -185,10 +210,10 @@ func (j *journal) StoreLogs(logs []*raft.Log) error {
 
 func (j *journal) StoreLog(l *raft.Log) error { return j.StoreLogs([]*raft.Log{l}) }
 
-// appendAll writes entries to as many files as it takes.
+// appendAll writes the entries, and moves on to the next file whenever the active one is full.
 func (j *journal) appendAll(logs []*raft.Log) error {
 	for len(logs) > 0 {
-		n := j.active.fitting(logs)
+		n := j.active.fitting(logs) // how many of the entries fit into the active file
 		if n == 0 {
 			if err := j.rotate(); err != nil {
 				return err
@@ -205,7 +230,8 @@ func (j *journal) appendAll(logs []*raft.Log) error {
 	return nil
 }
 
-// append writes entries that fit to the active file.
+// append writes entries as one record to the active file, in which they must fit. It then records their locations,
+// and caches them.
 func (j *journal) append(logs []*raft.Log) (err error) {
 	if err := j.disk.usable(); err != nil {
 		return err
@@ -218,48 +244,53 @@ func (j *journal) append(logs []*raft.Log) (err error) {
 	j.disk.written.Add(uint64(len(j.buf)))
 	j.room.Store(j.active.size - j.active.at)
 	j.progress()
-	if len(j.buf) > newestBytes {
+	if len(j.buf) > newestBytes { // don't keep an unusually large buffer
 		j.buf = nil
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for i, l := range logs {
 		j.setPlace(l.Index, places[i])
-		own := *l // l is part of what its proposer waits for, answer and all
-		j.newest = append(j.newest, &own)
-		j.newestSize += len(own.Data) + logBytes
+		copied := *l // cache a copy: l itself would keep Raft's whole proposal, and its response, in memory
+		j.newest = append(j.newest, &copied)
+		j.newestSize += len(copied.Data) + logBytes
 	}
-	old, size := 0, j.newestSize
-	for ; size > newestBytes; old++ {
-		size -= len(j.newest[old].Data) + logBytes
+	// Evict the oldest entries until the cache is within its limit.
+	evict, size := 0, j.newestSize
+	for ; size > newestBytes; evict++ {
+		size -= len(j.newest[evict].Data) + logBytes
 	}
-	j.keepNewest(old, len(j.newest))
+	j.keepNewest(evict, len(j.newest))
 	return nil
 }
 
-// follows says whether an entry can be appended without a gap.
+// follows reports whether the log has entries, and an entry with this index can be stored without leaving a gap.
 func (j *journal) follows(index uint64) bool {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	return len(j.places) > 0 && index <= j.first+uint64(len(j.places))
 }
 
-// hasRoom says that the entries fit into the active file or the next, so that writing them cannot find the
-// disk full. They may take three records: the one being written, the one queued behind it, and a new one.
+// hasRoom reports whether the entries fit into space that is already allocated, in the active file or the next one,
+// so that writing them can't find the disk full.
 func (j *journal) hasRoom(logs []*raft.Log) bool {
+	// Allow for the header and padding of three records. The entries are all those that a leader has yet to write,
+	// and they may be written in three parts: the write in progress, the entries queued behind it, and the newest
+	// append.
 	need := int64(3 * (recordHeadSize + journalPage))
 	for _, l := range logs {
 		need += int64(len(l.Data) + len(l.Extensions) + logBytes)
 	}
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	if j.last != j.active {
+	if j.last != j.active { // the next file is ready
 		return need <= j.fileBytes-journalPage // its first record takes a page
 	}
 	return need <= j.room.Load()
 }
 
-// rotate goes on with the next file, and has the one behind that made before an append needs it.
+// rotate makes the next file the active one. It prepares the file after that in the background, so that no append
+// has to wait for it.
 func (j *journal) rotate() error {
 	next, err := j.fileAfter(j.active)
 	if err != nil {
@@ -273,39 +304,44 @@ func (j *journal) rotate() error {
 	return nil
 }
 
-// reset empties the log before an append that would leave a gap: all entries were deleted, or the
-// leader's snapshot has what is missing.
+// reset empties the log, and continues in a fresh file. It is called before an append that doesn't continue the
+// log: either the log is empty, or a snapshot from the leader covers the gap.
 func (j *journal) reset() error {
 	j.mu.Lock()
-	j.truncate(0)
+	j.truncate(0) // forget all entries
 	j.mu.Unlock()
-	if err := j.freeFiles(true); err != nil {
+	if err := j.freeFiles(true); err != nil { // true: all listed files become spare files
 		return err
 	}
 	return j.rotate()
 }
 
-// DeleteRange deletes entries at the front or at the end of the log, both ends included.
+// DeleteRange deletes the entries from first to last, inclusive. The range must include the start or the end of
+// the log. Deleting at the start also frees the files that are no longer needed.
 func (j *journal) DeleteRange(first, last uint64) error {
 	front, err := j.delete(first, last)
 	if err != nil || !front {
 		return err
 	}
-	if err := j.freeFiles(false); err != nil {
+	if err := j.freeFiles(false); err != nil { // false: only the files before the oldest entry become spare files
 		return err
 	}
-	for removed := true; removed && err == nil; j.progress() { // one at a time: an append may wait
+	// Remove the surplus spare files. removeSpare removes only one at a time, because it holds filesMu, for which an
+	// append may be waiting.
+	for removed := true; removed && err == nil; j.progress() {
 		removed, err = j.removeSpare()
 	}
 	return err
 }
 
-// delete says whether entries at the front were deleted, and others are left.
+// delete forgets a range of entries in memory. front is true if it removed the start of the log and left later
+// entries, so that old files may now be unused.
 func (j *journal) delete(first, last uint64) (front bool, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	// end is the index after the log's last entry.
 	switch end := j.first + uint64(len(j.places)); {
-	case len(j.places) == 0 || first > last || last < j.first || first >= end:
+	case len(j.places) == 0 || first > last || last < j.first || first >= end: // the range contains no entry of the log
 		return false, nil
 	case last >= end-1: // the end of the log, or all of it
 		j.truncate(first)
@@ -313,12 +349,14 @@ func (j *journal) delete(first, last uint64) (front bool, err error) {
 	case first > j.first:
 		return false, fmt.Errorf("entries %d to %d are in the middle of the log", first, last)
 	}
+	// The range covers the start of the log. Forget those entries, and evict any of them that are cached.
 	j.places, j.first = j.places[last+1-j.first:], last+1
 	j.keepNewest(max(0, len(j.newest)-len(j.places)), len(j.newest))
 	return true, nil
 }
 
-// GetLog finds an entry; what it gives must not be changed.
+// GetLog reads an entry, whose data the caller must not modify. If the entry exists but can't be read, the process
+// exits.
 func (j *journal) GetLog(index uint64, log *raft.Log) error {
 	l, err := j.get(index)
 	if err == nil {
@@ -329,8 +367,8 @@ func (j *journal) GetLog(index uint64, log *raft.Log) error {
 	return err
 }
 
-// get reads the file without the lock, so that appends don't wait. If the entry's place has changed by
-// then, the entry was deleted.
+// get returns an entry from the cache or from its file. It reads the file without holding mu, so that appends
+// don't wait. If the entry's location has changed after the read, the entry was deleted meanwhile.
 func (j *journal) get(index uint64) (*raft.Log, error) {
 	l, f, p := j.find(index)
 	if l != nil {
@@ -340,13 +378,14 @@ func (j *journal) get(index uint64) (*raft.Log, error) {
 		return nil, raft.ErrLogNotFound
 	}
 	l, err := f.read(index, p)
-	if _, _, now := j.find(index); now != p {
+	if _, _, current := j.find(index); current != p {
 		return nil, raft.ErrLogNotFound
 	}
 	return l, err
 }
 
-// find returns an entry that is in memory, or else where it is; nil, nil: nowhere.
+// find returns the entry if it is cached, and otherwise its file and its location. Both the entry and the file are
+// nil if the log has no such entry.
 func (j *journal) find(index uint64) (*raft.Log, *journalFile, place) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
@@ -354,26 +393,27 @@ func (j *journal) find(index uint64) (*raft.Log, *journalFile, place) {
 	if index < j.first || index-j.first >= n {
 		return nil, nil, place{}
 	}
-	if behind := j.first + n - index; behind <= uint64(len(j.newest)) {
-		return j.newest[uint64(len(j.newest))-behind], nil, place{}
+	// fromEnd is 1 for the last entry, 2 for the one before it, and so on. The cache has the last len(j.newest).
+	if fromEnd := j.first + n - index; fromEnd <= uint64(len(j.newest)) {
+		return j.newest[uint64(len(j.newest))-fromEnd], nil, place{}
 	}
 	p := j.places[index-j.first]
 	return nil, j.byID[p.id], p
 }
 
-// FirstIndex is 0 for an empty log.
+// FirstIndex returns the index of the first entry, or 0 if the log is empty.
 func (j *journal) FirstIndex() (uint64, error) {
 	first, _ := j.bounds()
 	return first, nil
 }
 
-// LastIndex is 0 for an empty log.
+// LastIndex returns the index of the last entry, or 0 if the log is empty.
 func (j *journal) LastIndex() (uint64, error) {
 	_, last := j.bounds()
 	return last, nil
 }
 
-// bounds are the first and last entry; 0, 0: there is none.
+// bounds returns the indexes of the first and the last entry, or 0, 0 if the log is empty.
 func (j *journal) bounds() (first, last uint64) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
@@ -383,7 +423,8 @@ func (j *journal) bounds() (first, last uint64) {
 	return j.first, j.first + uint64(len(j.places)) - 1
 }
 
-// retry writes again what may have found the disk full: the next file, or the list in raft.db.
+// retry repeats the two writes that can find the disk full: creating the next file, and storing the list of files
+// in raft.db. If both succeed, the disk no longer counts as full.
 func (j *journal) retry() {
 	j.mu.RLock()
 	active := j.active
@@ -394,14 +435,17 @@ func (j *journal) retry() {
 	j.filesMu.Lock()
 	defer j.filesMu.Unlock()
 	if j.setList(j.list) == nil {
-		j.disk.noteRoom()
+		j.disk.noteRoom() // marks the disk as no longer full
 	}
 }
 
-// close closes the files. The record behind the last entries lets the next start tell damage to them from
-// a write that a crash cut off.
+// close closes the files. If possible, it first appends an empty record to mark a clean stop. That record proves
+// to the next start that the entries before it were written completely: if they are unreadable, the cause is
+// damage, and not a torn write.
 func (j *journal) close() (err error) {
 	j.making.Wait()
+	// Mark the clean stop only if the journal is open for writing, the disk has not failed, and there is an active
+	// file with free space.
 	if j.disk != nil && j.disk.usable() == nil && j.active != nil && j.active.at < j.active.size {
 		err = j.active.writeEmpty()
 	}

@@ -9,29 +9,32 @@ import (
 	"strings"
 )
 
-// journalList is the key in raft.db that has the list of the journal's files. Without it there are
-// no entries yet.
+// journalList is the key under which raft.db stores the list of the journal's files. If the key is absent, the log
+// has no entries yet.
 var journalList = []byte("fencepost-journal")
 
-// journalDir are a journal's files in a data directory.
+// journalDir stores the journal's files in a data directory, and keeps the list of those files in raft.db. It is the
+// real implementation of the interface journalFiles.
 type journalDir struct {
-	path string
-	flag int // to open them with
-	get  func(key []byte) ([]byte, error)
-	set  func(key, value []byte) error
-	dir  *heldDir // nil for a reader
+	path string                           // the data directory
+	flag int                              // os.O_RDWR or os.O_RDONLY, for opening existing files
+	get  func(key []byte) ([]byte, error) // reads a value from raft.db; nil if it is absent
+	set  func(key, value []byte) error    // writes a value to raft.db; nil if the journal is only read
+	dir  *heldDir                         // an open handle of the directory; nil if the journal is only read
 }
 
-// diskFile is a file of which only the data matters.
+// diskFile is a file whose Sync flushes the data, but need not flush metadata such as the modification time.
 type diskFile struct{ *os.File }
 
 func (f diskFile) Sync() error { return dataSync(f.File) }
 
+// file returns the path of the journal file with this id. Its name is journalPrefix, followed by the id.
 func (d journalDir) file(id uint32) string { return filepath.Join(d.path, journalName(id)) }
 
-// listedBytes is what a file takes in the list: its number and its generation.
+// listedBytes is the size of one item of the stored list: a file's id and its generation.
 const listedBytes = 4 + 8
 
+// list reads the list of the journal's files from raft.db, oldest file first.
 func (d journalDir) list() (list []listed, err error) {
 	b, err := d.get(journalList)
 	if err != nil {
@@ -43,6 +46,7 @@ func (d journalDir) list() (list []listed, err error) {
 	return list, nil
 }
 
+// setList stores the list of the journal's files in raft.db.
 func (d journalDir) setList(list []listed) error {
 	b := make([]byte, 0, len(list)*listedBytes)
 	for _, l := range list {
@@ -52,7 +56,8 @@ func (d journalDir) setList(list []listed) error {
 	return d.set(journalList, b)
 }
 
-// open refuses a file that was lost or cut short, since acknowledged entries may have been in it (P9).
+// open opens a listed file. It fails if the file is missing, or its size is not the fixed journalBytes, since
+// acknowledged entries may then have been lost (P9).
 func (d journalDir) open(id uint32) (blockFile, error) {
 	f, err := os.OpenFile(d.file(id), d.flag, 0)
 	if err != nil {
@@ -68,12 +73,13 @@ func (d journalDir) open(id uint32) (blockFile, error) {
 	return diskFile{f}, nil
 }
 
-// zeroBytes is how much of a new file is written at a time. Linux caches a large write in large pieces,
-// and later walks through a whole piece for every append of one page.
+// zeroBytes is the size of the writes that fill a new file with zeros. It is small to keep later appends fast. Linux
+// would cache a large write in large chunks of memory, and would then process a whole chunk for each append, even of
+// a single page.
 const zeroBytes = 16 << 10
 
-// make writes all blocks of the file, so that no write to it has to wait for the file system's own
-// journal, or can find the disk full.
+// make creates a journal file and fills it with zeros. That allocates all its blocks, so that no later write has
+// to wait for the file system to update its metadata, or can find the disk full.
 func (d journalDir) make(id uint32) (blockFile, error) {
 	f, err := d.dir.create(journalName(id))
 	if err != nil {
@@ -84,16 +90,17 @@ func (d journalDir) make(id uint32) (blockFile, error) {
 		_, err = f.WriteAt(zeros, at)
 	}
 	if err == nil {
-		err = d.dir.sync() // the file's first record flushes the rest
+		err = d.dir.sync() // flushes the name; the contents are flushed with the file's first record
 	}
 	if err != nil {
-		return nil, errors.Join(err, f.Close(), d.remove(id)) // its room is needed
+		return nil, errors.Join(err, f.Close(), d.remove(id)) // free the partial file's disk space
 	}
 	return diskFile{f}, nil
 }
 
 func (d journalDir) remove(id uint32) error { return d.dir.remove(journalName(id)) }
 
+// removeUnlisted removes all journal files that are not in list.
 func (d journalDir) removeUnlisted(list []listed) error {
 	keep := make(map[string]bool)
 	for _, l := range list {
@@ -102,13 +109,14 @@ func (d journalDir) removeUnlisted(list []listed) error {
 	return removeJournal(d.path, keep)
 }
 
-// RemoveJournal removes the entries in a data directory whose raft.db was replaced.
+// RemoveJournal removes all journal files from a data directory. A recovery calls it after it has replaced raft.db.
 func RemoveJournal(dir string) error { return removeJournal(dir, nil) }
 
-func removeJournal(dir string, but map[string]bool) error {
+// removeJournal removes the journal files in dir, except those whose names are in keep.
+func removeJournal(dir string, keep map[string]bool) error {
 	files, err := os.ReadDir(dir)
 	for _, f := range files {
-		if name := f.Name(); strings.HasPrefix(name, journalPrefix) && !but[name] {
+		if name := f.Name(); strings.HasPrefix(name, journalPrefix) && !keep[name] {
 			err = errors.Join(err, os.Remove(filepath.Join(dir, name)))
 		}
 	}

@@ -12,25 +12,35 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A journal file has a fixed size, and all its blocks are written before it is used, so that a
-// record needs only one flush of data. It has records, each on pages of its own:
+// This file defines the format of one journal file, and reads and writes it.
 //
-//	magic, CRC-32C of what follows, generation, number in the generation, length,
-//	log entries, padding, trailer (see journaltail.go)
+// A journal file has a fixed size. All its blocks are written before it is used, so an append needs only one flush
+// of data. Each append writes one record, which starts at a page boundary and is padded to whole pages:
 //
-// The first record has no entries. To use the file again, a new generation begins there, which makes
-// all earlier records void. A generation is a random number (see newGeneration).
+//	bytes 0-3    recordMagic
+//	bytes 4-7    CRC-32C of the rest of the header and the entries
+//	bytes 8-15   generation
+//	bytes 16-19  number of the record within its generation, from 0
+//	bytes 20-27  length of the entries
+//	then         log entries, padding, and a trailer
+//
+// The trailer is the last trailerSize bytes of a record that has entries. It repeats the generation, and has a
+// second checksum. That helps to recognize and correct a damaged record (see journaltail.go).
+//
+// The generation is a random number that identifies the file's current use. To reuse a file,
+// the journal overwrites the first record, which never has entries, with one of a new generation. That invalidates
+// all older records without erasing them.
 const (
-	journalPage    = 4096
+	journalPage    = 4096 // the size of a page, in bytes
 	recordMagic    = 0x464a5231
-	recordHeadSize = 28
-	recordSumFrom  = 8 // the checksum covers the record from here on
-	// logBytes is the most that a record needs for an entry beside its data.
+	recordHeadSize = 28 // the size of a record's header, in bytes
+	recordSumFrom  = 8  // the offset in a record at which the checksummed bytes begin
+	// logBytes is an upper bound on the bytes that an encoded entry needs in addition to its data.
 	logBytes = 64
 )
 
-// blockFile is what a journal needs of a file. WriteAt never extends it, and is
-// durable once Sync has returned.
+// blockFile is the storage under a journalFile. The journal never writes beyond its end. A write is durable once
+// Sync has returned.
 type blockFile interface {
 	io.ReaderAt
 	io.WriterAt
@@ -38,26 +48,30 @@ type blockFile interface {
 	Close() error
 }
 
+// journalFile is one open file of the journal.
 type journalFile struct {
 	f          blockFile
 	id         uint32
 	size       int64
-	at         int64  // where the next record goes
-	last       int64  // where the last one is
-	generation uint64 // of the records that count
-	records    uint32 // in the generation
-	tail       *tail  // what replay found behind the last whole record, until it is mended
+	at         int64  // the offset of the next record
+	last       int64  // the offset of the last record
+	generation uint64 // the current generation; records of any other are ignored
+	records    uint32 // how many records the current generation has
+	// tail describes an unreadable last record that replay has found. It is nil if there is none, and once the record
+	// has been corrected or erased on disk.
+	tail *tail
 
-	truncated atomic.Bool // by somebody else: see noteTruncation
+	truncated atomic.Bool // noteTruncation has seen that another process truncated the file
 }
 
-// place is where an entry is.
+// place is the location of an encoded entry on disk.
 type place struct {
-	id        uint32 // of the file
-	at, bytes uint32
-	sum       uint32 // of these bytes
+	id        uint32 // the id of the journal file
+	at, bytes uint32 // the entry's offset in the file, and its length
+	sum       uint32 // the checksum of the encoded entry
 }
 
+// checksum returns the CRC-32C of the concatenated parts.
 func checksum(parts ...[]byte) (sum uint32) {
 	for _, b := range parts {
 		sum = crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), b)
@@ -65,9 +79,10 @@ func checksum(parts ...[]byte) (sum uint32) {
 	return sum
 }
 
+// padded rounds n up to whole pages.
 func padded(n int) int64 { return int64(n+journalPage-1) / journalPage * journalPage }
 
-// begin makes all records void, and starts a generation.
+// begin starts a new generation by writing its first record, which invalidates all records in the file.
 func (j *journalFile) begin(generation uint64) error {
 	j.at, j.generation, j.records = 0, generation, 0
 	return j.writeEmpty()
@@ -79,7 +94,7 @@ func (j *journalFile) writeEmpty() error {
 	return err
 }
 
-// fitting is how many of the entries have room in the file.
+// fitting returns how many of the entries, counted from the first, fit into the rest of the file.
 func (j *journalFile) fitting(logs []*raft.Log) int {
 	room := j.size - j.at - recordHeadSize
 	for i, l := range logs {
@@ -90,22 +105,29 @@ func (j *journalFile) fitting(logs []*raft.Log) int {
 	return len(logs)
 }
 
-// append writes entries as one durable record. The caller has checked with fitting that they fit. It adds
-// where they are to places, and returns buf for reuse.
+// append writes entries as one durable record. The caller has checked with fitting that they fit. append encodes
+// the record into buf, and returns the buffer for reuse. It also returns places, extended by the entries'
+// locations.
 func (j *journalFile) append(logs []*raft.Log, buf []byte, places []place) ([]byte, []place, error) {
+	// Leave space for the header, which write fills in.
 	head := append(buf[:0], make([]byte, recordHeadSize)...)
-	b, all := j.encode(head, logs, places)
+	b, newPlaces := j.encode(head, logs, places)
 	if !trailerFits(len(b)) {
-		// Older versions find the next record by the length, so the entries must reach the next page. A
-		// filler does that, and the first entry replaces it. logBytes leaves room for it.
+		// The entries leave no room for the trailer in their last page, so the record needs another page. Padding
+		// alone can't add that page, because older versions of Fencepost find the next record from the length of the
+		// entries. So lengthen the entries: put a dummy entry, the filler, in front of them.
+		//
+		// The filler has the same index as the first real entry, so that entry replaces it at replay. The file has
+		// space for the filler, because fitting overestimates each entry (logBytes).
 		filler := &raft.Log{Index: logs[0].Index, Data: make([]byte, trailerSize)}
-		b, all = j.encode(appendLog(b[:recordHeadSize], filler), logs, places)
+		b, newPlaces = j.encode(appendLog(b[:recordHeadSize], filler), logs, places)
 	}
 	b, err := j.write(b)
-	return b, all, err
+	return b, newPlaces, err
 }
 
-// encode adds entries to the next record, and where they are to places.
+// encode appends the encoded entries to b, which holds the start of the next record, and their locations to
+// places.
 func (j *journalFile) encode(b []byte, logs []*raft.Log, places []place) ([]byte, []place) {
 	for _, l := range logs {
 		from := len(b)
@@ -115,11 +137,12 @@ func (j *journalFile) encode(b []byte, logs []*raft.Log, places []place) ([]byte
 	return b, places
 }
 
-// write fills in a record's head and makes the record durable. b begins with room for the head.
+// write adds the header, padding and trailer to a record, writes it, and flushes it. b must consist of
+// recordHeadSize bytes for the header, followed by the encoded entries. write returns the padded buffer.
 func (j *journalFile) write(b []byte) ([]byte, error) {
 	length := len(b)
 	b = append(b, make([]byte, padded(length)-int64(length))...)
-	if length > recordHeadSize {
+	if length > recordHeadSize { // the record has entries
 		copy(b[len(b)-trailerSize:], trailer(j.generation, b[recordHeadSize:length]))
 	}
 	binary.LittleEndian.PutUint32(b, recordMagic)
@@ -127,6 +150,8 @@ func (j *journalFile) write(b []byte) ([]byte, error) {
 	binary.LittleEndian.PutUint32(b[16:], j.records)
 	binary.LittleEndian.PutUint64(b[20:], uint64(length-recordHeadSize))
 	binary.LittleEndian.PutUint32(b[4:], checksum(b[recordSumFrom:length]))
+	// If another process has truncated the file, a write to the last page restores the file's size, and hides the
+	// loss. So before such a write, check the size, and remember the result in j.truncated.
 	if j.at+int64(len(b)) == j.size {
 		j.noteTruncation()
 	}
@@ -140,8 +165,8 @@ func (j *journalFile) write(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// rewriteLast writes the last record again. Its flush may have failed before the process ended: the kernel
-// then still shows what the disk does not have.
+// rewriteLast writes and flushes the last record again, at startup. The previous process may have exited because
+// this record's flush failed. The page cache then still returns the record, although the disk does not have it.
 func (j *journalFile) rewriteLast() error {
 	b := make([]byte, j.at-j.last)
 	if _, err := j.f.ReadAt(b, j.last); err != nil && !errors.Is(err, io.EOF) {
@@ -155,9 +180,12 @@ func (j *journalFile) rewriteLast() error {
 
 var errDamaged = errors.New("the journal is damaged")
 
-// replay calls see with the entries of a generation. A record that cannot be read although a later one
-// can is damage. If the last one cannot be read, j.tail says what became of it.
-func (j *journalFile) replay(generation uint64, see func(uint64, place) error) error {
+// replay calls visit with the index and location of each entry of the given generation, and positions the file after
+// its last record.
+//
+// It returns errDamaged if an unreadable record is followed by a readable one. If only the last record is unreadable,
+// replay describes it in j.tail. If that record can be corrected, replay visits its entries too.
+func (j *journalFile) replay(generation uint64, visit func(uint64, place) error) error {
 	b := make([]byte, j.size)
 	if _, err := j.f.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -168,47 +196,50 @@ func (j *journalFile) replay(generation uint64, see func(uint64, place) error) e
 		if !ok || r.generation != generation || r.number != j.records {
 			break
 		}
-		if err := j.replayRecord(r, see); err != nil {
+		if err := j.replayRecord(r, visit); err != nil {
 			return err
 		}
 	}
 	if j.records == 0 {
 		return fmt.Errorf("%w: its first record cannot be read, or is another's", errDamaged)
 	}
+	// A later record of this generation proves that the log did not end here.
 	for at := j.at; at < j.size; at += journalPage {
 		if r, ok := recordAt(b[at:]); ok && r.generation == generation && r.number >= j.records {
 			return fmt.Errorf("%w: record %d cannot be read, and record %d can", errDamaged, j.records, r.number)
 		}
 	}
+	// Look for an unreadable last record. j.tail.corrected is a repaired copy of it, or nil if it can't be repaired.
 	j.tail = j.inspectTail(b[j.at:])
 	if j.tail == nil || j.tail.corrected == nil {
 		return nil
 	}
 	r, _ := recordAt(j.tail.corrected)
-	return j.replayRecord(r, see)
+	return j.replayRecord(r, visit)
 }
 
-// replayRecord calls see with the entries of the next record.
-func (j *journalFile) replayRecord(r record, see func(uint64, place) error) error {
+// replayRecord calls visit for each entry of r, the record at j.at, and advances j.at past it.
+func (j *journalFile) replayRecord(r record, visit func(uint64, place) error) error {
 	for rest := r.body; len(rest) > 0; {
-		l, behind, err := readLog(rest)
+		l, remaining, err := readLog(rest)
 		if err != nil {
 			return fmt.Errorf("%w: %w", errDamaged, err)
 		}
-		entry := rest[:len(rest)-len(behind)]
-		from := int(j.at) + recordHeadSize + len(r.body) - len(rest)
-		if err := see(l.Index, place{j.id, uint32(from), uint32(len(entry)), checksum(entry)}); err != nil {
+		entry := rest[:len(rest)-len(remaining)]
+		from := int(j.at) + recordHeadSize + len(r.body) - len(rest) // the entry's offset in the file
+		if err := visit(l.Index, place{j.id, uint32(from), uint32(len(entry)), checksum(entry)}); err != nil {
 			return err
 		}
-		rest = behind
+		rest = remaining
 	}
 	j.last, j.at, j.records = j.at, j.at+padded(recordHeadSize+len(r.body)), j.records+1
 	return nil
 }
 
-// read finds an entry.
+// read reads the entry at p, and verifies its checksum.
 func (j *journalFile) read(index uint64, p place) (*raft.Log, error) {
 	b := make([]byte, p.bytes)
+	// If the entry is in the unreadable last record, which begins at offset t.at, take it from the corrected copy.
 	if t := j.tail; t != nil && int64(p.at) >= t.at {
 		copy(b, t.corrected[int64(p.at)-t.at:])
 	} else if _, err := j.f.ReadAt(b, int64(p.at)); err != nil {
@@ -221,13 +252,14 @@ func (j *journalFile) read(index uint64, p place) (*raft.Log, error) {
 	return l, err
 }
 
+// record is a decoded record. Its body holds the encoded entries.
 type record struct {
 	generation uint64
 	number     uint32
 	body       []byte
 }
 
-// recordAt reads a record, if there is a whole one.
+// recordAt decodes the record at the start of b. ok is false unless there is a complete one with a valid checksum.
 func recordAt(b []byte) (r record, ok bool) {
 	if len(b) < recordHeadSize || binary.LittleEndian.Uint32(b) != recordMagic {
 		return r, false
@@ -243,11 +275,12 @@ func recordAt(b []byte) (r record, ok bool) {
 	return record{binary.LittleEndian.Uint64(b[8:]), binary.LittleEndian.Uint32(b[16:]), b[recordHeadSize:end]}, true
 }
 
+// appendLog appends the encoding of an entry to b.
 func appendLog(b []byte, l *raft.Log) []byte {
 	b = binary.AppendUvarint(b, l.Index)
 	b = binary.AppendUvarint(b, l.Term)
 	b = append(b, byte(l.Type))
-	var appended int64
+	var appended int64 // the time of the append, in Unix nanoseconds; 0 if unknown
 	if !l.AppendedAt.IsZero() {
 		appended = l.AppendedAt.UnixNano()
 	}
@@ -259,14 +292,16 @@ func appendLog(b []byte, l *raft.Log) []byte {
 	return b
 }
 
-// readLog reads the first entry of what appendLog has written, whose checksum was right. The entry
-// keeps b.
+// readLog decodes the first entry in b, as appendLog encoded it, and returns the remaining bytes. The caller has
+// verified the checksum. The entry's Data and Extensions point into b.
 func readLog(b []byte) (l *raft.Log, rest []byte, err error) {
-	cut := false
+	// number and field each consume one item from the start of b: a varint, or a length and that many bytes. If b is
+	// too short, they set truncated.
+	truncated := false
 	number := func() uint64 {
 		n, used := binary.Uvarint(b)
 		if used <= 0 {
-			cut = true
+			truncated = true
 			return 0
 		}
 		b = b[used:]
@@ -274,7 +309,7 @@ func readLog(b []byte) (l *raft.Log, rest []byte, err error) {
 	}
 	field := func() (f []byte) {
 		n := number()
-		if cut = cut || n > uint64(len(b)); cut || n == 0 {
+		if truncated = truncated || n > uint64(len(b)); truncated || n == 0 {
 			return nil
 		}
 		f, b = b[:n:n], b[n:]
@@ -293,7 +328,7 @@ func readLog(b []byte) (l *raft.Log, rest []byte, err error) {
 		l.AppendedAt = time.Unix(0, appended)
 	}
 	l.Data, l.Extensions = field(), field()
-	if cut {
+	if truncated {
 		return nil, nil, errors.New("an entry is longer than its record")
 	}
 	return l, b, nil

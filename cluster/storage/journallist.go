@@ -8,28 +8,39 @@ import (
 	"slices"
 )
 
-// journalFiles are the files of a journal, and the list of those that count.
+// This file manages the life cycle of the journal's files. A file is created, or taken from the spare files, and
+// added to the list in raft.db. When all its entries have been deleted, it leaves the list and becomes a spare
+// file. Surplus spare files are removed.
+//
+// The functions here use these fields of journal:
+//   - list has the listed files, oldest first, and spare has the spare files. filesMu guards both.
+//   - byID has the files by their ids, and last is the last listed file. places has the location of each entry,
+//     oldest first. mu guards these three.
+//   - progress tells the watchdog that a step has finished, so that a long operation doesn't count as hung.
+
+// journalFiles stores a journal's files, and the ordered list of those that belong to the log. journalDir
+// implements it for a data directory.
 type journalFiles interface {
 	list() ([]listed, error)
 	setList([]listed) error
 	open(id uint32) (blockFile, error)
-	make(id uint32) (blockFile, error) // with all its blocks written
+	make(id uint32) (blockFile, error) // creates a file, with all its blocks written
 	remove(id uint32) error
-	removeUnlisted([]listed) error
+	removeUnlisted([]listed) error // removes all journal files that are not in the given list
 }
 
-// listed is a file in that list, and the generation whose records count.
+// listed is an item of the list: a file's id, and the generation that its valid records carry.
 type listed struct {
 	id         uint32
 	generation uint64
 }
 
-// journalPrefix is what the names of the files begin with.
+// journalPrefix begins the name of every journal file.
 const journalPrefix = "raft.journal"
 
 func journalName(id uint32) string { return fmt.Sprint(journalPrefix, id) }
 
-// add puts a file behind the others.
+// add appends a file to the list in memory. It does not update raft.db.
 func (j *journal) add(f *journalFile) {
 	j.list = append(j.list, f)
 	j.mu.Lock()
@@ -41,24 +52,30 @@ func (j *journal) add(f *journalFile) {
 	j.last = f
 }
 
-// fileAfter returns the file behind this one. It makes one if there is none.
+// fileAfter returns the file that follows f in the list, or the first file if f is not listed. If there is none,
+// it prepares an empty file, and adds it to the list, in raft.db and in memory.
 func (j *journal) fileAfter(f *journalFile) (*journalFile, error) {
 	j.filesMu.Lock()
 	defer j.filesMu.Unlock()
-	if i := slices.Index(j.list, f) + 1; i < len(j.list) {
+	if i := slices.Index(j.list, f) + 1; i < len(j.list) { // Index returns -1 if f is not listed, so i is then 0
 		return j.list[i], nil
 	}
-	if err := j.disk.usable(); err != nil { // after a failed write, raft.db may list a file that j.list lacks
+	// Stop if the disk has failed. After a failed write, raft.db may list a file that j.list lacks.
+	if err := j.disk.usable(); err != nil {
 		return nil, err
 	}
 	next, err := j.unlisted()
 	if err == nil {
 		j.progress()
-		if err = next.begin(newGeneration()); err != nil { // some of its blocks may not be on the disk
+		// Write the file's first record, with a new generation. If that fails, remove the file, because some of its
+		// blocks may not be on the disk.
+		if err = next.begin(newGeneration()); err != nil {
 			err = errors.Join(err, j.removeFile(next))
 		}
 	}
-	if err != nil && !noRoom(err) && j.hasLostFiles() { // an exit could lose the only copy of the data
+	// If the error is not a full disk (noRoom), noteUnused below normally exits the process. Avoid that if files of
+	// the log were deleted or truncated, because the running process may then have the only copy of the data.
+	if err != nil && !noRoom(err) && j.hasLostFiles() {
 		return nil, err
 	}
 	if err != nil {
@@ -73,16 +90,17 @@ func (j *journal) fileAfter(f *journalFile) (*journalFile, error) {
 	return next, nil
 }
 
-// unlisted takes a spare file, or makes one.
+// unlisted returns a file that is not in the list: a spare one, or else a new one with the lowest free id.
 func (j *journal) unlisted() (*journalFile, error) {
 	for len(j.spare) > 0 {
 		f := j.spare[0]
 		j.spare = j.spare[1:]
-		// A lost file is better than none only if the log is lost anyway.
+		// isLost means that somebody has deleted, replaced or truncated the file. Normally, skip such a file, because
+		// entries written to it would be missing at the next start. But if the log has lost files already, use it.
 		if !f.isLost() || j.hasLostFiles() {
 			return f, nil
 		}
-		_ = f.f.Close() // it has no entries
+		_ = f.f.Close() // a spare file has no entries to lose
 	}
 	id := uint32(0)
 	for slices.ContainsFunc(j.list, func(f *journalFile) bool { return f.id == id }) {
@@ -92,13 +110,14 @@ func (j *journal) unlisted() (*journalFile, error) {
 	return &journalFile{f: f, id: id, size: j.fileBytes}, err
 }
 
-// hasLostFiles reports whether a file of the list is lost. The caller holds filesMu.
+// hasLostFiles reports whether a listed file was deleted, replaced or truncated. The caller holds filesMu.
 func (j *journal) hasLostFiles() bool { return slices.ContainsFunc(j.list, (*journalFile).isLost) }
 
 func (j *journal) removeFile(f *journalFile) error {
 	return errors.Join(f.f.Close(), j.files.remove(f.id))
 }
 
+// listOf converts open files to items of the list.
 func listOf(files []*journalFile) (list []listed) {
 	for _, f := range files {
 		list = append(list, listed{f.id, f.generation})
@@ -106,29 +125,32 @@ func listOf(files []*journalFile) (list []listed) {
 	return list
 }
 
+// setList stores the list of files in raft.db. It does not change j.list.
 func (j *journal) setList(files []*journalFile) error {
 	err := j.files.setList(listOf(files))
 	j.progress()
 	return err
 }
 
-// newGeneration is a random number, which clients cannot guess. What they write is left behind in
-// the files, and may look like records. Only the generation tells them apart.
+// newGeneration returns a random generation, which clients can't guess. A reused file still contains old entries,
+// with values that clients wrote, and such a value could look like a record. Only the generation tells a real record
+// from it.
 func newGeneration() uint64 {
 	var b [8]byte
 	rand.Read(b[:])
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// freeFiles takes the files before the oldest entry out of the list, or all of them.
+// freeFiles turns listed files into spare files. If all is true, it does so with every file. Otherwise it does so
+// with those that come before the file with the log's oldest entry.
 func (j *journal) freeFiles(all bool) error {
 	j.filesMu.Lock()
 	defer j.filesMu.Unlock()
-	n := 0
+	n := 0 // how many files to free, from the start of the list
 	j.mu.RLock()
 	if all {
 		n = len(j.list)
-	} else if len(j.places) > 0 { // else a new log has begun meanwhile
+	} else if len(j.places) > 0 { // if the log was emptied meanwhile, free nothing
 		n = slices.Index(j.list, j.byID[j.places[0].id])
 	}
 	j.mu.RUnlock()
@@ -143,7 +165,7 @@ func (j *journal) freeFiles(all bool) error {
 	return nil
 }
 
-// removeSpare removes a file if there are more than enough spare ones.
+// removeSpare removes one spare file if their number exceeds the limit, spareFiles.
 func (j *journal) removeSpare() (removed bool, err error) {
 	j.filesMu.Lock()
 	defer j.filesMu.Unlock()

@@ -10,34 +10,51 @@ import (
 	"strings"
 )
 
-// After a crash, the last record of a journal file may be unreadable. If its write was torn, it was
-// never acknowledged and can be dropped. If it was damaged later, it may have been acknowledged (P9).
+// This file decides what to do if the last record of a journal file is unreadable at startup. There are two possible
+// causes. If a crash tore the write, the record was never acknowledged, and can be dropped. If the record was
+// damaged later, it may have been acknowledged, and the node must not drop it (P9). Some damage, such as a single
+// flipped bit, can be corrected.
 //
-// A disk writes each sector whole or not at all, and an unwritten sector of a reused file can hold
-// anything. So only the first sector of a record can prove damage: the random generation in its head
-// shows that it was written.
+// A record consists of a header, the entries, and padding up to whole pages of journalPage bytes (see padded). The
+// header has recordHeadSize bytes:
+//
+//	bytes 0-3    recordMagic
+//	bytes 4-7    the checksum (CRC-32C), from byte 8 (recordSumFrom) to the end of the entries
+//	bytes 8-15   the generation
+//	bytes 16-19  the record's number in the file, from 0
+//	bytes 20-27  the length of the entries
+//
+// In a journalFile, at is the offset after the last intact record, and records is the number of intact records.
+
+// sectorBytes is the size of a disk sector.
+//
+// A disk writes each sector completely or not at all, and in a reused file, an unwritten sector can hold anything.
+// So an error in the second or a later sector of a record may be due to a torn write. The first sector is
+// different: if its header has the current, random generation, the sector was written, so an error in it proves damage.
 const sectorBytes = 512
 
-// A trailer is at the end of the last page of a record that has entries:
+// Each record with entries has a trailer at the end of its last page:
 //
 //	magic, CRC-32 (IEEE) of the entries, generation
 //
-// It shows that a record was there when the head is gone, and it confirms the correction of a bit.
-// Versions up to 0.2.0 write none, and take it for padding.
+// The trailer shows that a record existed even if its header is lost, and its independent checksum confirms the
+// correction of a flipped bit. Fencepost 0.2.0 and older write no trailer, and treat one as padding.
 const (
 	trailerMagic = 0x464a5431
 	trailerSize  = 16
 )
 
-// A tail is what remains of an unreadable record behind the last whole one of a file.
+// A tail is what remains of an unreadable record after the last intact record of a file.
 type tail struct {
-	at, end int64 // its pages; for a record that is lost, all that may belong to it
-	damaged bool  // no torn write can have caused it
-	// corrected is the whole record, if it could be worked out. Its entries are then in the log.
+	at, end int64 // the record's byte range in the file; for a dropped record, up to the last page that is not zero
+	damaged bool  // a torn write can't explain the error
+	// corrected is the repaired record, whose entries are then part of the log. It is nil if the record is
+	// dropped.
 	corrected []byte
 }
 
-// describe says what was found, and what becomes of the record in a log that is read all the same.
+// describe returns a sentence about the tail of file id: what was wrong, and whether the record was corrected or
+// dropped.
 func (t *tail) describe(id uint32) string {
 	where := fmt.Sprintf("the last record of %s, at byte %d,", journalName(id), t.at)
 	switch {
@@ -50,38 +67,44 @@ func (t *tail) describe(id uint32) string {
 	}
 }
 
+// trailer returns the trailer of a record with these encoded entries.
 func trailer(generation uint64, entries []byte) []byte {
 	b := binary.LittleEndian.AppendUint32(make([]byte, 0, trailerSize), trailerMagic)
 	b = binary.LittleEndian.AppendUint32(b, crc32.ChecksumIEEE(entries))
 	return binary.LittleEndian.AppendUint64(b, generation)
 }
 
-// trailerFits says whether the last page of a record of this length has room for a trailer.
+// trailerFits reports whether the last page of a record of this length has room for a trailer.
 func trailerFits(length int) bool { return padded(length)-int64(length) >= trailerSize }
 
-// inspectTail looks at rest, the bytes behind the last whole record. It returns nil if they show no
-// record of this generation.
+// inspectTail examines rest, the bytes after the last intact record, and tries to correct a record there. It
+// returns nil if rest shows no trace of a record of the current generation.
 func (j *journalFile) inspectTail(rest []byte) *tail {
 	if len(rest) == 0 {
 		return nil
 	}
+	// Try to correct the header first. If that works, the record was damaged, because a torn write can't explain it.
 	corrected, damaged := j.correctHead(rest), true
 	if corrected == nil {
 		corrected, damaged = j.correctEntries(rest)
 	}
 	if corrected != nil {
+		// Decode the record. If it has no entries (r.body), it only marks a clean stop, so its damage loses nothing.
 		r, _ := recordAt(corrected)
-		damaged = damaged && len(r.body) > 0 // the mark of a clean stop holds nothing that could be lost
+		damaged = damaged && len(r.body) > 0
 		return &tail{at: j.at, end: j.at + int64(len(corrected)), damaged: damaged, corrected: corrected}
 	}
 	if !j.showsRecord(rest) {
 		return nil
 	}
+	// The record can't be corrected, and its length can't be trusted. So the tail includes all but the trailing
+	// zeros.
 	used := len(bytes.TrimRight(rest, "\x00"))
 	return &tail{at: j.at, end: j.at + padded(used), damaged: j.firstSectorDamaged(rest)}
 }
 
-// nextHead is the head that the next record would have, with the checksum and length of the one in b.
+// nextHead returns the header that the next record should have. The magic, generation and number are known. The
+// checksum and length are not, so they are copied from the header at the start of b.
 func (j *journalFile) nextHead(b []byte) []byte {
 	head := slices.Clone(b[:recordHeadSize])
 	binary.LittleEndian.PutUint32(head, recordMagic)
@@ -90,27 +113,33 @@ func (j *journalFile) nextHead(b []byte) []byte {
 	return head
 }
 
-// correctHead returns the pages of the record in b if only its head is wrong: the magic, generation
-// or number, which are known, or one bit of the checksum or length. The checksum covers the
-// generation, so a match shows that the first sector was written.
+// correctHead returns the corrected pages of the record at the start of b if only its header is wrong, and otherwise
+// nil. It can correct one of two things:
+//   - any error in the fields whose values are known in advance: the magic, the generation and the number;
+//   - one flipped bit in the checksum or the length.
+//
+// A correction must make the checksum match. The checksum covers the generation, so a match also proves that the
+// first sector was written.
 func (j *journalFile) correctHead(b []byte) []byte {
 	head := j.nextHead(b)
-	stored, length := binary.LittleEndian.Uint32(head[4:]), binary.LittleEndian.Uint64(head[20:])
-	lengths, wrongBits := []uint64{length}, 0
-	if bytes.HasPrefix(b, head) { // guess only for a head of ours: each guess could match by chance
-		wrongBits = 1
+	storedSum, length := binary.LittleEndian.Uint32(head[4:]), binary.LittleEndian.Uint64(head[20:])
+	lengths, maxWrongBits := []uint64{length}, 0 // the lengths to try, and how many bits may have flipped
+	// Try single-bit errors only if the known fields are right, because each guess could match by chance.
+	if bytes.HasPrefix(b, head) {
+		maxWrongBits = 1
 		for bit := range 64 {
 			lengths = append(lengths, length^(1<<bit))
 		}
 	}
-	for _, try := range lengths {
-		if try > uint64(len(b)-recordHeadSize) {
+	for _, candidate := range lengths {
+		if candidate > uint64(len(b)-recordHeadSize) {
 			continue
 		}
-		end := recordHeadSize + int(try)
-		binary.LittleEndian.PutUint64(head[20:], try)
+		end := recordHeadSize + int(candidate)
+		binary.LittleEndian.PutUint64(head[20:], candidate)
 		sum := checksum(head[recordSumFrom:], b[recordHeadSize:end])
-		if bits.OnesCount32(sum^stored)+bits.OnesCount64(try^length) <= wrongBits {
+		// Count the bits in which the stored checksum and length differ from the ones that this candidate needs.
+		if bits.OnesCount32(sum^storedSum)+bits.OnesCount64(candidate^length) <= maxWrongBits {
 			binary.LittleEndian.PutUint32(head[4:], sum)
 			return slices.Concat(head, b[recordHeadSize:padded(end)])
 		}
@@ -118,11 +147,15 @@ func (j *journalFile) correctHead(b []byte) []byte {
 	return nil
 }
 
-// correctEntries returns the pages of the record in b if one bit of its entries is wrong. That is
-// damage for certain only in the first sector: a later one may be unwritten, and have differed in just
-// that bit. The corrected record is right in both cases.
+// correctEntries returns the corrected pages of the record at the start of b if exactly one bit of its entries is
+// wrong, and otherwise nil.
+//
+// damaged is true only if that bit is in the first sector. In a later sector, the cause could also be a torn write:
+// the sector was never written, and its old contents happen to differ in just that bit. The corrected record is right
+// whatever the cause was.
 func (j *journalFile) correctEntries(b []byte) (corrected []byte, damaged bool) {
 	length := binary.LittleEndian.Uint64(b[20:])
+	// The header must be the expected one, and its length must fit into the file.
 	if !bytes.HasPrefix(b, j.nextHead(b)) || length > uint64(len(b)-recordHeadSize) {
 		return nil, false
 	}
@@ -134,19 +167,23 @@ func (j *journalFile) correctEntries(b []byte) (corrected []byte, damaged bool) 
 	at := recordHeadSize + bit/8
 	corrected = slices.Clone(b[:padded(end)])
 	corrected[at] ^= 1 << (bit % 8)
-	// A torn record of 1 MiB seems to have one flipped bit once in 500 times, so a second checksum must agree.
+	// By chance, one in 500 torn records of 1 MiB looks as if one bit had flipped. Only a record of several sectors
+	// can be torn. So for such a record, the second checksum, in the trailer, must confirm the correction.
 	if end > sectorBytes && !bytes.HasSuffix(corrected, trailer(j.generation, corrected[recordHeadSize:end])) {
 		return nil, false
 	}
 	return corrected, at < sectorBytes
 }
 
-// flippedBit finds the one bit in the last size bytes of a message that changes its CRC-32C by
-// difference. A CRC is linear, so a bit's effect depends only on its distance from the end.
+// flippedBit finds the single bit whose flip explains a wrong CRC-32C. difference is the XOR of the computed and the
+// stored checksum. The search covers the last size bytes of the checksummed data, and bit counts from their start.
+//
+// A CRC is linear, so the effect of a flipped bit on the checksum depends only on the bit's distance from the end.
+// The loop goes backwards from the last bit, and computes each bit's effect from that of the bit after it.
 func flippedBit(size int, difference uint32) (bit int, found bool) {
 	effect := uint32(1)
 	for bit := size*8 - 1; bit >= 0; bit-- {
-		effect = effect>>1 ^ (effect&1)*crc32.Castagnoli
+		effect = effect>>1 ^ (effect&1)*crc32.Castagnoli // one step of the CRC computation
 		if effect == difference {
 			return bit, true
 		}
@@ -154,8 +191,10 @@ func flippedBit(size int, difference uint32) (bit int, found bool) {
 	return 0, false
 }
 
-// firstSectorDamaged says that the first sector of the unreadable record in b was written, and is
-// wrong all the same: its length is impossible, or the record has no other sector.
+// firstSectorDamaged reports whether the first sector of the unreadable record in b is provably damaged. The header
+// must be the expected one, which shows that the sector was written. Then either of these proves damage:
+//   - The length in the header reaches beyond the file.
+//   - The whole record lies within that sector, so no unwritten sector can explain its wrong checksum.
 func (j *journalFile) firstSectorDamaged(b []byte) bool {
 	if !bytes.HasPrefix(b, j.nextHead(b)) {
 		return false
@@ -165,16 +204,20 @@ func (j *journalFile) firstSectorDamaged(b []byte) bool {
 		return true
 	}
 	end := recordHeadSize + int(length)
-	// Zeros at its end may come from storage that stopped in the middle of a sector. The last byte is zero anyway.
+	// As an exception, a record that ends in zeros proves nothing: some storage, unlike a normal disk, can stop
+	// writing in the middle of a sector. Test the second-to-last byte, because the last one is zero anyway. (It is
+	// the length of an entry's Extensions, which are empty.)
 	return end <= sectorBytes && b[end-2] != 0
 }
 
-// showsRecord says whether b has a trace of a record of this generation: a head or a trailer. In a
-// file that has not been reused, so is any data behind an unwritten first sector.
+// showsRecord reports whether b has a trace of a record of the current generation. There are two kinds of trace:
+//   - A page has a header or a trailer with that generation.
+//   - The first sector is all zeros, but data follows. This counts only if b has no records of an earlier generation.
+//     b then started as zeros, so the data must be from a record whose first sector was not written.
 func (j *journalFile) showsRecord(b []byte) bool {
-	reused := false
+	reused := false // b has a header or trailer of an earlier generation
 	for page := range slices.Chunk(b, journalPage) {
-		last := page[journalPage-trailerSize:]
+		last := page[journalPage-trailerSize:] // where a trailer would be; like a header, it has the generation at byte 8
 		if binary.LittleEndian.Uint64(page[8:]) == j.generation || binary.LittleEndian.Uint64(last[8:]) == j.generation {
 			return true
 		}
@@ -185,8 +228,8 @@ func (j *journalFile) showsRecord(b []byte) bool {
 
 func isZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
 
-// mendTail writes the corrected record, or erases the dropped one. Otherwise the next start would
-// find it again, or mixed with the next torn write.
+// mendTail writes the corrected record to the file, or overwrites the dropped record with zeros. Otherwise the
+// next start would find the same remains again, possibly mixed with those of another torn write.
 func (j *journalFile) mendTail() error {
 	b := j.tail.corrected
 	if b == nil {
@@ -202,7 +245,9 @@ func (j *journalFile) mendTail() error {
 	return nil
 }
 
-// refuseDamagedTail is for a node, which must not vote or acknowledge with a damaged log. Tools read on.
+// refuseDamagedTail returns an error if a tail is provably damaged, even if it could be corrected. A starting node
+// calls it, because it must not vote or acknowledge with a damaged log. Recovery and the debug tools skip this
+// check.
 func (j *journal) refuseDamagedTail() error {
 	for _, f := range j.list {
 		if f.tail != nil && f.tail.damaged {
@@ -212,17 +257,21 @@ func (j *journal) refuseDamagedTail() error {
 	return nil
 }
 
+// tailError returns the error for a file whose tail is provably damaged.
 func (j *journalFile) tailError() error {
 	return fmt.Errorf("%s: %w: its last record, at byte %d, has changed since it was written, and may have been acknowledged",
 		journalName(j.id), errDamaged, j.tail.at)
 }
 
-// checkEarlierTails looks at the files before the active one, where no write was under way. Versions
-// up to 0.2.0 left torn records there, which they had dropped.
+// checkEarlierTails checks the tails of the files before the active one, and returns an error if one is damaged and
+// can't be corrected.
+//
+// No write to those files was in progress at the last stop. Still, one may have a tail that looks torn, because
+// Fencepost 0.2.0 and older dropped torn records without erasing them. Such a tail is ignored.
 func (j *journal) checkEarlierTails() error {
 	for _, f := range j.list[:max(0, slices.Index(j.list, j.active))] {
 		switch {
-		case f.tail == nil, f.tail.corrected != nil:
+		case f.tail == nil, f.tail.corrected != nil: // no tail, or a corrected one
 		case f.tail.damaged:
 			return f.tailError()
 		default:
@@ -232,9 +281,9 @@ func (j *journal) checkEarlierTails() error {
 	return nil
 }
 
-// mendTails logs the tails, and then puts the files in order.
+// mendTails logs a warning for each tail, and repairs its file.
 func (j *journal) mendTails() error {
-	_, last := j.bounds()
+	_, last := j.bounds() // the index of the log's last entry
 	for _, f := range j.list {
 		if f.tail == nil {
 			continue
@@ -247,7 +296,7 @@ func (j *journal) mendTails() error {
 	return nil
 }
 
-// describeTails has a sentence for each tail.
+// describeTails returns the descriptions of all tails, or "" if there are none.
 func (j *journal) describeTails() string {
 	var all []string
 	for _, f := range j.list {

@@ -12,9 +12,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Missing finds what the next start would need, and was deleted, replaced or truncated since the store was opened.
-// files names the node's identity and parts of its log. snapshot is true if the newest snapshot is
-// gone, and the log doesn't make up for it. On a hung disk, it may block.
+// This file detects files that were deleted, replaced or truncated while the node runs. Writes to such a file
+// still succeed as long as it is open, so the node would otherwise notice the loss only at its next start.
+//
+// A Store whose journal is nil has no data directory: it is built on other stores, for example in a simulation.
+
+// Missing reports data that the next start would need, but that was deleted, replaced or truncated since the store
+// was opened. files names the affected files among node.json, raft.db and the journal. snapshot is true if the newest
+// snapshot is missing, and the log can't replace it. On a hung disk, Missing may block.
 func (s *Store) Missing() (files []string, snapshot bool) {
 	return s.missingFiles(), s.snapshotIsMissing()
 }
@@ -24,9 +29,10 @@ func (s *Store) missingFiles() (names []string) {
 		return nil
 	}
 	identity, err := os.ReadFile(filepath.Join(s.path, "node.json"))
-	if leadsNowhere(err) || err == nil && !json.Valid(identity) {
+	if leadsNowhere(err) || err == nil && !json.Valid(identity) { // the file is missing, or is no longer valid JSON
 		names = append(names, "node.json")
 	}
+	// boltFile is the open raft.db, and boltBytes was its size at startup. bbolt never shrinks the file.
 	if isUnlinked(s.boltFile) || isShorter(s.boltFile, s.boltBytes) {
 		names = append(names, "raft.db")
 	}
@@ -36,8 +42,8 @@ func (s *Store) missingFiles() (names []string) {
 	return names
 }
 
-// hasMissingFile leaves out the spare files, which the next start doesn't read.
-// It doesn't hold filesMu while it looks, or appends would wait for that.
+// hasMissingFile reports whether a listed journal file is lost. It ignores the spare files, which the next start
+// doesn't read. It doesn't hold filesMu while it checks the files, because that would delay appends.
 func (j *journal) hasMissingFile() bool {
 	j.filesMu.Lock()
 	list := slices.Clone(j.list)
@@ -47,12 +53,13 @@ func (j *journal) hasMissingFile() bool {
 
 // isLost reports whether the file was deleted, replaced or truncated.
 func (f *journalFile) isLost() bool {
-	file, onDisk := f.f.(diskFile)
+	file, onDisk := f.f.(diskFile) // false for a fake file in a test
 	return onDisk && (isUnlinked(file.File) || f.noteTruncation())
 }
 
-// noteTruncation reports whether the file is too short, or has been. A write to its last page
-// gives it its size back, but not its records, so that write calls this first.
+// noteTruncation reports whether the file is shorter than its fixed size, or was at an earlier call. It remembers a
+// truncation because a later write to the file's last page restores the size, but not the lost records. The journal
+// therefore also calls noteTruncation just before such a write.
 func (f *journalFile) noteTruncation() bool {
 	if file, onDisk := f.f.(diskFile); onDisk && isShorter(file.File, f.size) {
 		f.truncated.Store(true)
@@ -60,12 +67,14 @@ func (f *journalFile) noteTruncation() bool {
 	return f.truncated.Load()
 }
 
+// snapshotIsMissing reports whether the newest snapshot is missing, and the log can't replace it. The log can do so
+// only if it has every entry from index 1 up to the snapshot's index.
 func (s *Store) snapshotIsMissing() bool {
-	newest := s.newest.stored.Load()
+	newest := s.newest.stored.Load() // the newest snapshot that this process has opened or written; nil if none
 	if newest == nil || s.hasSnapshot(newest) {
 		return false
 	}
-	if s.newest.stored.Load() != newest { // later ones have displaced it
+	if s.newest.stored.Load() != newest { // Raft may have removed it meanwhile, in favour of newer ones
 		return false
 	}
 	first, firstErr := s.FirstIndex()
@@ -73,20 +82,24 @@ func (s *Store) snapshotIsMissing() bool {
 	return firstErr == nil && lastErr == nil && (first != 1 || last < newest.Index)
 }
 
-// hasSnapshot is true in case of doubt.
+// hasSnapshot reports whether the snapshot is still stored. If an error prevents the check, it returns true.
 func (s *Store) hasSnapshot(want *raft.SnapshotMeta) bool {
 	if s.journal == nil {
 		all, err := s.Snapshots.List()
 		return err != nil || len(all) > 0 && all[0].Index >= want.Index
 	}
+	// checkMeta verifies the snapshot's metadata, and the size of its state file.
 	_, err := checkMeta(snapshotDir{path: filepath.Join(s.path, "snapshots", want.ID), index: want.Index, term: want.Term})
+	// The snapshot counts as stored if it passed the check. It also does after an I/O or permission error
+	// (unreadable), unless that error says that the path doesn't exist.
 	return err == nil || unreadable(err) && !leadsNowhere(err)
 }
 
-// isUnlinked reports whether the name of an open file leads to no file, or to another one. It is false
-// for a closed file, and the journal closes a file before it removes it.
+// isUnlinked reports whether the path of an open file now leads to no file, or to a different one. It returns
+// false for a closed file. The journal closes a file before it removes it, so its own removals don't count.
 //
-// Both are examined each time, because overlayfs may change the numbers that identify a file.
+// Files are compared by their device and inode numbers. overlayfs may change those while a file is open, so
+// isUnlinked reads them again on each call.
 func isUnlinked(f *os.File) bool {
 	named, nameErr := os.Stat(f.Name())
 	open, err := f.Stat()
@@ -99,12 +112,13 @@ func isUnlinked(f *os.File) bool {
 	return !os.SameFile(named, open)
 }
 
-// isShorter is false for a closed file.
+// isShorter reports whether an open file has fewer than size bytes. It returns false for a closed file.
 func isShorter(f *os.File, size int64) bool {
 	info, err := f.Stat()
 	return err == nil && info.Size() < size
 }
 
+// leadsNowhere reports whether err means that there is no file at a path.
 func leadsNowhere(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }

@@ -11,15 +11,19 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// jumps say how much greater the public index is than Raft's, in each part of a log. Restoring a
-// backup adds to the difference, which is called the base. The first part begins at entry 0.
+// This file works out the public index of each entry in a stopped node's log. The public index, which clients see,
+// is Raft's index plus an offset called the base. Restoring a backup raises the base, so that no token is issued
+// twice. That is called a jump (see fsm/jump.go). One log can therefore contain entries with different bases.
+
+// jumps lists the bases of a log, in ascending order of index. The first item starts at index 0.
 type jumps []jump
 
-// jump begins a part: from this entry on, itself included, the base is another.
-type jump struct{ from, base uint64 } // Raft's index
+// jump says that base applies to the entries from Raft index from, inclusive, until the next jump.
+type jump struct{ from, base uint64 }
 
-// public is the public index of an entry.
+// public converts a Raft index to a public index.
 func (j jumps) public(index uint64) uint64 {
+	// Find the first jump after index. The one before it applies.
 	i := sort.Search(len(j), func(i int) bool { return j[i].from > index })
 	return j[i-1].base + index
 }
@@ -27,8 +31,8 @@ func (j jumps) public(index uint64) uint64 {
 // restoreEntry is a log entry with a RestoreCommit command, which is the last step of restoring a backup. The
 // command may have been refused, and then caused no jump.
 type restoreEntry struct {
-	index  uint64 // Raft's
-	commit *fsmpb.RestoreCommit
+	index  uint64               // the Raft index
+	commit *fsmpb.RestoreCommit // the command; its field Base is the base before the jump
 }
 
 // findJumps sets s.jumps. restores are the log's RestoreCommit entries, last is the log's last Raft index, and
@@ -51,7 +55,7 @@ func (s *StoredLog) findJumps(restores []restoreEntry, last uint64, snapshot Sto
 		return err
 	}
 	for i := snapshot.Index + 1; i <= last; i++ {
-		l, err := s.at(i)
+		l, err := s.at(i) // reads the entry with Raft index i
 		if errors.Is(err, raft.ErrLogNotFound) {
 			continue
 		} else if err != nil {
@@ -62,11 +66,11 @@ func (s *StoredLog) findJumps(restores []restoreEntry, last uint64, snapshot Sto
 		}
 		c, err := fsm.Decode(l.Data)
 		if err != nil {
-			return nil // no node gets past it, and nor does this
+			return nil // no node can apply the log beyond this entry, so no later jump happens
 		}
 		base := state.Base()
 		if _, _, err := state.Apply(state.PublicIndex(i), l.Term, c); err != nil {
-			return nil
+			return nil // likewise
 		}
 		if state.Base() != base {
 			s.jumps = append(s.jumps, jump{i, state.Base()})
@@ -97,7 +101,7 @@ func jumpsUpTo(restores []restoreEntry, snapshot StoredSnapshot) jumps {
 		found = append(found, jump{r.index, base})
 		base = r.commit.Base
 	}
-	found = append(found, jump{0, base})
+	found = append(found, jump{0, base}) // the base before the oldest jump that was found
 	slices.Reverse(found)
 	return found
 }

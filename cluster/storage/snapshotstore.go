@@ -16,18 +16,20 @@ import (
 	"fencepost/internal/noroom"
 )
 
-// snapshotStore is Raft's store of snapshots. It also removes what a failed snapshot leaves behind,
-// on a full disk above all. And it adds a checksum of meta.json, which says what entries and
-// members a snapshot is of. (Raft's own checksum covers only the state.)
+// snapshotStore wraps Raft's file snapshot store, which keeps each snapshot in a directory with two files:
+// state.bin has the state, and meta.json has the snapshot's index, term and members. The wrapper removes the
+// remains of failed snapshots, which matters most on a full disk. It also adds a checksum of meta.json, because
+// Raft's own checksum covers only the state.
 type snapshotStore struct {
 	raft.SnapshotStore
-	dir string
+	dir string // the directory "snapshots" in the data directory
 	log hclog.Logger
 
 	mu   sync.Mutex      // guards open
 	open map[string]bool // names of directories that are being written
 }
 
+// unfinishedSuffix ends the name of a snapshot's directory until Raft has finished writing it.
 const unfinishedSuffix = ".tmp"
 
 // snapshotFlushBytes is how much of a snapshot is written between two flushes.
@@ -36,29 +38,33 @@ const snapshotFlushBytes = 8 << 20
 // metaChecksumFile is the file with the checksum of meta.json.
 const metaChecksumFile = "meta.sum"
 
+// openSnapshots opens the snapshot store of a data directory. The store retains the two newest snapshots.
 func openSnapshots(dataDir string, log hclog.Logger) (*snapshotStore, error) {
-	s, err := raft.NewFileSnapshotStoreWithLogger(dataDir, 2, log)
+	fileStore, err := raft.NewFileSnapshotStoreWithLogger(dataDir, 2, log)
 	if err != nil {
-		return nil, cmp.Or(tryNewFile(dataDir), err) // Raft's error has only the text of its cause
+		// Raft's error doesn't wrap its cause, such as a full disk. So try to create a file, and prefer that error.
+		return nil, cmp.Or(tryNewFile(dataDir), err)
 	}
-	t := &snapshotStore{SnapshotStore: s, dir: filepath.Join(dataDir, "snapshots"), log: log, open: make(map[string]bool)}
-	t.clear() // what a crash left
-	return t, nil
+	store := &snapshotStore{SnapshotStore: fileStore, dir: filepath.Join(dataDir, "snapshots"), log: log, open: make(map[string]bool)}
+	store.clear() // after a crash, there may be unfinished snapshots
+	return store, nil
 }
 
-// tryNewFile returns why no file can be created in a directory, or nil.
+// tryNewFile creates and removes a temporary file in dir, and returns the error if that fails.
 func tryNewFile(dir string) error {
 	f, err := os.CreateTemp(dir, "probe-*")
 	if err != nil {
-		return noroom.Explain(err)
+		return noroom.Explain(err) // if the disk has no space, adds a hint about inodes
 	}
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
+// Create starts a new snapshot. If that fails, it removes the directory that Raft may have left.
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	remakeDataDir(filepath.Dir(s.dir)) // Raft would make it, too, but for all users to read
+	// If the data directory was deleted, create it again with mode 0700. Raft would make it readable by all users.
+	remakeDataDir(filepath.Dir(s.dir))
 	sink, err := s.SnapshotStore.Create(version, index, term, c, cIndex, trans)
 	if err != nil {
 		s.clear()
@@ -69,7 +75,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	return &snapshotSink{SnapshotSink: sink, store: s, name: name}, nil
 }
 
-// clear removes unfinished snapshots that nobody is writing.
+// clear removes the unfinished snapshots that are no longer being written.
 func (s *snapshotStore) clear() {
 	entries, _ := os.ReadDir(s.dir)
 	for _, e := range entries {
@@ -79,8 +85,8 @@ func (s *snapshotStore) clear() {
 	}
 }
 
-// remove deletes an unfinished snapshot. It frees the space at once, though Raft may still have the
-// file open.
+// remove deletes an unfinished snapshot. It truncates the state file first, which frees the disk space immediately
+// even if Raft still has the file open.
 func (s *snapshotStore) remove(name string) {
 	path := filepath.Join(s.dir, name)
 	if err := os.Truncate(filepath.Join(path, "state.bin"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -95,13 +101,13 @@ func (s *snapshotStore) remove(name string) {
 type snapshotSink struct {
 	raft.SnapshotSink
 	store     *snapshotStore
-	name      string
-	unflushed int // bytes
-	ended     bool
+	name      string // the name of the unfinished snapshot's directory
+	unflushed int    // bytes written since the last flush
+	ended     bool   // the sink was closed or cancelled
 }
 
-// Write flushes now and then, so that no flush takes long: a stop cannot interrupt one, and
-// writes to the log wait for the same disk.
+// Write writes a part of the state, and flushes the file after about every snapshotFlushBytes bytes. A single
+// long flush would delay writes to the log on the same disk, and also a shutdown, which can't interrupt it.
 func (k *snapshotSink) Write(b []byte) (int, error) {
 	if k.unflushed+len(b) > snapshotFlushBytes {
 		if err := datadir.SyncPath(filepath.Join(k.store.dir, k.name, "state.bin")); err != nil {
@@ -114,9 +120,11 @@ func (k *snapshotSink) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Close makes the snapshot durable. Only then does Raft cut the log. The order is safe wherever a
-// crash comes: first the directory's entries, then Raft's store flushes the files and renames the
-// directory, and the checksum comes last.
+// Close makes the snapshot durable. Raft compacts the log only afterwards. The order of the steps makes a crash safe
+// at any point:
+//   - Close flushes the unfinished directory, so that the names of its files are durable.
+//   - Raft's store flushes the files, and renames the directory, which finishes the snapshot.
+//   - seal writes the checksum of meta.json.
 func (k *snapshotSink) Close() error {
 	if k.ended {
 		return k.SnapshotSink.Close()
@@ -132,18 +140,20 @@ func (k *snapshotSink) Close() error {
 	return err
 }
 
+// Cancel abandons the snapshot, and removes its files.
 func (k *snapshotSink) Cancel() error {
 	if k.ended {
 		return nil
 	}
-	// Its error is the same that ended the snapshot: it flushes before it removes.
+	// Ignore the error. Raft's Cancel begins with a flush, which may fail for the same reason as the snapshot did,
+	// such as a full disk. It then leaves the files behind, but end removes them.
 	_ = k.SnapshotSink.Cancel()
 	k.end()
 	return nil
 }
 
-// end removes what is left under the name of an unfinished snapshot: nothing, if it
-// was finished.
+// end marks the sink as ended, and removes its temporary directory if that still exists. A finished snapshot has
+// been renamed by then, and stays.
 func (k *snapshotSink) end() {
 	k.ended = true
 	k.store.mu.Lock()
@@ -154,8 +164,8 @@ func (k *snapshotSink) end() {
 	}
 }
 
-// seal writes the checksum of meta.json. A snapshot without one is valid: there may have been a
-// crash before this.
+// seal writes the checksum of meta.json, and only logs a failure. A snapshot without this checksum is still valid,
+// because a crash may come just before seal.
 func (k *snapshotSink) seal() {
 	dir := filepath.Join(k.store.dir, k.ID())
 	b, err := os.ReadFile(filepath.Join(dir, "meta.json"))
@@ -167,4 +177,5 @@ func (k *snapshotSink) seal() {
 	}
 }
 
+// checksumLine returns the contents of metaChecksumFile for the meta.json in b: its CRC-32C, in hexadecimal.
 func checksumLine(b []byte) []byte { return fmt.Appendf(nil, "%08x\n", checksum(b)) }

@@ -19,39 +19,41 @@ import (
 	"fencepost/cluster/datadir"
 )
 
-// Options say where a node keeps what Raft stores, and whom to tell of failures.
+// Options configure a Store: where its files are, and how it reports failures.
 type Options struct {
-	Dir      *datadir.Dir
-	Identity datadir.Identity
-	// SaveIdentity stores an identity that has changed: a new log was marked as this node's.
+	Dir      *datadir.Dir     // the locked data directory
+	Identity datadir.Identity // the contents of node.json
+	// SaveIdentity stores the changed identity, after Open has marked a new log as this node's (see claimLog).
 	SaveIdentity func(datadir.Identity) error
 
-	Exit func(why string) // ends the process: the disk has failed, or its contents are damaged
+	Exit func(why string) // exits the process; called if the disk has failed, or its contents are damaged
 	Log  hclog.Logger
 
 	DiskFull      prometheus.Gauge    // 1 while the disk is full
 	AppendSeconds prometheus.Observer // how long each append takes
 }
 
-// Store is what Raft stores: the log, the votes, and snapshots.
+// Store is a node's persistent Raft state. It implements raft.LogStore and raft.StableStore (for the term and the
+// vote), and has the snapshot store. The package comment lists its layers.
 type Store struct {
-	*AsyncLog // log and votes, as Raft uses them
+	*AsyncLog // the top of the layers for the log, the term and the vote
 	Snapshots raft.SnapshotStore
 
-	newest  *newestSnapshot
-	disk    *disk
-	watched *watchedStore
-	bolt    *raftboltdb.BoltStore // nil: on simulated disks
-	journal *journal              // the same
+	newest  *newestSnapshot       // the top layer of Snapshots, which tracks the newest snapshot
+	disk    *disk                 // knows whether the disk is full or has failed
+	watched *watchedStore         // the watchdog's layer, which times each write
+	bolt    *raftboltdb.BoltStore // raft.db; nil in a Store from New, which has no files
+	journal *journal              // nil in a Store from New
 
-	// These are not set on simulated disks, either.
-	path      string // of the data directory
-	dir       *heldDir
-	boltFile  *os.File // bolt's own
-	boltBytes int64    // its size at the start; it never shrinks
+	// These fields are not set in a Store from New, either. The method Missing uses path, boltFile and boltBytes to
+	// detect files that were deleted or truncated.
+	path      string   // the data directory
+	dir       *heldDir // an open handle of the data directory
+	boltFile  *os.File // the handle through which bbolt uses raft.db
+	boltBytes int64    // the size of raft.db at startup; bbolt never shrinks the file
 }
 
-// Open opens the files of a data directory, and refuses those that have lost anything.
+// Open opens the store in a data directory. It verifies the files first, and fails if data is damaged or missing.
 func Open(o Options) (*Store, error) {
 	bolt, boltFile, err := openLog(o)
 	if err != nil {
@@ -70,12 +72,16 @@ func Open(o Options) (*Store, error) {
 		return nil, errors.Join(fmt.Errorf("open the data directory: %w", err), bolt.Close())
 	}
 	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt, path: o.Dir.Path, dir: dir, boltFile: boltFile, boltBytes: boltInfo.Size()}
-	values := &checksumStore{bolt, s.disk}
-	files := &storedFiles{dir: o.Dir.Path, id: o.Identity, bolt: bolt}
+	values := &checksumStore{bolt, s.disk}                             // reads and writes the settings for Raft, with checksums
+	files := &storedFiles{dir: o.Dir.Path, id: o.Identity, bolt: bolt} // read-only access, for the checks at startup
+	// Read the journal, whose files have journalBytes bytes each. It loads its list of files with files.value, and
+	// stores the list with values.Set.
 	if s.journal, err = readJournal(journalDir{o.Dir.Path, os.O_RDWR, files.value, values.Set, dir}, journalBytes); err != nil {
-		return nil, errors.Join(adviseWipe(err), bolt.Close(), dir.close())
+		return nil, errors.Join(adviseWipe(err), bolt.Close(), dir.close()) // adviseWipe tells the operator what to do
 	}
 	files.journal = s.journal
+	// Verify the log, the vote and the snapshots. Only then does begin repair the journal, and prepare it for
+	// appends.
 	if err = checkStored(files); err == nil {
 		s.journal.appendSeconds = o.AppendSeconds
 		err = s.journal.begin(s.disk)
@@ -84,13 +90,13 @@ func Open(o Options) (*Store, error) {
 		return nil, errors.Join(err, s.journal.close(), bolt.Close(), dir.close())
 	}
 	s.stack(s.journal, values, s.journal.hasRoom)
-	s.journal.progress = s.watched.noteProgress
+	s.journal.progress = s.watched.noteProgress // each finished step restarts the watchdog's timers
 	return s, nil
 }
 
-// New makes a Store of other stores, those of a simulation for example, with the same checks. Of
-// the options it needs neither directory nor identity. A nil hasRoom means that the disk never is
-// full.
+// New builds a Store on the given stores instead of a data directory, for example in a simulation. It adds the
+// same upper layers as Open (see stack). It ignores the directory and the identity in o. hasRoom reports whether
+// entries are sure to fit on the disk; nil means that the disk is never full.
 func New(logs raft.LogStore, stable raft.StableStore, snaps raft.SnapshotStore, hasRoom func([]*raft.Log) bool, o Options) *Store {
 	if hasRoom == nil {
 		hasRoom = func([]*raft.Log) bool { return true }
@@ -100,7 +106,8 @@ func New(logs raft.LogStore, stable raft.StableStore, snaps raft.SnapshotStore, 
 	return s
 }
 
-// stack puts the layers between Raft and the stores.
+// stack wraps the underlying stores in the layers that Raft calls: the watchdog, AsyncLog, and the snapshot
+// wrappers.
 func (s *Store) stack(logs raft.LogStore, stable raft.StableStore, hasRoom func([]*raft.Log) bool) {
 	s.watched = watchStore(logs, stable)
 	s.watched.fail = s.disk.fail
@@ -109,7 +116,8 @@ func (s *Store) stack(logs raft.LogStore, stable raft.StableStore, hasRoom func(
 	s.Snapshots = s.newest
 }
 
-// notedLogs tells disk how its writes ended, as the journal does.
+// notedLogs wraps a log store that was passed to New. It does the bookkeeping that a real journal does by itself: it
+// counts the written bytes, and passes the result of each append to the disk field, which handles write errors.
 type notedLogs struct {
 	raft.LogStore
 	disk *disk
@@ -118,20 +126,21 @@ type notedLogs struct {
 func (s notedLogs) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 func (s notedLogs) StoreLogs(logs []*raft.Log) error {
-	if err := s.disk.usable(); err != nil {
+	if err := s.disk.usable(); err != nil { // the disk has failed before
 		return err
 	}
 	for _, l := range logs {
-		s.disk.written.Add(uint64(len(l.Data)) + logBytes)
+		s.disk.written.Add(uint64(len(l.Data)) + logBytes) // logBytes is the overhead of an entry
 	}
 	err := s.LogStore.StoreLogs(logs)
-	if errors.Is(err, syscall.EMFILE) { // as when the journal makes its next file
+	// A real journal survives a lack of file descriptors, so do the same: noteUnused doesn't exit on this error.
+	if errors.Is(err, syscall.EMFILE) {
 		return s.disk.noteUnused(err)
 	}
-	return s.disk.noteWrite(err)
+	return s.disk.noteWrite(err) // records whether the disk is full; any other error exits the process
 }
 
-// Watch calls exit if a write takes longer than bound, until stop is called.
+// Watch starts the watchdog, which calls exit if a write takes longer than bound. It runs until stop is called.
 func (s *Store) Watch(bound time.Duration, exit func(why string)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -139,21 +148,22 @@ func (s *Store) Watch(bound time.Duration, exit func(why string)) (stop func()) 
 	return func() { cancel(); wg.Wait() }
 }
 
-// Written is how many bytes of log the disk has taken, with those that there were when it was opened.
+// Written returns how many bytes have been written to the log, including those that it had when it was opened.
 func (s *Store) Written() uint64 { return s.disk.written.Load() }
 
-// Full is why the disk counts as full; nil: it has room.
+// Full returns the error that showed the disk to be full, or nil if it is not full.
 func (s *Store) Full() error { return s.disk.fullError() }
 
-// OutOfRoom reports whether the disk is full, and the log has also used up its files, but for a few pages.
+// OutOfRoom reports whether the disk is full, and the log's preallocated files have at most a few pages left.
 func (s *Store) OutOfRoom() bool {
+	// Ask whether even one empty entry would still fit.
 	return s.Full() != nil && !s.hasRoom([]*raft.Log{{Type: raft.LogNoop}})
 }
 
-// Filled receives a value when the disk has become full.
+// Filled returns a channel that receives a value when the disk becomes full.
 func (s *Store) Filled() <-chan struct{} { return s.disk.filled }
 
-// Retry tries again to make the log's next file. Full says what came of it.
+// Retry tries again to create the log's next file, after the disk was full. Call Full for the result.
 func (s *Store) Retry() {
 	if s.journal != nil {
 		s.journal.retry()
@@ -162,23 +172,27 @@ func (s *Store) Retry() {
 
 // Close waits for writes and closes the files.
 func (s *Store) Close() error {
-	err := s.waitAll()
+	err := s.waitAll() // AsyncLog's background writes
 	if s.bolt == nil {
 		return err
 	}
 	return errors.Join(err, s.journal.close(), s.bolt.Close(), s.dir.close())
 }
 
-// openLog opens raft.db, and refuses one that is damaged or another node's.
+// openLog opens raft.db, and fails if it is damaged or belongs to another node. It also returns bbolt's handle of
+// the file.
 func openLog(o Options) (bolt *raftboltdb.BoltStore, file *os.File, err error) {
 	path := o.Dir.File("raft.db")
+	// Verify the file's structure first, because bbolt would crash at some damage, and overlook other damage.
 	if err := checkPages(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, nil, adviseWipe(err)
 	}
+	// bbolt opens the file through this function, which keeps the handle for the caller.
 	open := func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
 		file, err = os.OpenFile(name, flag, mode)
 		return file, err
 	}
+	// catchPanic turns a panic of bbolt into an error. Timeout limits the wait for the file's lock.
 	err = catchPanic(func() (err error) {
 		bolt, err = raftboltdb.New(raftboltdb.Options{
 			Path:        path,
@@ -195,13 +209,14 @@ func openLog(o Options) (bolt *raftboltdb.BoltStore, file *os.File, err error) {
 	return bolt, file, nil
 }
 
-// logOwner is the key in the stable store that has the id of the node that made
-// the log.
+// logOwner is the key under which raft.db stores the id of the node that created the log.
 var logOwner = []byte("fencepost-id")
 
-// claimLog marks a new log as this node's, and refuses another node's. A node whose log was lost or
-// exchanged no longer knows what it voted for and acknowledged. So it may not go on under its
-// identity (P9).
+// claimLog checks that the log belongs to this node. If the log is new, claimLog stores the node's id in it, under
+// logOwner, and then sets HasLog in the node's identity.
+//
+// claimLog fails if the log was lost or swapped. The node then no longer knows what it voted for and acknowledged, so
+// it must not continue under its identity (P9).
 func claimLog(store raft.StableStore, o Options) error {
 	id := o.Identity
 	owner, err := getValue(store, logOwner)
@@ -209,9 +224,9 @@ func claimLog(store raft.StableStore, o Options) error {
 		return adviseWipe(fmt.Errorf("read whose log this is: %w", err))
 	}
 	switch {
-	case string(owner) == id.ID && id.HasLog:
+	case string(owner) == id.ID && id.HasLog: // this node's log, already claimed
 		return nil
-	case len(owner) > 0 && string(owner) != id.ID, id.HasLog:
+	case len(owner) > 0 && string(owner) != id.ID, id.HasLog: // another node's log, or this node's log was lost
 		return fmt.Errorf("%s is not the log that node %q made (it was lost, or exchanged): "+
 			"wipe the data directory, and the node joins again as a new member", o.Dir.File("raft.db"), id.ID)
 	}
@@ -222,8 +237,9 @@ func claimLog(store raft.StableStore, o Options) error {
 	return o.SaveIdentity(id)
 }
 
-// CreateLog makes an empty log for the node with this id. It is in a term that is at least that of the
-// snapshot beside it: else a node that has less could win an election.
+// CreateLog creates a raft.db without entries at path, for the node with this id. A recovery uses it. term becomes
+// the node's current term, and must be at least the term of its snapshot. Otherwise a node with less data could win
+// an election.
 func CreateLog(path, id string, term uint64) error {
 	bolt, err := raftboltdb.New(raftboltdb.Options{
 		Path: path, BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},

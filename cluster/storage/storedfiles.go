@@ -18,15 +18,16 @@ import (
 	"fencepost/cluster/internal/filelock"
 )
 
-// storedFiles are the files of a stopped node, open for reading only.
+// storedFiles gives read access to the files of a node whose Raft is not running: node.json, raft.db and the journal.
 type storedFiles struct {
-	dir     string
-	id      datadir.Identity
-	lock    *os.File // nil: the directory has none, so no node runs in it
-	bolt    *raftboltdb.BoltStore
+	dir     string                // the data directory
+	id      datadir.Identity      // the contents of node.json; id.HasLog says that the node has created a log
+	lock    *os.File              // the shared lock; nil if the caller holds the lock, or the directory has no lock file
+	bolt    *raftboltdb.BoltStore // raft.db
 	journal *journal
 }
 
+// openStoredFiles locks a stopped node's data directory for reading, and opens its files.
 func openStoredFiles(dir string) (*storedFiles, error) {
 	id, err := datadir.ReadIdentity(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -39,6 +40,7 @@ func openStoredFiles(dir string) (*storedFiles, error) {
 	if f.lock, err = lockToRead(dir); err != nil {
 		return nil, err
 	}
+	// An interrupted recovery leaves a mix of old and new files, which must not be read.
 	if pending, err := datadir.RecoveryPending(dir); err != nil || pending {
 		return nil, errors.Join(fmt.Errorf("a recovery of %s was interrupted: run it again, or start the node, which ends it", dir), err, f.close())
 	}
@@ -48,7 +50,8 @@ func openStoredFiles(dir string) (*storedFiles, error) {
 	return f, nil
 }
 
-// lockToRead lets others read, but no node start.
+// lockToRead takes a shared lock on a data directory, which admits other readers, but keeps a node from starting.
+// It returns nil, nil if there is no lock file, which means that no node runs in the directory.
 func lockToRead(dir string) (*os.File, error) {
 	lock, err := os.Open(filepath.Join(dir, "lock"))
 	if errors.Is(err, os.ErrNotExist) {
@@ -68,7 +71,7 @@ func inUse(dir string) error {
 	return fmt.Errorf("data directory %s is in use: stop the node first", dir)
 }
 
-// openLog opens raft.db, checks that it is this node's (see claimLog), and reads the journal.
+// openLog opens raft.db, checks that it is this node's, and reads the journal.
 func (f *storedFiles) openLog() error {
 	path := filepath.Join(f.dir, "raft.db")
 	info, err := os.Stat(path)
@@ -76,16 +79,16 @@ func (f *storedFiles) openLog() error {
 	switch {
 	case missing && f.id.HasLog:
 		return fmt.Errorf("%s is missing: the log that node %q made was lost", path, f.id.ID)
-	case missing, err == nil && info.Size() == 0 && !f.id.HasLog:
+	case missing, err == nil && info.Size() == 0 && !f.id.HasLog: // the node has never created a log
 		return fmt.Errorf("node %q has no log yet: it has not entered a cluster", f.id.Name)
 	case err != nil:
 		return fmt.Errorf("open log store: %w", err)
 	}
-	err = catchPanic(func() (err error) {
+	err = catchPanic(func() (err error) { // turns a panic of bbolt at a damaged file into an error
 		f.bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: time.Second}})
 		return err
 	})
-	if errors.Is(err, bbolterrors.ErrTimeout) {
+	if errors.Is(err, bbolterrors.ErrTimeout) { // another process holds bbolt's lock of the file
 		return inUse(f.dir)
 	}
 	if err != nil {
@@ -94,27 +97,34 @@ func (f *storedFiles) openLog() error {
 	if err := f.checkNoSettingIsHidden(path); err != nil {
 		return err
 	}
-	owner, err := f.value(logOwner)
+	owner, err := f.value(logOwner) // the id of the node that created the log
 	if err != nil {
 		return fmt.Errorf("read whose log this is: %w", err)
 	}
+	// The owner must be this node. A missing owner is allowed only if the node has not yet created its log.
 	if string(owner) != f.id.ID && (f.id.HasLog || len(owner) > 0) {
 		return fmt.Errorf("%s is not the log that node %q made (it was lost, or exchanged)", path, f.id.ID)
 	}
+	// Open the journal read-only. Its files have journalBytes bytes each, and it gets their list through f.value.
 	f.journal, err = readJournal(journalDir{path: f.dir, flag: os.O_RDONLY, get: f.value}, journalBytes)
 	return err
 }
 
-// checkNoSettingIsHidden finds out whether a missing setting was never written, or is hidden by damage.
-// Settings that are there have checksums, so other damage to the pages need not stop a reader.
+// checkNoSettingIsHidden guards against damage to raft.db that makes a setting, such as the vote, look as if it had
+// never been written.
+//
+// If all settings are present, their checksums protect them, and other damage need not stop a reader. If one is
+// absent, checkNoSettingIsHidden verifies the file's structure, and returns an error if that is damaged.
 func (f *storedFiles) checkNoSettingIsHidden(path string) error {
 	missing := func(key string) bool {
 		value, err := f.value([]byte(key))
 		return err == nil && value == nil
 	}
-	if !slices.ContainsFunc(settings(), missing) {
+	if !slices.ContainsFunc(settings(), missing) { // settings returns the keys of all settings
 		return nil
 	}
+	// bbolt keeps two meta pages, which point to the data. errOneMetaPage means that one of them is damaged, and
+	// nothing else. That is tolerated, because bbolt then uses the other.
 	if err := checkPages(path); !errors.Is(err, errOneMetaPage) {
 		return err
 	}
@@ -135,33 +145,34 @@ func (f *storedFiles) close() error {
 	return errors.Join(errs...)
 }
 
-// value is nil if there is none.
+// value reads a setting from raft.db. It returns nil, nil if the setting is absent.
 func (f *storedFiles) value(key []byte) (b []byte, err error) {
-	err = catchPanic(func() (err error) { b, err = getValue(f.bolt, key); return err })
+	err = catchPanic(func() (err error) { b, err = getValue(f.bolt, key); return err }) // getValue verifies the checksum
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return nil, nil
 	}
 	return b, err
 }
 
-// vote reads the term, and whom the node has voted for last.
+// vote returns the current term, the term of the node's last vote, and the Raft address of the candidate that it
+// voted for. Values that were never stored are zero.
 func (f *storedFiles) vote() (term, votedIn uint64, votedFor string, err error) {
-	for _, n := range []struct {
+	for _, setting := range []struct {
 		key string
 		to  *uint64
 	}{{"CurrentTerm", &term}, {"LastVoteTerm", &votedIn}} {
-		b, err := f.value([]byte(n.key))
+		b, err := f.value([]byte(setting.key))
 		if err == nil && b != nil && len(b) != 8 {
-			err = fmt.Errorf("%s has %d bytes", n.key, len(b))
+			err = fmt.Errorf("%s has %d bytes", setting.key, len(b))
 		}
 		if err != nil {
 			return 0, 0, "", fmt.Errorf("read the term: %w", err)
 		}
 		if b != nil {
-			*n.to = binary.BigEndian.Uint64(b)
+			*setting.to = binary.BigEndian.Uint64(b)
 		}
 	}
 	candidate, err := f.value([]byte("LastVoteCand"))
-	votedFor, _, _ = strings.Cut(string(candidate), " ") // its id may follow the address
+	votedFor, _, _ = strings.Cut(string(candidate), " ") // the candidate's id may follow its address
 	return term, votedIn, votedFor, err
 }

@@ -13,71 +13,78 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
+// This file reads the log of a stopped node, for `fencepost debug log`, for a recovery, and for the checks at
+// startup. It deals with two kinds of index: Raft's own, and the public index that clients see. Restoring a
+// backup makes the public index jump ahead, so the offset between the two can change within one log.
+
 // An Entry is one entry of a stopped node's log.
 type Entry struct {
-	Index uint64 // the public one
+	Index uint64 // the public index
 	Term  uint64
 	Type  string // "command", or Raft's own: "noop", "configuration", "barrier"
-	// Command is nil for Raft's own entries, and if Err says that it cannot be
-	// decoded.
+	// Command is nil for Raft's own entries, and if Err is set.
 	Command *fsmpb.Command
-	Servers []Server // of a configuration
-	Data    []byte   // as it is in the log
-	Err     error
+	Servers []Server // the members, if this is a configuration entry
+	Data    []byte   // the raw data, as stored in the log
+	Err     error    // why Data could not be decoded, or nil
 }
 
-// A Server is a member as Raft's configuration has it.
+// A Server is a member in a Raft configuration.
 type Server struct {
 	ID    string `json:"id"`
 	Addr  string `json:"raft_addr"`
 	Voter bool   `json:"voter"`
 }
 
-// A Position is the place of an entry; Index 0: there is none.
+// A Position identifies an entry. Index 0 means that there is no such entry.
 type Position struct {
-	Index uint64 `json:"index"` // the public one
+	Index uint64 `json:"index"` // the public index
 	Term  uint64 `json:"term"`
 }
 
 // Info describes the log of a stopped node. All indexes are public.
 type Info struct {
-	Node, ID, ClusterID string
+	Node, ID, ClusterID string // the node's name, its Raft id, and its cluster's id
 
-	First, Last uint64 // entries, both included; 0: there are none
-	// Abandoned entries are on the disk and not in the log: a snapshot of the
-	// leader's took their place.
+	First, Last uint64 // the indexes of the first and the last entry; 0 if the log is empty
+	// Abandoned counts the entries that are still on disk but no longer part of the log, because a snapshot from
+	// the leader replaced them.
 	Abandoned int
-	// Tail says in a sentence what became of an unreadable record at the end of the log; "": there is none.
+	// Tail describes an unreadable record at the end of the log, and whether it was corrected or dropped. It is
+	// empty if there is none.
 	Tail string `json:",omitempty"`
 
-	Snapshot    Position // the newest
+	Snapshot    Position // the last entry that the newest snapshot covers
 	CurrentTerm uint64
-	VotedFor    string // Raft address; "": for nobody yet
+	VotedFor    string // the candidate's Raft address; empty if the node has never voted
 	VotedInTerm uint64
 
-	// Committed is the last index that this directory alone proves to be committed: that of the
-	// newest snapshot, or of the newest state that a leader's Tick in the log names as applied. Raft
-	// does not write down how far it has committed. So most logs have entries behind it that may have
-	// been committed or not.
+	// Committed is the highest index that this directory alone proves to be committed. Raft does not store its commit
+	// index, but there are two proofs: the newest snapshot, and the Tick commands in the log. A leader proposes those
+	// regularly, and they normally name an index that the leader had applied. Most logs have entries after Committed,
+	// which may or may not have been committed.
 	Committed uint64
 }
 
-// StoredLog is the log of a stopped node, open for reading; the node cannot start
-// meanwhile. It is for one goroutine.
+// StoredLog is the log of a stopped node, open for reading. The node can't start until it is closed. It is not
+// safe for concurrent use.
 type StoredLog struct {
-	files *storedFiles
-	jumps jumps  // from Raft's index to the public one
-	first uint64 // Raft's index of Info.First
-	last  uint64 // and of Info.Last
+	files *storedFiles // the node's identity, raft.db and journal
+	jumps jumps        // the offsets with which jumps.public converts a Raft index to a public one
+	first uint64       // the Raft index of Info.First
+	last  uint64       // the Raft index of Info.Last
 	info  Info
 
-	snapshot StoredSnapshot // the newest
+	snapshot StoredSnapshot // the newest intact snapshot; its Index, a Raft index, is 0 if there is none
 }
 
-// OpenLog opens the log in a data directory, and changes nothing on the disk. It refuses what a
-// node would refuse to start with, and a directory that a process uses. Since this may be the only
-// survivor, there are two exceptions: a damaged last record, which Info.Tail reports, and damage
-// to the pages of raft.db that hides no setting. For one damaged meta page, it takes the other.
+// OpenLog opens the log in a data directory, and changes nothing on disk. It fails if a node is using the directory.
+//
+// It also fails on damage that would keep a node from starting. But the directory may be the only surviving copy, so
+// OpenLog tolerates some damage that a node would not:
+//   - The last record is damaged. Info.Tail reports that.
+//   - raft.db is damaged, but all its settings can still be read.
+//   - One of the two meta pages of raft.db, which point to its data, is damaged. The other one is used.
 func OpenLog(dir string) (*StoredLog, error) {
 	f, err := openStoredFiles(dir)
 	if err != nil {
@@ -86,7 +93,7 @@ func OpenLog(dir string) (*StoredLog, error) {
 	return newStoredLog(f)
 }
 
-// OpenLogLocked is OpenLog for a caller that has the directory locked for itself.
+// OpenLogLocked is like OpenLog, for a caller that already holds the directory's exclusive lock.
 func OpenLogLocked(dir string) (*StoredLog, error) {
 	id, err := datadir.ReadIdentity(dir)
 	if err != nil {
@@ -99,7 +106,7 @@ func OpenLogLocked(dir string) (*StoredLog, error) {
 	return newStoredLog(f)
 }
 
-// newStoredLog reads what the log in these files is; StoredLog.Close closes them.
+// newStoredLog reads the log in f. It takes ownership of f, and closes it on failure.
 func newStoredLog(f *storedFiles) (*StoredLog, error) {
 	s := &StoredLog{files: f, info: Info{Node: f.id.Name, ID: f.id.ID, ClusterID: f.id.ClusterID}}
 	if err := s.read(); err != nil {
@@ -108,24 +115,25 @@ func newStoredLog(f *storedFiles) (*StoredLog, error) {
 	return s, nil
 }
 
-// Info says what the log is.
+// Info returns a summary of the log.
 func (s *StoredLog) Info() Info { return s.info }
 
-// Replayed is the state that a node comes to if all of its log was committed.
+// Replayed is the result of Replay: the state that a node would reach if its whole log were committed.
 type Replayed struct {
 	State       *fsm.State
-	Index, Term uint64 // of the last entry; Raft's index
-	// Ignored are entries at the end of the log that surely never were committed.
+	Index, Term uint64 // the Raft index and the term of the last entry that State includes
+	// Ignored counts the entries at the end of the log that were left out because they were definitely never
+	// committed.
 	Ignored int
 }
 
-// Replay builds the state from the newest snapshot and the entries behind it.
+// Replay builds the state from the newest snapshot and the entries after it.
 func (s *StoredLog) Replay() (Replayed, error) {
 	state, err := s.snapshot.Read()
 	if err != nil {
 		return Replayed{}, err
 	}
-	replica := fsm.NewReplica(state)
+	replica := fsm.NewReplica(state) // applies entries to state, and compares it with the leaders' state digests
 	result := Replayed{State: state, Index: s.snapshot.Index, Term: s.snapshot.Term}
 	for i := result.Index + 1; s.first != 0 && i <= s.last; i++ { // s.first is 0 if the log is empty
 		l, err := s.at(i)
@@ -152,7 +160,7 @@ func (s *StoredLog) Replay() (Replayed, error) {
 	return result, nil
 }
 
-// Close lets the node start again.
+// Close closes the files. After OpenLog, it also unlocks the directory, so that the node can start again.
 func (s *StoredLog) Close() error { return s.files.close() }
 
 // Each calls visit, in order, for the entries whose public indexes lie between from and to, inclusive. If to is 0,
@@ -171,8 +179,8 @@ func (s *StoredLog) Each(from, to uint64, visit func(Entry) error) error {
 	return nil
 }
 
-// Count is how many entries there are between two indexes. It can be fewer than there are indexes,
-// since a restore of a backup jumps over some.
+// Count returns how many entries Each would visit. That can be fewer than the range has indexes, because a restore
+// of a backup skips public indexes.
 func (s *StoredLog) Count(from, to uint64) uint64 {
 	first, last := s.entries(from, to)
 	if first == 0 {
@@ -181,12 +189,14 @@ func (s *StoredLog) Count(from, to uint64) uint64 {
 	return last - first + 1
 }
 
-// entries is Range with Raft's indexes.
+// entries converts a range of public indexes, as for Each, to the Raft indexes of the first and the last entry in
+// it. It returns 0, 0 if the range has no entries.
 func (s *StoredLog) entries(from, to uint64) (first, last uint64) {
 	if s.first == 0 {
 		return 0, 0
 	}
 	n := int(s.last - s.first + 1)
+	// before counts the entries before the range, and through counts those up to its end.
 	before := sort.Search(n, func(i int) bool { return s.jumps.public(s.first+uint64(i)) >= from })
 	through := n
 	if to != 0 {
@@ -198,13 +208,14 @@ func (s *StoredLog) entries(from, to uint64) (first, last uint64) {
 	return s.first + uint64(before), s.first + uint64(through) - 1
 }
 
-// read goes through the whole log and fills in the fields.
+// read verifies the snapshots, reads the whole log, and fills in the fields of s.
 func (s *StoredLog) read() (err error) {
 	f := s.files
 	snapshot, err := NewestSnapshot(f.dir, f.id.ClusterID)
 	if err != nil {
 		return err
 	}
+	// For now, use the snapshot's offset for all entries from index 0 on. findJumps, below, finds the real offsets.
 	s.jumps = jumps{{0, snapshot.base}}
 	s.snapshot = snapshot
 	if snapshot.Index > 0 {
@@ -216,12 +227,13 @@ func (s *StoredLog) read() (err error) {
 	}
 	s.info.Tail = f.journal.describeTails()
 	first, last := f.journal.bounds()
+	// Fail if one of the damaged snapshots in the directory has data that exists nowhere else.
 	for _, d := range snapshot.damaged {
 		if !s.covers(d, first, last) {
-			return d.damage
+			return d.damage // the error that describes the snapshot's damage
 		}
 	}
-	if err := logcheck.NoGap(snapshot.Index, first); err != nil {
+	if err := logcheck.NoGap(snapshot.Index, first); err != nil { // no entries may be missing between snapshot and log
 		return fmt.Errorf("%w: data directory %s is not whole", err, f.dir)
 	}
 	var restores []restoreEntry // the entries that may have restored a backup
@@ -238,8 +250,10 @@ func (s *StoredLog) read() (err error) {
 	return nil
 }
 
-// covers says that nothing is lost with a damaged snapshot: there is a whole one that is as new, or
-// the log continues from an older one to the same entry.
+// covers reports whether the damaged snapshot d can be discarded without losing data. first and last are the log's
+// bounds. d can be discarded in two cases:
+//   - The newest intact snapshot is at least as new as d.
+//   - The log has all entries from the newest intact snapshot up to d's index, and there it has d's term.
 func (s *StoredLog) covers(d snapshotDir, first, last uint64) bool {
 	if d.index <= s.snapshot.Index {
 		return true
@@ -277,8 +291,9 @@ func (s *StoredLog) scan(first, last uint64, snapshot StoredSnapshot) (begin uin
 			continue
 		}
 		if e := s.entry(l); e.Command != nil {
+			// A Tick's digest index is a public index that the leader had applied, or 0. Other commands give 0.
 			s.info.Committed = max(s.info.Committed, e.Command.GetTick().GetDigestIndex())
-			if c := e.Command.GetRestoreCommit(); c != nil {
+			if c := e.Command.GetRestoreCommit(); c != nil { // the last step of restoring a backup
 				restores = append(restores, restoreEntry{i, c})
 			}
 		}
@@ -289,7 +304,7 @@ func (s *StoredLog) scan(first, last uint64, snapshot StoredSnapshot) (begin uin
 	return begin, restores, nil
 }
 
-// at finds an entry by Raft's index.
+// at reads the entry with the given Raft index.
 func (s *StoredLog) at(index uint64) (*raft.Log, error) {
 	l, err := s.files.journal.get(index)
 	if err != nil {
@@ -298,6 +313,7 @@ func (s *StoredLog) at(index uint64) (*raft.Log, error) {
 	return l, nil
 }
 
+// entry decodes a Raft log entry.
 func (s *StoredLog) entry(l *raft.Log) Entry {
 	e := Entry{Index: s.jumps.public(l.Index), Term: l.Term, Data: l.Data}
 	switch l.Type {
@@ -317,7 +333,7 @@ func (s *StoredLog) entry(l *raft.Log) Entry {
 	return e
 }
 
-// logServers reads a configuration; Raft's own reader panics at one that is damaged.
+// logServers decodes a configuration entry. It returns an error where Raft's decoder panics at damaged data.
 func logServers(data []byte) (servers []Server, err error) {
 	defer func() {
 		if p := recover(); p != nil {

@@ -17,16 +17,22 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// StoredSnapshot is a snapshot on the disk; Index 0: there is none.
+// This file finds and verifies the Raft snapshots in a data directory, without changing anything. Each snapshot is
+// a directory with state.bin (the state), meta.json (Raft's metadata), and usually meta.sum (our checksum of
+// meta.json).
+
+// StoredSnapshot is the newest intact snapshot in a data directory. Index is 0 if there is none.
 type StoredSnapshot struct {
-	Index, Term        uint64 // Raft's index
-	path               string // of the state; "": there is none
+	Index, Term uint64 // the Raft index and the term of the last entry that the snapshot covers
+	path        string // the path of state.bin; empty if there is no snapshot
+	// These are from the snapshot's header. base is the offset from Raft indexes to public indexes. restoreFloor is
+	// the public index to which the last restore or recovery jumped, or 0 if there was none.
 	base, restoreFloor uint64
 
-	damaged []snapshotDir // the others that are not whole, newest first
+	damaged []snapshotDir // the damaged snapshots in the same data directory, newest first
 }
 
-// Read reads the state; without a snapshot it is a new one.
+// Read loads the snapshot's state. If there is no snapshot, it returns an empty state.
 func (s StoredSnapshot) Read() (*fsm.State, error) {
 	if s.path == "" {
 		return fsm.New(), nil
@@ -46,16 +52,19 @@ func (s StoredSnapshot) Read() (*fsm.State, error) {
 // snapshotDir is the directory of a finished snapshot.
 type snapshotDir struct {
 	path        string
-	index, term uint64 // as its name has them
-	damage      error  // nil: none was found
+	index, term uint64 // parsed from the directory's name
+	damage      error  // what is wrong with the snapshot; nil if no damage was found
 }
 
-// NewestSnapshot finds the newest snapshot that is whole. The others go into damaged. A node that
-// was killed while it deleted an old snapshot leaves part of one. If a newer one is damaged, the
-// log may make up for it (see StoredLog.covers).
+// NewestSnapshot returns the newest intact snapshot in a data directory. It verifies the state of that snapshot and
+// of all newer ones. Of older ones, it checks only the metadata.
 //
-// Raft's own store cannot be used for this: it creates directories and files when it is opened, and
-// skips silently what it cannot read.
+// A damaged snapshot is not an error here, but is listed in the result, because it may be harmless. A node that was
+// killed while it deleted an old snapshot leaves part of it behind. And the log may still have all entries of a
+// damaged newer snapshot.
+//
+// Raft's own store can't be used for this: it creates directories and files when it is opened, and silently skips
+// what it can't read.
 func NewestSnapshot(dataDir, clusterID string) (newest StoredSnapshot, err error) {
 	dirs, err := snapshotDirs(dataDir)
 	if err != nil {
@@ -65,12 +74,12 @@ func NewestSnapshot(dataDir, clusterID string) (newest StoredSnapshot, err error
 	for _, d := range dirs {
 		state := filepath.Join(d.path, "state.bin")
 		sum, err := checkMeta(d)
-		if err == nil && newest.path == "" {
+		if err == nil && newest.path == "" { // no intact snapshot has been found yet
 			if err = checkState(state, sum); err == nil {
 				newest = StoredSnapshot{Index: d.index, Term: d.term, path: state}
 			}
 		}
-		if unreadable(err) {
+		if unreadable(err) { // an I/O or permission error, which is no proof of damage
 			return newest, fmt.Errorf("snapshot %s: %w", d.path, err)
 		}
 		if err != nil {
@@ -90,21 +99,24 @@ func NewestSnapshot(dataDir, clusterID string) (newest StoredSnapshot, err error
 	return newest, nil
 }
 
-// snapshotDirs lists the directories of finished snapshots, newest first. Their
-// names are made of term, index and time.
+// snapshotDirs lists the directories of finished snapshots, newest first. Their names have the form
+// term-index-milliseconds.
 func snapshotDirs(dataDir string) (dirs []snapshotDir, err error) {
 	dir := filepath.Join(dataDir, "snapshots")
 	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, os.ErrNotExist) { // none before the log is opened for the first time
+	if err != nil && !errors.Is(err, os.ErrNotExist) { // the directory is created at the node's first start
 		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	for _, e := range entries {
 		name := e.Name()
-		if !e.IsDir() || strings.HasSuffix(name, unfinishedSuffix) || name == "lost+found" { // which each ext4 file system has
+		// Skip files, and snapshots that Raft has not finished writing (*.tmp). Also skip lost+found, which exists if
+		// the directory is the root of an ext4 file system.
+		if !e.IsDir() || strings.HasSuffix(name, unfinishedSuffix) || name == "lost+found" {
 			continue
 		}
 		d := snapshotDir{path: filepath.Join(dir, name)}
 		var ms uint64
+		// Sscanf ignores trailing text, so format the numbers again, and compare the result with the name.
 		if _, err := fmt.Sscanf(name, "%d-%d-%d", &d.term, &d.index, &ms); err != nil || name != fmt.Sprintf("%d-%d-%d", d.term, d.index, ms) {
 			return nil, fmt.Errorf("%s is no snapshot: move it out of the data directory", d.path)
 		}
@@ -116,7 +128,8 @@ func snapshotDirs(dataDir string) (dirs []snapshotDir, err error) {
 	return dirs, nil
 }
 
-// checkMeta checks meta.json and that the state is there. It returns the checksum of the state.
+// checkMeta verifies meta.json, and checks that state.bin exists and has the right size. It returns the checksum
+// that meta.json records for the state.
 func checkMeta(d snapshotDir) (stateSum []byte, err error) {
 	b, err := os.ReadFile(filepath.Join(d.path, "meta.json"))
 	if err != nil {
@@ -134,6 +147,8 @@ func checkMeta(d snapshotDir) (stateSum []byte, err error) {
 	if meta.ID != filepath.Base(d.path) || meta.Index != d.index || meta.Term != d.term {
 		return nil, fmt.Errorf("its meta data is damaged: it is of snapshot %s, of entry %d in term %d", meta.ID, meta.Index, meta.Term)
 	}
+	// Compare meta.json with its checksum in meta.sum, if that can be read. A crash can leave an intact snapshot
+	// without that file.
 	sum, err := os.ReadFile(filepath.Join(d.path, metaChecksumFile))
 	if err == nil && string(sum) != string(checksumLine(b)) {
 		return nil, errors.New("its meta data is damaged: its checksum differs")
@@ -145,7 +160,8 @@ func checkMeta(d snapshotDir) (stateSum []byte, err error) {
 	return meta.CRC, err
 }
 
-// unreadable says that the disk or a permission prevents reading. The file itself may be whole.
+// unreadable reports whether err is an I/O or permission error, in which case the file itself may be intact. A
+// missing file does not count.
 func unreadable(err error) bool {
 	var p *fs.PathError
 	return errors.As(err, &p) && !errors.Is(err, os.ErrNotExist)

@@ -8,10 +8,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// StoreLogs appends entries. If they continue a snapshot that contradicts the log, it first drops
-// the whole log. Raft keeps such a log (hashicorp/raft#697). As a leader, it would later send the
-// divergent entries before the snapshot to others, as if they were committed.
+// This file works around two problems that the Raft library has when a follower installs a snapshot from its
+// leader: it keeps log entries that the snapshot contradicts (see Store.StoreLogs), and it can mistake an older
+// local snapshot for the newest one (see orderedSink).
+//
+// A snapshot contradicts, or supersedes, a log if the log's entry at the snapshot's index has a different term. The
+// log's entries may then never have been committed.
+
+// StoreLogs appends entries. If they directly follow a snapshot that contradicts the existing log, it first drops
+// that whole log. Raft would keep the log (hashicorp/raft#697). If this node later became the leader, it would send
+// the uncommitted entries from that log to other nodes, as if they were committed.
 func (s Store) StoreLogs(logs []*raft.Log) error {
+	// s.newest.meta is the newest snapshot that Raft has loaded, at startup or from a leader.
 	if snapshot := s.newest.meta.Load(); snapshot != nil && len(logs) > 0 && logs[0].Index == snapshot.Index+1 {
 		if err := s.dropIfSuperseded(snapshot); err != nil {
 			return fmt.Errorf("drop the log that snapshot %d supersedes: %w", snapshot.Index, err)
@@ -20,40 +28,50 @@ func (s Store) StoreLogs(logs []*raft.Log) error {
 	return s.AsyncLog.StoreLogs(logs)
 }
 
+// dropIfSuperseded deletes the log if its entry at the snapshot's index has a different term than the snapshot.
 func (s *Store) dropIfSuperseded(snapshot *raft.SnapshotMeta) error {
 	var entry raft.Log
+	// Do nothing if the log has no entry at that index, or agrees with the snapshot. A log that ends before the
+	// snapshot needs no help: the journal empties it when the next append would leave a gap.
 	if s.GetLog(snapshot.Index, &entry) != nil || entry.Term == snapshot.Term {
-		return nil // the journal itself drops a log that ends before the snapshot
+		return nil
 	}
 	first, err := s.FirstIndex()
 	if err != nil {
 		return err
 	}
-	return s.DeleteRange(first, snapshot.Index) // Raft has deleted the rest
+	return s.DeleteRange(first, snapshot.Index) // Raft has already deleted the entries after the snapshot
 }
 
-// newestSnapshot notes the newest snapshot that was opened. Raft opens the newest one when it starts,
-// and each one that it has received.
+// newestSnapshot wraps a snapshot store, and tracks which snapshot is the newest.
 type newestSnapshot struct {
 	raft.SnapshotStore
+	// meta is the newest snapshot that Raft has opened, or nil. Raft opens the newest snapshot at startup, and
+	// each one that it has received from a leader.
 	meta atomic.Pointer[raft.SnapshotMeta]
 
-	stored atomic.Pointer[raft.SnapshotMeta] // the newest that was opened or written; only ID, Index and Term are set for sure
+	// stored is like meta, but also counts the snapshots that this node has written itself. Only its ID, Index and
+	// Term are always set. Store.Missing uses it to notice when the newest snapshot has been deleted.
+	stored atomic.Pointer[raft.SnapshotMeta]
 }
 
+// noteStored sets n.stored to meta, unless it already holds a snapshot with a higher index.
 func (n *newestSnapshot) noteStored(meta *raft.SnapshotMeta) {
 	for {
+		// Stop if a newer snapshot is recorded, or the swap succeeds. Retry if another goroutine came in between.
 		if old := n.stored.Load(); old != nil && old.Index > meta.Index || n.stored.CompareAndSwap(old, meta) {
 			return
 		}
 	}
 }
 
+// Open opens a snapshot, and records it in n.stored and n.meta if it is the newest so far.
 func (n *newestSnapshot) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, data, err := n.SnapshotStore.Open(id)
 	if err == nil {
 		n.noteStored(meta)
 	}
+	// If the snapshot was opened, set n.meta in the same way, unless it holds one that is at least as new.
 	for err == nil {
 		if old := n.meta.Load(); old != nil && old.Index >= meta.Index || n.meta.CompareAndSwap(old, meta) {
 			break
@@ -62,6 +80,7 @@ func (n *newestSnapshot) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, err
 	return meta, data, err
 }
 
+// Create starts a new snapshot, and wraps its sink in an orderedSink.
 func (n *newestSnapshot) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	sink, err := n.SnapshotStore.Create(version, index, term, c, cIndex, trans)
 	if err != nil {
@@ -70,11 +89,12 @@ func (n *newestSnapshot) Create(version raft.SnapshotVersion, index, term uint64
 	return orderedSink{sink, index, term, n}, nil
 }
 
-// orderedSink fails a node's own snapshot if a newer one from the leader has overtaken it. Raft takes
-// the one that ends last for the newest, and would forget how far its log reaches.
+// orderedSink is a snapshot that is being written. Meanwhile, a newer snapshot may arrive from the leader. Raft
+// treats the snapshot that finishes last as the newest, so it would go back to this older one, and forget how far its
+// log reaches. To prevent that, Close returns an error in this case.
 type orderedSink struct {
 	raft.SnapshotSink
-	index  uint64
+	index  uint64 // with term, identifies the last entry that the snapshot covers
 	term   uint64
 	newest *newestSnapshot
 }

@@ -11,22 +11,23 @@ import (
 	"fencepost/cluster/internal/await"
 )
 
-// watchedStore times the writes of a store. A leader whose write to the log hangs goes on sending
-// heartbeats, so nobody would take over. And a write that was given up may still reach the disk
-// later. So the only safe answer is to end the process: the others elect a leader.
+// watchedStore wraps Raft's stores, and records when each write began, so that the watchdog (see watch) can exit
+// the process if a write hangs. A leader whose write hangs keeps sending heartbeats, so no other node would take
+// over. Abandoning the write is unsafe, because it may still reach the disk later. So the only safe reaction is to
+// exit, after which the other nodes elect a new leader.
 type watchedStore struct {
 	raft.LogStore
 	raft.StableStore
 
-	started time.Time // what the slots count from
+	started time.Time // the origin of the times in the timers below
 	// There is one timer for each kind of write, because they can overlap: appends and votes come from Raft's main
 	// goroutine, appends also from AsyncLog's background writes, and compaction from Raft's snapshot goroutine.
 	append, compact, stable writeTimer
 
-	flushes flushMeter
+	flushes flushMeter // measures how long appends take, to detect a slow disk
 
-	cut  atomic.Bool                  // the log's end was deleted, and nothing stored since
-	fail func(what string, err error) // ends the process; nil: nobody does
+	cut  atomic.Bool                  // the end of the log was deleted, and no append has succeeded since
+	fail func(what string, err error) // exits the process; may be nil
 }
 
 // writeTimer holds when the write in progress began, in nanoseconds after watchedStore.started, or 0 if no write is
@@ -34,14 +35,14 @@ type watchedStore struct {
 // and so may lie in the future.
 type writeTimer struct{ since atomic.Int64 }
 
-// slowestDisk is how many bytes per second a disk must take. A large write is given the time
-// that it takes at this rate, beside the bound for small ones.
+// slowestDisk is the lowest throughput that a disk must have, in bytes per second.
 const slowestDisk = 4 << 20
 
+// timeToWrite returns the extra time that a write is allowed because of its size.
 func timeToWrite(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowestDisk }
 
 func watchStore(logs raft.LogStore, stable raft.StableStore) *watchedStore {
-	// A little in the past, so that no write begins at 0.
+	// started lies in the past, so that no write begins at time 0, which means "no write".
 	return &watchedStore{LogStore: logs, StableStore: stable, started: time.Now().Add(-time.Second)}
 }
 
@@ -60,11 +61,15 @@ func (s *watchedStore) StoreLogs(logs []*raft.Log) error {
 		bytes += len(l.Data)
 	}
 	write := func() error { return s.LogStore.StoreLogs(logs) }
+	// The write is timed twice: by s.timed for the watchdog, and by s.flushes to detect a slow disk.
 	return s.checkReplaced(s.timed(&s.append, bytes, func() error { return s.flushes.time(bytes, write) }))
 }
 
-// checkReplaced ends the process if the end of the log was deleted and what replaces it cannot be
-// stored. Raft would go on as if the log still had the deleted entries.
+// checkReplaced takes the result of an append, and returns it unchanged.
+//
+// When a follower's entries conflict with its leader's, Raft deletes the end of the log, and then appends the
+// leader's entries. If that append fails, Raft continues as if the log still had the deleted entries. So
+// checkReplaced exits the process in that case.
 func (s *watchedStore) checkReplaced(err error) error {
 	if err == nil {
 		s.cut.Store(false)
@@ -86,8 +91,8 @@ func (s *watchedStore) DeleteRange(first, last uint64) error {
 	return err
 }
 
-// noteProgress says that the disk has done a part of what a write in progress waits for. The
-// write's time begins anew.
+// noteProgress restarts the timers of a running append or compaction. The journal calls it after each step of a
+// longer operation, because a disk that makes progress is not hung.
 func (s *watchedStore) noteProgress() {
 	now := int64(time.Since(s.started))
 	for _, timer := range []*writeTimer{&s.append, &s.compact} {
@@ -109,8 +114,11 @@ func (s *watchedStore) SetUint64(key []byte, value uint64) error {
 // checksPerBound is how many times the watchdog checks the timers within the time limit of a write.
 const checksPerBound = 10
 
-// watch calls exit once a write has taken longer than bound. It must have seen the write for as
-// long: a process that was stopped during a write, and goes on, gets time to finish it.
+// watch is the watchdog. It runs until ctx is done, and calls exit if a write hangs.
+//
+// A write hangs if it has taken longer than bound, and the watchdog has also seen it in more than checksPerBound
+// checks. The second condition protects a process that was suspended during a write. No checks ran meanwhile, so the
+// write gets time to finish after the process resumes.
 func (s *watchedStore) watch(ctx context.Context, bound time.Duration, exit func(why string)) {
 	var seen sightings
 	for ticks := time.Tick(bound / checksPerBound); await.Next(ctx, ticks); { // Next waits for a tick; false if ctx is done
@@ -121,13 +129,14 @@ func (s *watchedStore) watch(ctx context.Context, bound time.Duration, exit func
 	}
 }
 
-// sightings are the writes in progress, and how often the watchdog has seen each.
+// sightings is the watchdog's memory between checks. It has one item for each timer: append, compact and stable.
 type sightings [3]struct {
-	since int64
-	times int
+	since int64 // the timer's value at the last check, which identifies the write
+	times int   // how many checks in a row have seen that value
 }
 
-// stalled looks at the writes in progress once.
+// stalled performs one check: it updates seen, and reports whether a write has hung. now is in nanoseconds after
+// s.started.
 func (s *watchedStore) stalled(seen *sightings, now int64, bound time.Duration) bool {
 	for i, timer := range [...]*writeTimer{&s.append, &s.compact, &s.stable} {
 		since := timer.since.Load()

@@ -6,14 +6,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// After a lost packet, many held appends become due at once. With a flush for each, they would
-// look like the queue before a slow disk, and be refused. So Raft gets them as one.
+// This file merges consecutive appends on a follower. Overlapping appends that arrive before their predecessor are held
+// back (order.go). After a lost packet, many are held, and all become deliverable when the missing one arrives. If each
+// needed its own flush, the later ones would wait too long, and the follower would refuse them (overlaps.go). So Raft
+// gets them as a single append.
 
-// continues reports whether an append is of the same leader as another, and begins where that ends.
+// continues reports whether the second append is of the same term as the first, and begins where the first ends.
 func continues(first, second raft.RPC) bool {
 	a := first.Command.(*raft.AppendEntriesRequest)
 	b := second.Command.(*raft.AppendEntriesRequest)
-	index, term := a.PrevLogEntry, a.PrevLogTerm
+	index, term := a.PrevLogEntry, a.PrevLogTerm // where the first append ends, if it has no entries
 	if len(a.Entries) > 0 {
 		last := a.Entries[len(a.Entries)-1]
 		index, term = last.Index, last.Term
@@ -21,7 +23,8 @@ func continues(first, second raft.RPC) bool {
 	return b.Term == a.Term && b.PrevLogEntry == index && b.PrevLogTerm == term
 }
 
-// join returns one append for two, of which the second continues the first. Both get its answer.
+// join merges two appends, of which the second continues the first. Raft's answer to the merged append goes to both.
+// The parameter closed signals the transport's shutdown, which ends the wait for that answer.
 func join(first, second raft.RPC, closed <-chan struct{}) raft.RPC {
 	joined := *first.Command.(*raft.AppendEntriesRequest)
 	rest := second.Command.(*raft.AppendEntriesRequest)

@@ -9,10 +9,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxAnnouncements is how many are kept. Beyond that, a node overstates its lag while it catches up.
+// This file works out how far a node lags behind the leader, which stale reads report. A node is "current at" a time
+// if it has applied everything that was committed by then. A follower learns such times from the commit indexes that
+// the leader announces in its appends.
+
+// maxAnnouncements limits the unapplied announcements that are kept. At the limit, each new announcement replaces the
+// newest one. A node that is catching up may then report a greater lag than it really has.
 const maxAnnouncements = 256
 
-// An announcement says that the leader had committed nothing beyond an index at some time.
+// An announcement records that, at the time at, the leader had committed nothing beyond index.
 type announcement struct {
 	index uint64
 	at    time.Time
@@ -21,15 +26,17 @@ type announcement struct {
 // leaderCommits records the commit indexes that leaders announce. Raft caps a follower's commit
 // index at the end of its own log, so that does not show how far behind the follower is.
 type leaderCommits struct {
-	mu            sync.Mutex // guards all
-	first, latest uint64
-	term          uint64         // of the latest message
-	arrived       time.Time      // of the latest message
-	termEntry     uint64         // the index of an entry that the leader has made in that term; 0: none is known
-	unapplied     []announcement // oldest first
-	currentAt     time.Time      // of the latest announcement that was applied
+	mu            sync.Mutex     // guards all fields
+	first, latest uint64         // the first and the highest commit index announced since this node started
+	term          uint64         // the term of the latest append with a commit index
+	arrived       time.Time      // when that append arrived
+	termEntry     uint64         // the index of an entry that the leader created in that term; 0 if none is known
+	unapplied     []announcement // the announcements that are newer than currentAt, oldest first
+	currentAt     time.Time      // the latest time at which this node is known to have been current
 }
 
+// note records the commit index of an incoming append. It ignores other messages, and appends of a term before
+// ownTerm, the term of this node.
 func (c *leaderCommits) note(message any, ownTerm uint64) {
 	a, ok := message.(*raft.AppendEntriesRequest)
 	if !ok || a.LeaderCommitIndex == 0 || a.Term < ownTerm {
@@ -44,24 +51,29 @@ func (c *leaderCommits) note(message any, ownTerm uint64) {
 		c.termEntry = firstOfOwnTerm(a)
 	}
 	sentAfter := c.noteArrivalLocked(a.Term)
-	// A retry of entries still has the commit index of its first attempt.
+	// Learn no time from a commit index that may be outdated. That applies to an index below the highest one so far. It
+	// also applies if an append with entries repeats the highest index: the append may be a retry, which still carries
+	// the commit index of its first attempt.
 	mayBeOld := len(a.Entries) > 0 && a.LeaderCommitIndex == c.latest
 	if mayBeOld || a.LeaderCommitIndex < c.latest {
 		return
 	}
 	c.latest = a.LeaderCommitIndex
-	// Until a leader has committed an entry of its own, earlier leaders may have committed more than it knows.
+	// The commit index covers all commits of earlier leaders only once this leader has committed an entry of its own
+	// term.
 	knowsAll := c.termEntry != 0 && a.LeaderCommitIndex >= c.termEntry
 	if sentAfter.IsZero() || !knowsAll {
 		return
 	}
+	// Replace the newest announcement if the list is full, or if that announcement has the same index.
 	if n := len(c.unapplied); n == maxAnnouncements || (n > 0 && c.unapplied[n-1].index == c.latest) {
 		c.unapplied = c.unapplied[:n-1]
 	}
 	c.unapplied = append(c.unapplied, announcement{c.latest, sentAfter})
 }
 
-// firstOfOwnTerm returns the lowest index that a message shows to be of its sender's term, or 0.
+// firstOfOwnTerm looks at the append's previous entry and at its entries, and returns the index of the first one that
+// was created in the append's own term. It returns 0 if there is none.
 func firstOfOwnTerm(a *raft.AppendEntriesRequest) uint64 {
 	if a.PrevLogTerm == a.Term {
 		return a.PrevLogEntry
@@ -74,13 +86,16 @@ func firstOfOwnTerm(a *raft.AppendEntriesRequest) uint64 {
 	return 0
 }
 
-// noteArrivalLocked returns a time after which a message was sent, or zero if none is known. It may have
-// waited in the network, or for a paused process. But a leader sends it only after the one before it.
+// noteArrivalLocked records the arrival of an append with a commit index. It returns a time after which the append was
+// sent, or zero if none is known, as for the first append after a change of leader.
+//
+// The append's own arrival time won't do: it may have waited in the network, or while this process was paused. But a
+// leader sends a commit index only after the previous one has arrived, so the previous arrival is a safe bound.
 func (c *leaderCommits) noteArrivalLocked(term uint64) (sentAfter time.Time) {
 	switch c.term {
-	case term:
+	case term: // the same leader as in the previous append
 		sentAfter = c.arrived
-	case 0: // the first one since the start
+	case 0: // the first append since this node started
 		sentAfter = time.Now()
 	}
 	c.term = term
@@ -88,11 +103,12 @@ func (c *leaderCommits) noteArrivalLocked(term uint64) (sentAfter time.Time) {
 	return sentAfter
 }
 
-// latestApplied returns the time of the latest new announcement that is applied, or zero.
+// latestApplied returns the time of the newest announcement whose index has been applied, or zero if there is none.
 func (c *leaderCommits) latestApplied(applied func(index uint64) bool) time.Time {
 	c.mu.Lock()
 	list := slices.Clone(c.unapplied)
 	c.mu.Unlock()
+	// The applied announcements are at the start of the list.
 	count := sort.Search(len(list), func(i int) bool { return !applied(list[i].index) })
 	if count == 0 {
 		return time.Time{}
@@ -100,7 +116,8 @@ func (c *leaderCommits) latestApplied(applied func(index uint64) bool) time.Time
 	return list[count-1].at
 }
 
-// advance notes that this node was current at some time, and returns the latest such time.
+// advance records that this node was current at the given time, and drops the announcements up to that time.
+// It returns the latest time at which the node is known to have been current.
 func (c *leaderCommits) advance(at time.Time) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,13 +136,14 @@ func (t *Transport) LeaderCommits() (first, latest uint64) {
 	return t.receiver.commits.first, t.receiver.commits.latest
 }
 
-// CurrentAt returns the latest time up to which this node is known to have applied all that was
-// acknowledged, or zero.
+// CurrentAt returns the latest time such that this node is known to have applied every change acknowledged by then.
+// It returns zero if no such time is known.
 //
-// ledTerm is the term in which this node leads and has caught up, or 0. applied reports whether
-// the state has the log up to an index.
+// ledTerm is the term in which this node leads and has caught up, or 0 if it doesn't. applied reports whether the
+// state machine has applied the log up to an index.
 func (t *Transport) CurrentAt(ledTerm uint64, applied func(index uint64) bool) time.Time {
 	if ledTerm != 0 {
+		// A leader is current at the latest time at which, as a majority has confirmed, it was still the leader.
 		return t.receiver.commits.advance(t.router.quorum.confirmed(ledTerm).at)
 	}
 	return t.receiver.commits.advance(t.receiver.commits.latestApplied(applied))

@@ -11,24 +11,30 @@ import (
 	"fencepost/cluster/internal/await"
 )
 
+// This file confirms for linearizable reads that this node still leads. A read asks the quorum (quorum.go) for a
+// "confirmation". That succeeds once a majority of the voters has accepted appends that were sent after the read asked,
+// and it fails if this node stops leading. Here, "rounds" of extra heartbeats, one to each other voter, make the
+// voters' answers come sooner.
+
 const (
-	// roundsPerTrip is how many rounds of extra heartbeats overlap on a slow network.
+	// roundsPerTrip is how many rounds of extra heartbeats start within one round trip on a slow network.
 	roundsPerTrip = 4
-	// minRoundGap keeps rounds from overlapping on a fast network, where sharing one saves more time.
+	// minRoundGap is the least time that an unanswered round gets before the next one starts. On a fast network, rounds
+	// therefore don't overlap: there it saves more time if many reads share one round.
 	minRoundGap = 5 * time.Millisecond
-	// maxRoundGap is also how soon waiting reads learn that the term is over.
+	// maxRoundGap caps the time between rounds, and thus how long waiting reads take to learn that the term is over.
 	maxRoundGap = 100 * time.Millisecond
 	// maxExtraHeartbeats is how many may be in flight to one voter. Each takes a connection.
 	maxExtraHeartbeats = roundsPerTrip + 2
 )
 
-// ConfirmLeader returns nil once it is certain that no later term had a leader when it was called.
-// That takes about one round trip. This node must have been elected in the term.
+// ConfirmLeader returns nil once it is certain that this node, which was elected in the given term, had no successor at
+// the time of the call. That takes about one round trip.
 //
-// It replaces Raft's VerifyLeader, which counts non-voters, and answers to messages from before the call.
+// It replaces Raft's VerifyLeader, which counts non-voters, and counts answers to messages sent before the call.
 func (t *Transport) ConfirmLeader(ctx context.Context, term uint64) error {
-	metrics.IncrCounter([]string{"raft", "verify_leader"}, 1) // a released metric, which VerifyLeader would count
-	c := t.router.quorum.request(term)
+	metrics.IncrCounter([]string{"raft", "verify_leader"}, 1) // a published metric, which VerifyLeader would increment
+	c := t.router.quorum.request(term)                        // the confirmation; c.done is closed once it is decided
 	await.Signal(t.extra.wake)
 	select {
 	case <-c.done:
@@ -40,21 +46,23 @@ func (t *Transport) ConfirmLeader(ctx context.Context, term uint64) error {
 	}
 }
 
-// extraHeartbeats spare a confirmation the wait for Raft's next messages. Those count as well, so
-// an extra heartbeat that fails or is left out needs no retry.
+// extraHeartbeats sends heartbeats in addition to Raft's, so that a confirmation need not wait for Raft's next
+// messages. Raft's messages count for the confirmation too, so an extra heartbeat that fails or is skipped needs no retry.
 type extraHeartbeats struct {
-	router  *router
-	maySend func(term uint64) error
-	wake    chan struct{} // buffer of one: a confirmation waits
+	router  *router                 // the lowest sending layer, which also has the quorum
+	maySend func(term uint64) error // fails if this node's leadership of the term is over or ending
+	wake    chan struct{}           // signalled when a confirmation is waiting; has a buffer of one
 
-	mu       sync.Mutex // guards inFlight
-	inFlight map[raft.ServerID]int
+	mu       sync.Mutex            // guards inFlight
+	inFlight map[raft.ServerID]int // the number of unanswered extra heartbeats to each voter
 }
 
+// run sends one round for the newest waiting confirmation, which also serves all older ones. It then waits until
+// that confirmation is decided or the next round is due, and repeats until ctx is done.
 func (e *extraHeartbeats) run(ctx context.Context) {
-	var served *confirmation
+	var served *confirmation // the confirmation for which the last round was sent
 	for ctx.Err() == nil {
-		newest, latency := e.router.quorum.pending()
+		newest, latency := e.router.quorum.pending() // latency is how long the last successful confirmation took
 		if newest == nil {
 			await.Next(ctx, e.wake)
 			continue
@@ -63,6 +71,7 @@ func (e *extraHeartbeats) run(ctx context.Context) {
 			served = newest
 			e.sendRound(ctx, newest.term)
 		}
+		// Wait for a fraction of the round trip, but at least minRoundGap and at most maxRoundGap.
 		gap := min(max(latency/roundsPerTrip, minRoundGap), maxRoundGap)
 		select {
 		case <-newest.done:
@@ -72,36 +81,41 @@ func (e *extraHeartbeats) run(ctx context.Context) {
 	}
 }
 
+// sendRound sends a heartbeat to each other voter that has fewer than maxExtraHeartbeats in flight.
 func (e *extraHeartbeats) sendRound(ctx context.Context, term uint64) {
 	for _, voter := range e.router.node.voters(term) {
 		if voter.ID == e.router.node.ID || !e.reserve(voter.ID) {
 			continue
 		}
-		go func() { // ends by the network's timeout, which a stop must not wait for
+		go func() { // returns within the network's timeout; a shutdown must not wait for that
 			defer e.release(voter.ID)
 			if !e.send(voter, term) {
-				await.Sleep(ctx, retryPause) // or every read would dial a node that is down
+				await.Sleep(ctx, retryPause) // keep the reservation, or every read would dial a node that is down
 			}
 		}()
 	}
 }
 
+// send sends one extra heartbeat, and reports whether the answer counted towards the quorum.
 func (e *extraHeartbeats) send(voter raft.Server, term uint64) (accepted bool) {
 	r := e.router
 	send := r.Network.AppendEntries
-	if pooled, ok := r.Network.(pooledNetwork); ok {
+	if pooled, ok := r.Network.(pooledNetwork); ok { // over TCP, use other connections than Raft's own heartbeats
 		send = pooled.sendExtraHeartbeat
 	}
+	// Send to the voter's current address, in case it has moved. The header has no note (nil).
 	to := r.route(voter.ID, voter.Address)
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: r.headerWith(nil), Term: term}
 	var answer raft.AppendEntriesResponse
-	sent := r.quorum.stamp()
+	sent := r.quorum.stamp() // marks the moment of sending: the answer counts only for reads that asked before it
+	// The heartbeat is useless if it fails, or if another node than the voter has answered.
 	if send(voter.ID, to, heartbeat, &answer) != nil || r.checkSender(voter.ID, to, answer.RPCHeader) != nil {
 		return false
 	}
 	return r.quorum.noteAnswer(voter.ID, term, sent, &answer)
 }
 
+// reserve counts one more heartbeat as in flight to a voter. It returns false if the voter is at the limit.
 func (e *extraHeartbeats) reserve(id raft.ServerID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -14,35 +14,38 @@ import (
 	"fencepost/cluster/certs"
 )
 
-// Every connection begins with this and the greeting of the cluster.
+// This file opens and accepts the connections between nodes. A new connection goes through up to three steps before
+// Raft gets it: the TLS handshake (tls.go), the greeting, and the proof of the node secret (secret.go).
+
 const (
+	// greetingMagic, followed by the cluster's id, is the greeting that the dialling node sends.
 	greetingMagic = "FPRAFT1\n"
 	// greetingTimeout is the least time that an incoming connection gets for all three steps.
 	greetingTimeout = 5 * time.Second
 )
 
-// Options say how a node speaks to the others.
+// Options configure a node's connections to the other nodes.
 type Options struct {
 	ClusterID string
 	Advertise string        // host:port at which the others reach this node
-	Secret    string        // both sides prove that they know it; "": nobody has to
-	Secrets   Keyring       // takes the place of Secret, unless it is nil
-	TLS       *certs.Source // nil: plain TCP
-	Timeout   time.Duration // of a connection attempt, and of an exchange of small messages
+	Secret    string        // the node secret, which both sides must prove that they know; "" requires no proof
+	Secrets   Keyring       // several secrets, which may change at run time; if not nil, Secret is ignored
+	TLS       *certs.Source // nil means plain TCP
+	Timeout   time.Duration // limits a connection attempt, and an exchange of small messages
 	Log       hclog.Logger
 }
 
 // A Dialer connects to an address.
 type Dialer func(address string, timeout time.Duration) (net.Conn, error)
 
-// Connections are a Network over TCP. The members of one cluster can make them, and nobody else.
+// Connections is a Network over TCP. Only members of the same cluster can connect.
 type Connections struct {
-	*raft.NetworkTransport // receives
-	layer                  *streamLayer
-	pools                  *pools // send
+	*raft.NetworkTransport              // receives messages
+	layer                  *streamLayer // dials and accepts the connections for both directions
+	pools                  *pools       // sends messages, on a pool of connections for each address
 }
 
-// Open listens at an address.
+// Open listens on the TCP address addr, and returns the node's Connections.
 func Open(addr string, o Options) (*Connections, error) {
 	adv, err := net.ResolveTCPAddr("tcp", o.Advertise)
 	if err != nil {
@@ -58,35 +61,36 @@ func Open(addr string, o Options) (*Connections, error) {
 	return OpenOn(l, adv, dialTCP, o), nil
 }
 
-// OpenOn is Open on a listener and a dialer, which need not be TCP.
+// OpenOn is like Open, but uses the given listener and dialer, which need not be TCP.
 func OpenOn(l net.Listener, advertised net.Addr, dial Dialer, o Options) *Connections {
 	layer := newStreamLayer(l, advertised, dial, o)
 	return &Connections{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: layer, Timeout: o.Timeout,
-		MaxRPCsInFlight: 1, // with the library's pipeline, one refused append can wedge a follower for ever
+		// 1 turns off the library's pipeline, with which one refused append can stall a follower for ever.
+		MaxRPCsInFlight: 1,
 		Logger:          o.Log,
 	}), layer, &pools{layer: layer, timeout: o.Timeout, byKey: map[poolKey]*raft.NetworkTransport{}}}
 }
 
-// StopListening frees the port. It waits for nothing: the process is about to end, and a write
-// that cannot be interrupted may keep the rest of it alive.
+// StopListening frees the port without waiting for anything. It is for a process that is about to exit: a write that
+// cannot be interrupted may keep that process alive.
 func (c *Connections) StopListening() { c.layer.Listener.Close() }
 
-// streamLayer gives Raft those connections that are of this cluster.
+// streamLayer implements raft.StreamLayer. It gives Raft only connections that have passed all three steps.
 type streamLayer struct {
 	net.Listener
 	advertised net.Addr
-	greeting   string
-	secrets    Keyring // nil: nobody has to prove anything
-	own        string  // what the others dial: without it, a proof could be passed on to another node
+	greeting   string  // greetingMagic and the cluster's id
+	secrets    Keyring // nil if no proof of a secret is required
+	own        string  // this node's address; proofs include it, so they can't be relayed to another node
 	log        hclog.Logger
-	tls        *tlsLayer // nil: no TLS
+	tls        *tlsLayer // nil without TLS
 	dial       Dialer
 	timeout    time.Duration // as in Options
 
-	greetings greetings
-	greeted   chan net.Conn
-	done      chan struct{}
+	greetings greetings     // accepted connections that are still being checked; their number is limited
+	greeted   chan net.Conn // passes connections from greet to Accept
+	done      chan struct{} // closed by Close
 	once      sync.Once
 	wg        sync.WaitGroup
 }
@@ -98,11 +102,12 @@ func newStreamLayer(l net.Listener, advertised net.Addr, dial Dialer, o Options)
 	}
 	s.wg.Go(s.accept)
 	if s.tls != nil {
-		s.wg.Go(func() { s.tls.sweep(s.done) })
+		s.wg.Go(func() { s.tls.sweep(s.done) }) // closes connections whose certificates are no longer valid
 	}
 	return s
 }
 
+// accept accepts connections until the listener is closed, and checks each on a goroutine of its own.
 func (s *streamLayer) accept() {
 	for {
 		c, err := s.Listener.Accept()
@@ -112,13 +117,13 @@ func (s *streamLayer) accept() {
 			}
 			s.log.Warn("accepting a Raft connection failed", "error", err)
 			select {
-			case <-time.After(100 * time.Millisecond): // out of descriptors, most likely
+			case <-time.After(100 * time.Millisecond): // most likely, the process is out of file descriptors
 			case <-s.done:
 				return
 			}
 			continue
 		}
-		if !s.greetings.add(c) {
+		if !s.greetings.add(c) { // the layer has been closed
 			c.Close()
 			continue
 		}
@@ -126,7 +131,7 @@ func (s *streamLayer) accept() {
 	}
 }
 
-// greet hands the connection to Raft if it is of this cluster.
+// greet hands an accepted connection to Raft if it comes from a node of this cluster, and closes it otherwise.
 func (s *streamLayer) greet(raw net.Conn) {
 	c, ours := s.welcome(raw)
 	s.greetings.done(raw)
@@ -141,13 +146,13 @@ func (s *streamLayer) greet(raw net.Conn) {
 	}
 }
 
-// welcome hears who has connected, and says whether it is of this cluster. The
-// connection that it returns is the one to use, or to close.
+// welcome takes an accepted connection through the three steps, and reports whether it comes from a node of this
+// cluster. Either way, the caller must use or close the returned connection, which may wrap c.
 func (s *streamLayer) welcome(c net.Conn) (_ net.Conn, ours bool) {
 	timeout := max(greetingTimeout, 2*s.timeout) // for all steps together
 	deadline := time.Now().Add(timeout)
 	if s.tls != nil {
-		secured, err := s.tls.accepted(c, timeout) // which has said why not
+		secured, err := s.tls.accepted(c, timeout) // the TLS handshake, which logs its own failures
 		if err != nil {
 			return c, false
 		}
@@ -168,7 +173,7 @@ func (s *streamLayer) welcome(c net.Conn) (_ net.Conn, ours bool) {
 			s.log.Warn("refused a Raft connection", "from", c.RemoteAddr(), "error", err)
 			return c, false
 		}
-		c = &provenConn{c, s.secrets, secret}
+		c = &provenConn{c, s.secrets, secret} // a connection that fails once this secret is no longer accepted
 	}
 	c.SetDeadline(time.Time{})
 	return c, true
@@ -183,19 +188,21 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 	}
 }
 
+// Dial connects to another node. If there are node secrets, it returns a renewedConn, which reconnects by itself when a
+// newer secret is added or its own is dropped.
 func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if s.secrets == nil {
 		c, _, err := s.connect(address, timeout)
 		return c, err
 	}
 	c := &renewedConn{secrets: s.secrets, connect: func() (net.Conn, string, error) { return s.connect(address, timeout) }}
-	if err := c.renew(); err != nil {
+	if err := c.renew(); err != nil { // makes the first connection
 		return nil, err
 	}
 	return c, nil
 }
 
-// connect opens a connection, and says which secret both sides have proved.
+// connect dials a node and goes through the three steps. It returns the secret that both sides have proved, if any.
 func (s *streamLayer) connect(address raft.ServerAddress, timeout time.Duration) (_ net.Conn, secret string, _ error) {
 	c, err := s.dial(string(address), timeout)
 	if err != nil {
@@ -228,18 +235,19 @@ func dialTCP(address string, timeout time.Duration) (net.Conn, error) {
 	return d.Dial("tcp", address)
 }
 
-// sizedConn gives a message the time that its size takes. Raft bounds every
-// exchange alike, so that a follower behind by large entries on a slow link
-// would be sent the same message for ever. One goroutine uses it at a time.
+// sizedConn extends the deadline of an exchange (a request and its answer) according to the request's size. Raft
+// gives every exchange the same timeout, so over a slow link a message with large entries would time out and be
+// sent again for ever. One goroutine uses a sizedConn at a time.
 type sizedConn struct {
 	net.Conn
-	bound time.Duration // of this exchange, as Raft set it
-	sent  int           // of this exchange
+	bound time.Duration // the timeout that Raft set for the current exchange; 0 if it has none
+	sent  int           // the bytes written in the current exchange
 }
 
-// sizedChunk is how much is written before the deadline is looked at again.
+// sizedChunk is how many bytes are written between two extensions of the deadline.
 const sizedChunk = 256 << 10
 
+// SetDeadline starts a new exchange: Raft calls it before each one.
 func (c *sizedConn) SetDeadline(t time.Time) error {
 	c.sent, c.bound = 0, time.Until(t)
 	if t.IsZero() {
@@ -248,6 +256,8 @@ func (c *sizedConn) SetDeadline(t time.Time) error {
 	return c.Conn.SetDeadline(t)
 }
 
+// Write writes b in chunks. If the exchange has a timeout and has outgrown one chunk, each further chunk moves the
+// deadline: to the timeout from now, plus the time that all bytes so far would take on the slowest link.
 func (c *sizedConn) Write(b []byte) (n int, err error) {
 	for len(b) > 0 && err == nil {
 		chunk := b[:min(len(b), sizedChunk)]
@@ -276,8 +286,8 @@ func (s *streamLayer) Close() error {
 	return err
 }
 
-// slowestLink is how many bytes per second a connection must carry. A large message is given
-// the time that it takes at this rate, beside the bound for small ones.
+// slowestLink is how many bytes per second a connection must carry. A large message gets the time that it takes at
+// this rate, in addition to the timeout for small messages.
 const slowestLink = 4 << 20
 
 func timeToSend(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowestLink }

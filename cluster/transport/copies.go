@@ -7,15 +7,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A copy of a member's data may have missed an election in which that member voted. If its answers
-// counted, the replaced leader could go on committing and reading with it (P9). But the copy needs
-// entries to catch up, and Raft counts every answer that it gets. So a copy marks its answers, and
-// the leader holds them back until a majority without copies has given the same answer.
+// This file keeps the answers of a copy from deciding anything. A copy may have missed an election in which the real
+// member voted. If the copy's answers counted, a replaced leader could use them to go on committing and serving reads
+// (P9). But the copy needs entries to catch up, and Raft counts every answer that it gets. So a copy marks its answers
+// with a note, and the leader withholds them from Raft until a majority without copies has given the same answer.
 
 var errOnlyACopy = errors.New("a copy has answered, and no majority without it")
 
-// markedIfCopy returns an append whose answer is marked if this node is a copy.
+// markedIfCopy is the copy's side. If this node is a copy and rpc is an append, it wraps rpc so that the answer carries
+// the note "copy". Otherwise it returns rpc unchanged.
 func (rc *receiver) markedIfCopy(rpc raft.RPC) raft.RPC {
+	// abstains returns an error if this node knows that it is a copy, and nil otherwise.
 	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || rc.node.abstains() == nil {
 		return rpc
 	}
@@ -35,20 +37,22 @@ func (rc *receiver) markedIfCopy(rpc raft.RPC) raft.RPC {
 	return marked
 }
 
-// copyFilter keeps the answers of copies from deciding anything for a leader.
+// copyFilter is the leader's side: it keeps the answers of copies from deciding a commit or confirming leadership.
 type copyFilter struct {
 	node   Node
-	quorum *quorum
-	// pause is Transport.pause.
+	quorum *quorum // records which appends the voters have accepted; it ignores the answers of copies
+	// pause sleeps for d and returns true. It returns false if this node no longer replicates to the node id in the
+	// term, or shuts down.
 	pause func(id raft.ServerID, term uint64, d time.Duration) (waited bool)
 }
 
-// await returns once Raft may see the answer to an append. It fails if this node stops leading first.
+// await blocks until Raft may see the answer to an append. Only a copy's success has to wait. await fails if this node
+// stops leading first. sent marks when the append was sent: a later append has a greater sent.sequence.
 func (f *copyFilter) await(id raft.ServerID, sent stamp, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if !resp.Success || !isOfCopy(resp) {
 		return nil
 	}
-	last := args.PrevLogEntry + uint64(len(args.Entries))
+	last := args.PrevLogEntry + uint64(len(args.Entries)) // the last index that the copy has acknowledged
 	for !f.decided(args.Term, sent, last) {
 		if !f.pause(id, args.Term, pollEvery) {
 			return errOnlyACopy
@@ -57,12 +61,14 @@ func (f *copyFilter) await(id raft.ServerID, sent stamp, args *raft.AppendEntrie
 	return nil
 }
 
-// decided reports whether the log is committed up to an index, and a majority of the voters has
-// accepted appends of this term that were sent after the copy's.
+// decided reports whether the copy's answer can no longer decide anything: the log is committed up to index, and a
+// majority of the voters has accepted appends of this term that were sent after the append to the copy (sent).
 func (f *copyFilter) decided(term uint64, sent stamp, index uint64) bool {
 	r := f.node.runningRaft()
+	// Raft may count entries as committed that are not yet on a majority's disks. Those up to CommitLimit are.
 	if r == nil || min(r.CommitIndex(), f.node.CommitLimit()) < index {
 		return false
 	}
+	// confirmed returns the latest stamp such that a majority has accepted appends that were sent then or later.
 	return f.quorum.confirmed(term).sequence > sent.sequence
 }

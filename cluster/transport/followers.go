@@ -9,25 +9,27 @@ import (
 	"fencepost/cluster/internal/latency"
 )
 
-// follower is what a leader has seen of another node. The library keeps its own record private.
+// follower is what this node, as leader, has observed of another node's progress and health. The Raft library has a
+// similar record, but keeps it private.
 type follower struct {
-	heard    time.Time          // when it last answered a heartbeat,
-	addr     raft.ServerAddress // and where
-	silent   bool               // its last heartbeat has failed
-	active   time.Time          // when it last answered an append, or took a piece of a snapshot
-	received time.Time          // as active, but only if large packets may be reaching it
-	upToDate time.Time          // when it last had all that was committed, but for CaughtUp entries
+	heard    time.Time          // when it last answered a heartbeat
+	addr     raft.ServerAddress // the address to which Raft sent that heartbeat
+	silent   bool               // the last heartbeat to it failed
+	active   time.Time          // when it last answered an append, or a piece of a snapshot was sent to it
+	received time.Time          // like active, but not for a refused empty append or a snapshot's first pieces
+	upToDate time.Time          // when it last had all committed entries, apart from at most CaughtUp (100)
 	refused  time.Time          // when it last could not store entries
-	matched  uint64             // its log equals the leader's up to here
-	failures int                // appends in a row without an answer
+	matched  uint64             // its log equals the leader's up to this index
+	failures int                // the number of consecutive appends that it has not answered
 
-	sent    time.Time      // when the entries that it has yet to acknowledge were first sent; zero: none
-	appends latency.Recent // how long it took to acknowledge entries, retries included
+	sent    time.Time      // when its unacknowledged entries were first sent; zero if there are none
+	appends latency.Recent // how long its last few acknowledgements of entries took, retries included
 
-	heartbeats    latency.Floor // the round trip, without a flush
-	ordersAppends bool          // see orderingAddress
+	heartbeats    latency.Floor // the quickest recent heartbeat; it needs no flush, so this is the round trip
+	ordersAppends bool          // it has announced that it can put overlapping appends in order
 }
 
+// noteHeartbeat records the follower's answer to a heartbeat that was sent to the address at.
 func (f *follower) noteHeartbeat(at raft.ServerAddress, resp *raft.AppendEntriesResponse, took time.Duration) {
 	f.heartbeats.Add(took)
 	f.ordersAppends = ordersAppends(resp)
@@ -36,12 +38,15 @@ func (f *follower) noteHeartbeat(at raft.ServerAddress, resp *raft.AppendEntries
 	f.silent = false
 }
 
+// noteSending starts timing the acknowledgement of entries, unless earlier entries are still unacknowledged.
 func (f *follower) noteSending() {
 	if f.sent.IsZero() {
 		f.sent = time.Now()
 	}
 }
 
+// noteAnswer records the follower's answer to an append other than a heartbeat. The refusal of an empty append doesn't
+// count as received: it doesn't show that large packets reach the follower.
 func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	f.failures, f.active = 0, time.Now()
 	if resp.Success || len(args.Entries) > 0 {
@@ -58,34 +63,38 @@ func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.Append
 		f.sent = time.Time{}
 	}
 	f.matched = args.PrevLogEntry + uint64(len(args.Entries))
+	// The follower is up to date if the append carries a commit index, and the follower is close enough to that index.
 	if args.LeaderCommitIndex > 0 && f.matched+CaughtUp >= args.LeaderCommitIndex {
 		f.upToDate = f.active
 	}
 }
 
-// noteSnapshotPiece notes that the network has taken a piece of a snapshot. The first pieces only
-// fill the sender's buffers, even if none arrives.
+// noteSnapshotPiece records that a piece of a snapshot is being sent, in a transfer that started at began. The first
+// pieces only fill the sender's buffers, even if nothing arrives, so they don't count as received.
 func (f *follower) noteSnapshotPiece(began time.Time) {
 	f.active = time.Now()
-	if f.active.Sub(began) >= longAttempt {
+	if f.active.Sub(began) >= longAttempt { // longAttempt is half a second
 		f.received = f.active
 	}
 }
 
-// couldNotStore tells the refusal of a full disk from that of a log that does not match.
+// couldNotStore reports whether a follower refused an append because it could not store the entries, as with a full
+// disk. The answer doesn't say so, but the other reasons for a refusal can be ruled out: a follower whose log doesn't
+// match sets NoRetryBackoff, and a follower in a later term answers with that term.
 func couldNotStore(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
 	return len(args.Entries) > 0 && !resp.Success && !resp.NoRetryBackoff && resp.Term == args.Term
 }
 
-// followers are the records of one term. An answer from a later term voids them: a deposed leader
-// whose disk hangs may not notice, and must not go on handing leadership over.
+// followers holds the follower records of one term. An answer from a later term discards them all. A deposed leader
+// whose disk hangs may not notice that it was deposed, and without records it stops choosing followers to hand over to.
 type followers struct {
-	mu   sync.Mutex // guards all
+	mu   sync.Mutex // guards all fields
 	term uint64
 	byID map[raft.ServerID]*follower
 }
 
-// update changes a follower's record, unless the news is of an earlier term. change must not block.
+// update calls change on a follower's record, unless term is earlier than that of the records. A later term first
+// discards all records. change must not block.
 func (fs *followers) update(id raft.ServerID, term uint64, change func(*follower)) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -101,6 +110,7 @@ func (fs *followers) update(id raft.ServerID, term uint64, change func(*follower
 	change(fs.byID[id])
 }
 
+// get returns a copy of a follower's record, or the zero value if there is none.
 func (fs *followers) get(id raft.ServerID) follower {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -110,7 +120,7 @@ func (fs *followers) get(id raft.ServerID) follower {
 	return follower{}
 }
 
-// getInTerm is get, but ignores the records of other terms.
+// getInTerm is like get, but returns the zero value unless the records are of the given term.
 func (fs *followers) getInTerm(id raft.ServerID, term uint64) follower {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -120,12 +130,12 @@ func (fs *followers) getInTerm(id raft.ServerID, term uint64) follower {
 	return follower{}
 }
 
-// Matched is the last index that a node has acknowledged to this leader in a term.
+// Matched returns the last index that a node has acknowledged to this leader in a term.
 func (t *Transport) Matched(id raft.ServerID, term uint64) uint64 {
 	return t.followers.getInTerm(id, term).matched
 }
 
-// IsSilent says that this leader's last heartbeat to a node in a term has failed.
+// IsSilent reports whether this leader's last heartbeat to a node in a term has failed.
 func (t *Transport) IsSilent(id raft.ServerID, term uint64) bool {
 	return t.followers.getInTerm(id, term).silent
 }
@@ -136,22 +146,24 @@ func (t *Transport) AppendTime(id raft.ServerID) (time.Duration, bool) {
 	return t.followers.get(id).appends.Median()
 }
 
-// Replicates says that the node has lately answered an append, even with a refusal, or is being sent a snapshot.
-func (t *Transport) Replicates(id raft.ServerID, lately time.Duration) bool {
-	return time.Since(t.followers.get(id).active) <= lately
+// Replicates reports whether, within the given time, the node has answered an append (even with a refusal) or has been
+// sent a piece of a snapshot.
+func (t *Transport) Replicates(id raft.ServerID, within time.Duration) bool {
+	return time.Since(t.followers.get(id).active) <= within
 }
 
-// Receives is Replicates, but false for a node whose snapshots are all lost on the way.
-func (t *Transport) Receives(id raft.ServerID, lately time.Duration) bool {
-	return time.Since(t.followers.get(id).received) <= lately
+// Receives is like Replicates, but counts only what shows that data reaches the node. So it returns false for a node
+// whose snapshots are all lost on the way.
+func (t *Transport) Receives(id raft.ServerID, within time.Duration) bool {
+	return time.Since(t.followers.get(id).received) <= within
 }
 
-// IsFull says that the node has lately been unable to store entries.
-func (t *Transport) IsFull(id raft.ServerID, lately time.Duration) bool {
-	return time.Since(t.followers.get(id).refused) <= lately
+// IsFull reports whether, within the given time, the node has been unable to store entries.
+func (t *Transport) IsFull(id raft.ServerID, within time.Duration) bool {
+	return time.Since(t.followers.get(id).refused) <= within
 }
 
-// IsUpToDate says that the node has lately had all that was committed.
-func (t *Transport) IsUpToDate(id string, lately time.Duration) bool {
-	return time.Since(t.followers.get(raft.ServerID(id)).upToDate) <= lately
+// IsUpToDate reports whether, within the given time, the node has had all but at most CaughtUp committed entries.
+func (t *Transport) IsUpToDate(id string, within time.Duration) bool {
+	return time.Since(t.followers.get(raft.ServerID(id)).upToDate) <= within
 }

@@ -9,20 +9,21 @@ import (
 	"fencepost/cluster/certs"
 )
 
-// maxGreetings bounds connections that have not said who they are yet.
+// maxGreetings limits the accepted connections that have not yet shown that they belong to this cluster.
 const maxGreetings = 64
 
-// greetings are the connections that have not said who they are yet, oldest first. Whoever
-// reaches the port can open them and say nothing, so when there are too many one is closed:
-// the oldest of the host that has most. A member needs a place for a round trip or two, and
-// gets it, however many silent ones there are.
+// greetings tracks the accepted connections that have not yet shown that they belong to this cluster, which they do
+// with a greeting that has the cluster's id. Anybody who reaches the port can open such connections and send nothing.
+// So if there are too many, the host with the most connections loses its oldest one. A member's connection stays in
+// this list for only a round trip or two, so it gets through however many idle connections there are.
 type greetings struct {
-	mu   sync.Mutex // guards all
-	open []net.Conn
-	shut bool
+	mu   sync.Mutex // guards all fields
+	open []net.Conn // oldest first
+	shut bool       // close has been called
 }
 
-// add says whether there is a place; the caller closes the connection if not.
+// add tracks a new connection, and evicts one if there are too many. After close it returns false, and the caller must
+// close the connection.
 func (g *greetings) add(c net.Conn) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -32,7 +33,7 @@ func (g *greetings) add(c net.Conn) bool {
 	g.open = append(g.open, c)
 	if len(g.open) > maxGreetings {
 		i := g.oldestOfBusiestHost()
-		g.open[i].Close() // which ends its greeting
+		g.open[i].Close() // this makes the goroutine that checks the connection return
 		g.open = slices.Delete(g.open, i, i+1)
 	}
 	return true
@@ -48,13 +49,14 @@ func (g *greetings) oldestOfBusiestHost() (index int) {
 	return slices.IndexFunc(g.open, func(c net.Conn) bool { return perHost[host(c)] == most })
 }
 
+// done stops tracking a connection whose checks have ended.
 func (g *greetings) done(c net.Conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.open = slices.DeleteFunc(g.open, func(other net.Conn) bool { return other == c })
 }
 
-// close ends all of them, and lets no more in.
+// close closes all tracked connections, and makes add refuse new ones.
 func (g *greetings) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

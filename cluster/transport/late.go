@@ -12,12 +12,15 @@ import (
 	"fencepost/cluster/internal/await"
 )
 
-// TCP still delivers a request after its sender has given up and gone on. hashicorp/raft v1.7.3
-// takes a snapshot or a call for an election without asking whether it is still current.
+// This file keeps late messages from doing harm. TCP still delivers a request after its sender has timed out and moved
+// on. hashicorp/raft v1.7.3 acts on a snapshot or a call for an election without checking whether it is outdated.
 
-// awaitRaft returns Raft once it has started and has finished the last snapshot. An append that
-// was rewritten before that could put old entries, and their members, behind the snapshot.
-// It returns nil if the transport is closed first.
+// awaitRaft waits until Raft has started and is not installing a snapshot, and returns it. It returns nil if the
+// transport is closed first.
+//
+// The caller goes on to cut the already applied entries out of an append (skipApplied). During an installation, the
+// applied index is outdated. The append could then put old entries, and the old member lists in them, into the log
+// after the snapshot.
 func (rc *receiver) awaitRaft() *raft.Raft {
 	for rc.node.Raft() == nil {
 		select {
@@ -27,7 +30,7 @@ func (rc *receiver) awaitRaft() *raft.Raft {
 		}
 	}
 	select {
-	case rc.installing <- struct{}{}:
+	case rc.installing <- struct{}{}: // a semaphore, held during an installation; taking it is only a way to wait
 		<-rc.installing
 		return rc.node.Raft()
 	case <-rc.closed:
@@ -35,30 +38,31 @@ func (rc *receiver) awaitRaft() *raft.Raft {
 	}
 }
 
-// passSnapshot gives Raft a snapshot only if this node lacks its last entry. Raft would put the
+// passSnapshot gives Raft a snapshot only if this node lacks the snapshot's last entry. Otherwise Raft would roll the
 // state and the members back to the snapshot's, whatever has followed in the log.
 func (rc *receiver) passSnapshot(r *raft.Raft, rpc raft.RPC, snapshot *raft.InstallSnapshotRequest) {
 	// Ask Raft whether its log has the snapshot's last entry. appendAfter builds an empty append that succeeds only if
 	// so, and skipApplied makes it succeed also if that entry has been applied. Raft answers the append after all
 	// earlier messages. If this node is a candidate, the append also makes it follow the sender.
 	compared, ok := rc.deliverAndWait(raft.RPC{Command: skipApplied(*appendAfter(snapshot), r.AppliedIndex())})
-	if !ok {
+	if !ok { // the transport is closed
 		return
 	}
-	log, ok := compared.Response.(*raft.AppendEntriesResponse)
-	if !ok {
+	log, ok := compared.Response.(*raft.AppendEntriesResponse) // log is Raft's answer about its log
+	if !ok {                                                   // Raft has answered with an error, which is passed on
 		go skipSnapshot(rpc, compared)
 		return
 	}
-	current := log.Term == snapshot.Term
+	current := log.Term == snapshot.Term // the snapshot is from the leader of this node's term
 	needed := !log.Success && r.AppliedIndex() < snapshot.LastLogIndex
 	if !current || !needed {
+		// The current leader is told of a success, because this node has the entries. A former leader is refused.
 		go skipSnapshot(rpc, raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: log.Term, Success: current}})
 		return
 	}
-	rpc = rc.withIdleTimeout(rpc)
+	rpc = rc.withIdleTimeout(rpc) // reading the snapshot fails if its sender stops sending
 	rc.installing <- struct{}{}
-	go func() { // probes are answered meanwhile
+	go func() { // so that the receiving goroutine can answer probes during the installation
 		answer, ok := rc.deliverAndWait(rpc)
 		<-rc.installing
 		if ok {
@@ -67,18 +71,15 @@ func (rc *receiver) passSnapshot(r *raft.Raft, rpc raft.RPC, snapshot *raft.Inst
 	}()
 }
 
-// skipSnapshot answers once the data has ended, because the connection's next message follows it.
+// skipSnapshot discards a snapshot's data, and then sends the answer. The data must be read first, because the
+// connection's next message follows it.
 func skipSnapshot(rpc raft.RPC, answer raft.RPCResponse) {
-	_, _ = io.Copy(io.Discard, rpc.Reader) // after an error, nobody gets the answer
+	_, _ = io.Copy(io.Discard, rpc.Reader) // after a read error, the sender won't get the answer anyway
 	rpc.RespChan <- answer
 }
 
-// passTimeoutNow gives Raft a call for an election, which carries no term, only if this node is a
-// voter that follows the sender. A former leader's call would depose a working leader.
-//
-// A node that gets the call as a candidate takes entries without ending its election. It would
-// count the votes of new members towards the majority of the old ones. Raft may become a
-// candidate just after the check, so further entries wait until the term or the election is over.
+// passTimeoutNow gives Raft a call for an election only if this node is a voter that follows the sender. The call
+// carries no term, so a former leader's call would otherwise depose a working leader.
 func (rc *receiver) passTimeoutNow(r *raft.Raft, rpc raft.RPC, call *raft.TimeoutNowRequest) {
 	_, leader := r.LeaderWithID()
 	isVoter := slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
@@ -98,6 +99,10 @@ func (rc *receiver) passTimeoutNow(r *raft.Raft, rpc raft.RPC, call *raft.Timeou
 		return
 	}
 	rpc.RespChan <- answer
+	// Raft may have become a candidate between the check above and its handling of the call. It would then accept
+	// entries without ending its election. If those entries add members, it would count their votes towards a majority
+	// of the old members. So block the receiving goroutine, and with it further entries, until the term has changed or
+	// the election is over, but for at most two election timeouts.
 	await.Until(context.Background(), 2*r.ReloadableConfig().ElectionTimeout, func() bool {
 		return r.CurrentTerm() > term || r.State() != raft.Candidate
 	})

@@ -6,8 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft's messages have no field for extensions. So a note may follow the address in a header, after a space.
-// It is one of the constants, a candidate's id (withID), or the text of a probe or its answer (Identity).
+// Raft's messages have no field for extensions. So we append a "note" to the address in a message's header, after a
+// space, as in "10.0.0.1:7101 copy". A note is one of the constants below, a candidate's id (see withID), or the text
+// that nodes exchange in a probe.
 const (
 	// copyNote marks the answers of a node that knows that it is a copy. Older leaders ignore it.
 	copyNote = "copy"
@@ -15,13 +16,16 @@ const (
 	overlapNote = "overlap"
 )
 
-// orderingAddress says in the answer to a heartbeat that the node puts overlapping appends in order.
-// Older nodes and copies don't say so, and get one append at a time.
+// orderingAddress is what a follower puts into the address field of its answer to a heartbeat, to announce that it puts
+// overlapping appends in order. Older nodes and copies don't announce that, and get one append at a time.
 //
-// The word stands in place of the address, which no release reads there. Leaders up to 0.5.0 compare
-// the whole note, and go on sending overlapping appends that repeat entries, and so never have to wait.
+// The value reads as the address "ordered" with the note "overlap". No release uses the address in such an answer, so
+// it is free to carry this word. The note has to be exactly "overlap" for the sake of leaders up to version 0.5.0,
+// which look for that note before they overlap appends. Their overlapping appends repeat the earlier entries, and so
+// need no ordering.
 const orderingAddress = "ordered " + overlapNote
 
+// headerWith returns a header with this node's id and address, and with the note unless that is empty.
 func (r *router) headerWith(note []byte) raft.RPCHeader {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.node.ID), Addr: []byte(r.LocalAddr())}
 	if len(note) > 0 {
@@ -41,8 +45,9 @@ func (r *router) DecodePeer(b []byte) raft.ServerAddress {
 	return r.Network.DecodePeer(address)
 }
 
-// withID adds a candidate's id to its address. The library records a vote under the address
-// alone, and gives it again to whoever has that address in the same term.
+// withID returns a candidate's address with its id as the note, to be put into an incoming vote request. The library
+// records a vote under the address alone. Without the id, it would grant the vote again to any other node that has that
+// address in the same term.
 func withID(candidate raft.RPCHeader) []byte {
 	return bytes.Join([][]byte{candidate.Addr, candidate.ID}, []byte(" "))
 }
@@ -51,6 +56,7 @@ func isOfCopy(answer *raft.AppendEntriesResponse) bool {
 	return string(noteOf(answer.RPCHeader)) == copyNote
 }
 
+// ordersAppends reports whether a follower's answer to a heartbeat announces that it puts overlapping appends in order.
 func ordersAppends(answer *raft.AppendEntriesResponse) bool {
 	return string(answer.Addr) == orderingAddress
 }

@@ -11,28 +11,31 @@ import (
 )
 
 const (
-	// maxHeld and maxHeldBytes are what a leader can have in flight.
+	// maxHeld and maxHeldBytes limit the held appends to what a leader can have in flight. The leader stops sending
+	// only after it has exceeded pipeline.MaxBytes, so there is room for one more message (messageBytes).
 	maxHeld      = pipeline.Depth
 	maxHeldBytes = pipeline.MaxBytes + messageBytes
-	// maxHoldTime outlasts a retransmission or a new connection, and ends before the leader's timeout.
-	// It need not follow the flags: they only raise that timeout, and an append that is refused early is sent again.
+	// maxHoldTime is how long an append may wait for its predecessor. That is long enough for a TCP retransmission or a
+	// new connection, and shorter than the leader's timeout for the append. The server's flags can only raise the
+	// leader's timeout, and an append that is refused too early is sent again, so a constant is enough.
 	maxHoldTime = 800 * time.Millisecond
 )
 
-// A reorderBuffer holds overlapping appends that have overtaken earlier ones. It only saves time:
-// Raft still compares each append with its log, and the leader sends a refused one again.
+// A reorderBuffer puts overlapping appends back in order on a follower. They travel on separate connections, so one
+// may arrive early, before its predecessor. The buffer holds such an append until the predecessor has been delivered to
+// Raft. That only saves time: Raft still compares each append with its log, and the leader resends a refused one.
 type reorderBuffer struct {
 	node Node
 	held []heldAppend // in the order of arrival; only the receiving goroutine uses it
 
-	storing atomic.Uint64 // the last entry of the latest delivered append, which Raft's log may not show yet
-	broken  atomic.Bool   // an append was refused or is overdue, so its successors would wait in vain
+	storing atomic.Uint64 // the index of the last entry delivered to Raft, which Raft's log may not show yet
+	broken  atomic.Bool   // an append was refused or waited too long, so its successors would wait in vain
 }
 
 type heldAppend struct {
 	rpc      raft.RPC
-	bytes    int
-	deadline time.Time
+	bytes    int       // the size of its entries' data
+	deadline time.Time // when it stops waiting for its predecessor
 }
 
 // isEarly reports whether a message is an overlapping append of the current term that would leave a gap in the log.
@@ -42,10 +45,12 @@ func (b *reorderBuffer) isEarly(message any) bool {
 		return false
 	}
 	q := message.(*raft.AppendEntriesRequest)
+	// There is a gap if the entry before the append is neither being stored nor in the log.
 	return q.Term == r.CurrentTerm() && q.PrevLogEntry > max(b.storing.Load(), r.LastIndex())
 }
 
-// hold keeps an early append until next returns it. False: the caller must refuse it.
+// hold keeps an early append until next returns it. It returns false if the buffer is full or broken, and the caller
+// must then refuse the append.
 func (b *reorderBuffer) hold(rpc raft.RPC) bool {
 	bytes := pipeline.Bytes(rpc.Command.(*raft.AppendEntriesRequest))
 	total := bytes
@@ -59,14 +64,14 @@ func (b *reorderBuffer) hold(rpc raft.RPC) bool {
 	return true
 }
 
-// next returns the next message from the network, or else an append that has no reason to wait
-// any longer. It returns false once closed is closed.
+// next blocks until there is a message to process: one from the network, or else a held append that is due. It returns
+// false at the transport's shutdown, which the parameter closed signals.
 func (b *reorderBuffer) next(network <-chan raft.RPC, closed <-chan struct{}) (raft.RPC, bool) {
 	for {
 		var overdue <-chan time.Time
 		if len(b.held) > 0 {
 			select {
-			case rpc := <-network: // a vote or a newer leader's message goes first
+			case rpc := <-network: // a vote request or a newer leader's message goes before held appends
 				return rpc, true
 			default:
 			}
@@ -79,19 +84,20 @@ func (b *reorderBuffer) next(network <-chan raft.RPC, closed <-chan struct{}) (r
 		case rpc := <-network:
 			return rpc, true
 		case <-overdue:
-			b.broken.Store(true)
+			b.broken.Store(true) // this makes all held appends due
 		case <-closed:
 			return raft.RPC{}, false
 		}
 	}
 }
 
-// isDue reports whether a held append can now be delivered, or must be refused.
+// isDue reports whether a held append should leave the buffer. If the buffer is broken, the append leaves even if
+// it is still early. The receiver then tries to hold it again, fails, and refuses it.
 func (b *reorderBuffer) isDue(rpc raft.RPC) bool {
 	return b.broken.Load() || !b.isEarly(rpc.Command)
 }
 
-// withSuccessors joins an append with the held ones that continue it.
+// withSuccessors merges an append with the held ones that directly follow it in the log, so that they share one flush.
 func (b *reorderBuffer) withSuccessors(rpc raft.RPC, closed <-chan struct{}) raft.RPC {
 	for {
 		successor, ok := b.take(func(held raft.RPC) bool { return continues(rpc, held) })
@@ -102,7 +108,7 @@ func (b *reorderBuffer) withSuccessors(rpc raft.RPC, closed <-chan struct{}) raf
 	}
 }
 
-// take removes the oldest held append that matches.
+// take removes and returns the oldest held append that matches. It returns false if none does.
 func (b *reorderBuffer) take(matches func(raft.RPC) bool) (raft.RPC, bool) {
 	for i, h := range b.held {
 		if matches(h.rpc) {
@@ -113,7 +119,8 @@ func (b *reorderBuffer) take(matches func(raft.RPC) bool) (raft.RPC, bool) {
 	return raft.RPC{}, false
 }
 
-// noteDelivered is called when Raft has taken a message, and has therefore finished all earlier ones.
+// noteDelivered records how far the entries of a delivered append reach. It is called when Raft has taken a message,
+// and has therefore finished all earlier ones.
 func (b *reorderBuffer) noteDelivered(message any) {
 	q, ok := message.(*raft.AppendEntriesRequest)
 	if !ok || len(q.Entries) == 0 {

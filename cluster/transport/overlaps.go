@@ -20,21 +20,24 @@ import (
 // maxOverlapWait is how long consecutive overlapping appends may wait, in total, for Raft's main goroutine.
 const maxOverlapWait = 40 * time.Millisecond
 
-// answerHeartbeat lets Raft handle a heartbeat, and announces in the answer that this node orders appends.
+// answerHeartbeat lets Raft's handler, handle, answer a heartbeat. It adds an announcement to the answer, which tells
+// the leader that this node can take overlapping appends, and puts them in order.
 func (rc *receiver) answerHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 	answers := make(chan raft.RPCResponse, 1)
 	handle(raft.RPC{Command: rpc.Command, RespChan: answers})
 	select {
 	case answer := <-answers:
 		if resp, ok := answer.Response.(*raft.AppendEntriesResponse); ok {
-			resp.Addr = []byte(orderingAddress)
+			resp.Addr = []byte(orderingAddress) // the announcement is a fixed word in place of the address
 		}
 		rpc.Respond(answer.Response, answer.Error)
-	default: // Raft has shut down
+	default: // handle has returned without an answer, so Raft has shut down
 	}
 }
 
-// deliverOverlapping gives an append to Raft's main goroutine, or refuses it. Those that queue up share the patience.
+// deliverOverlapping gives an append to Raft's main goroutine, or refuses it if Raft stays busy for too long.
+// Consecutive appends share maxOverlapWait: each may wait only for what the earlier ones have left of it. When Raft
+// takes an append immediately, the full time is available again.
 func (rc *receiver) deliverOverlapping(rpc raft.RPC) {
 	select {
 	case rc.inbox <- rpc:
@@ -54,14 +57,17 @@ func (rc *receiver) deliverOverlapping(rpc raft.RPC) {
 	}
 }
 
+// holdOrRefuse holds back an append that has arrived before its predecessor, or refuses it if it can't be held.
 func (rc *receiver) holdOrRefuse(early raft.RPC) {
 	if !rc.order.hold(early) {
 		rc.refuseOverlapping(early)
 	}
 }
 
-// refuseOverlapping ends the leader's pipeline. Unlike Raft's own refusal, it logs no warning.
+// refuseOverlapping refuses an append, which makes the leader go back to one append at a time, without a backoff.
+// Unlike a refusal by Raft, it logs no warning.
 func (rc *receiver) refuseOverlapping(rpc raft.RPC) {
-	rc.order.broken.Store(true)
+	rc.order.broken.Store(true) // the appends after this one need not wait for it any longer
+	// Success stays false, and the header has no note (nil).
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: rc.router.headerWith(nil), NoRetryBackoff: true}, nil)
 }

@@ -11,13 +11,19 @@ import (
 	"fencepost/cluster/internal/pipeline"
 )
 
-// minRoundTrip is the distance from which appends overlap. Below it, larger batches save more time (hashicorp/raft#541).
+// This file is the leader's side of overlapping appends. Package pipeline keeps several appends in flight to one
+// follower. This file decides which followers get such a pipeline, and connects it to the transport's sending layers.
+//
+// The decision uses the leader's record of each follower (type follower), which has two measurements: heartbeats, which
+// take a round trip, and appends, which take a round trip and a flush.
+
+// minRoundTrip is the shortest round trip at which appends overlap. Below it, larger batches save more time
+// (hashicorp/raft#541).
 const minRoundTrip = time.Millisecond
 
 var errMoved = errors.New("the member has moved")
 
-// appendGap is the least time between overlapping appends, or zero if they should not overlap.
-// They do if the network takes longer than the follower, and are spaced so that none waits for its disk.
+// appendGap returns the minimum time between overlapping appends to the follower, or zero if they should not overlap.
 func (f follower) appendGap() time.Duration {
 	roundTrip := f.heartbeats.Min()
 	took, known := f.appends.Median()
@@ -28,10 +34,13 @@ func (f follower) appendGap() time.Duration {
 	if !known || !f.ordersAppends || f.silent || roundTrip < minRoundTrip || flush > min(roundTrip, maxOverlapWait) {
 		return 0
 	}
+	// Spread the appends that may be in flight (Depth) over the time that one takes. But keep them at least one flush
+	// apart, so that none waits for the follower's disk.
 	return max(took/pipeline.Depth, flush)
 }
 
-// AppendGap returns how soon after one entry the next can be sent to a majority, or zero if it has to wait for an answer.
+// AppendGap returns how soon after one entry the next can be sent to a majority. It returns zero if too few followers
+// take overlapping appends, so that the next entry has to wait for an answer.
 func (t *Transport) AppendGap() time.Duration {
 	r := t.node.runningRaft()
 	if r == nil {
@@ -45,15 +54,17 @@ func (t *Transport) AppendGap() time.Duration {
 			gaps = append(gaps, gap)
 		}
 	}
-	needed := max(1, len(voters)/2)
+	needed := max(1, len(voters)/2) // the followers that make a majority together with the leader
 	if len(gaps) < needed {
 		return 0
 	}
 	slices.Sort(gaps)
+	// The majority consists of the followers with the shortest gaps, and the slowest of them sets the pace.
 	return gaps[needed-1]
 }
 
-// AppendEntriesPipeline returns a pipeline to a distant follower with a quick disk. Raft asks after each single append.
+// AppendEntriesPipeline returns a pipeline if the follower is distant and has a quick disk. Otherwise Raft goes on
+// with single appends, and asks again after each.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	target := pipelineTarget{t, id, to}
 	if target.Gap() == 0 || !target.isCurrent() {
@@ -62,7 +73,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	return pipeline.New(target), nil
 }
 
-// pipelineTarget sends a pipeline's appends through the same layers as all others.
+// pipelineTarget implements pipeline.Follower. It sends a pipeline's appends through the same layers as all others.
 type pipelineTarget struct {
 	t  *Transport
 	id raft.ServerID
@@ -71,7 +82,8 @@ type pipelineTarget struct {
 
 func (p pipelineTarget) Gap() time.Duration { return p.t.followers.get(p.id).appendGap() }
 
-// isCurrent is false once the member has another address. Raft would keep the pipeline to the old one.
+// isCurrent reports whether the member still has the pipeline's address. After a move, Raft would keep the pipeline to
+// the old address.
 func (p pipelineTarget) isCurrent() bool {
 	r := p.t.node.runningRaft()
 	return r == nil || !slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
@@ -79,8 +91,9 @@ func (p pipelineTarget) isCurrent() bool {
 	})
 }
 
+// Append sends one append of the pipeline. overlaps says whether an earlier append is still in flight.
 func (p pipelineTarget) Append(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, overlaps bool) error {
-	if err := p.t.maySend(args.Term); err != nil {
+	if err := p.t.maySend(args.Term); err != nil { // fails if this node's leadership of the term is over or ending
 		return err
 	}
 	if !p.isCurrent() {
@@ -90,26 +103,29 @@ func (p pipelineTarget) Append(args *raft.AppendEntriesRequest, resp *raft.Appen
 	p.refreshCommit(&message)
 	if overlaps {
 		metrics.IncrCounter([]string{"raft", "replication", "overlapped"}, 1)
-		message.Addr = p.t.router.headerWith([]byte(overlapNote)).Addr
+		message.Addr = p.t.router.headerWith([]byte(overlapNote)).Addr // tells the follower that the append overlaps
 	}
+	// A large append is split into several messages, and appendPatiently resends a message that times out.
 	return appendInParts(p.t.appendPatiently, p.id, p.to, &message, resp)
 }
 
-// refreshCommit updates an announced commit index. Raft may have read it before the previous one
-// arrived, and the follower would then understate its lag.
+// refreshCommit puts the current commit index into an append that carries one. A follower works out its lag on the
+// assumption that each commit index was read after the previous one had arrived. Raft may have read it earlier, and the
+// follower would then report too small a lag.
 func (p pipelineTarget) refreshCommit(args *raft.AppendEntriesRequest) {
 	r := p.t.node.runningRaft()
 	if r == nil || args.LeaderCommitIndex == 0 {
 		return
 	}
 	commit := r.CommitIndex()
-	if r.State() == raft.Leader && r.CurrentTerm() == args.Term { // afterwards, so that the index is of this term
+	if r.State() == raft.Leader && r.CurrentTerm() == args.Term { // checked after the read, so that the index is of this term
 		args.LeaderCommitIndex = commit
 	}
 }
 
-// Acknowledged does not time a slow append that overlapped others. It has probably waited for a lost packet,
-// which is no reason to end the pipeline. If the follower's disk is slow, the follower ends it (overlaps.go).
+// Acknowledged records a successful append in the follower's record. If the append overlapped others and was slow, its
+// duration is left out: it has probably waited for a lost packet, and should not make appendGap end the pipeline. If
+// the cause is a slow disk instead, the follower itself ends the pipeline, by refusing appends.
 func (p pipelineTarget) Acknowledged(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, took time.Duration, overlapped bool) {
 	p.t.followers.update(p.id, args.Term, func(f *follower) {
 		waited := overlapped && took > f.heartbeats.Min()+maxOverlapWait

@@ -12,38 +12,39 @@ import (
 )
 
 const (
-	// idleConnections are kept to each node for Raft's appends, heartbeats and votes.
+	// idleConnections is how many idle connections to each node are kept for Raft's appends, heartbeats and votes.
 	idleConnections = 3
-	// maxPools bounds the pools of addresses that members have left. Beyond it, all begin anew.
+	// maxPools keeps pools for members' former addresses from piling up. At this number, all pools are dropped.
 	maxPools = 128
 )
 
-// pooledNetwork is what Connections offer beyond a Network.
+// pooledNetwork has the methods that Connections, the Network over TCP, offers in addition to those of any Network.
 type pooledNetwork interface {
 	// redial makes later messages to an address use new connections.
 	redial(raft.ServerAddress)
-	// sendExtraHeartbeat is AppendEntries on connections of its own, so that Raft's heartbeats
-	// never have to dial because reads have taken theirs.
+	// sendExtraHeartbeat sends one of the heartbeats by which a leader confirms its leadership for reads. It is like
+	// AppendEntries, but uses a separate pool. Otherwise reads could occupy all connections, and Raft's own heartbeats
+	// would have to dial.
 	sendExtraHeartbeat(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error
 }
 
-// pools has the outgoing connections, in one of the library's transports for each address. A single
-// one could only close the connections to and from all nodes at once.
+// pools holds the outgoing connections. Each pool is a raft.NetworkTransport that sends to one address. With a single
+// NetworkTransport, connections could only be closed all at once, to and from all nodes.
 type pools struct {
-	layer   *streamLayer
-	timeout time.Duration
+	layer   *streamLayer  // dials the connections
+	timeout time.Duration // the timeout of an exchange
 
 	mu    sync.Mutex                         // guards byKey
-	byKey map[poolKey]*raft.NetworkTransport // nil: closed
+	byKey map[poolKey]*raft.NetworkTransport // nil after close
 }
 
 type poolKey struct {
 	address raft.ServerAddress
-	extra   bool // for extra heartbeats and overlapping appends
+	extra   bool // the address's second pool, for extra heartbeats and overlapping appends
 }
 
-// use runs one exchange. If that fails before its timeout, the other node may have restarted, and
-// the pool's other connections are dead too. So it drops them.
+// use runs one exchange on a pool. If the exchange fails before its timeout, the other node may have restarted, in
+// which case the pool's other connections are dead too. So use then drops the pool, and reports that it did.
 func (p *pools) use(key poolKey, exchange func(*raft.NetworkTransport) error) (dropped bool, err error) {
 	pool, err := p.get(key)
 	if err != nil {
@@ -58,6 +59,7 @@ func (p *pools) use(key poolKey, exchange func(*raft.NetworkTransport) error) (d
 	return true, err
 }
 
+// get returns the pool for key, and creates it if necessary.
 func (p *pools) get(key poolKey) (*raft.NetworkTransport, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,6 +76,7 @@ func (p *pools) get(key poolKey) (*raft.NetworkTransport, error) {
 		Stream: dialOnly{p.layer, make(chan struct{})}, MaxPool: idleConnections, Timeout: p.timeout, Logger: p.layer.log,
 	}
 	if key.extra {
+		// Keep a connection for each extra heartbeat and each overlapping append that may be in flight to one node.
 		config.MaxPool = maxExtraHeartbeats + pipeline.Depth
 	}
 	p.byKey[key] = raft.NewNetworkTransportWithConfig(config)
@@ -82,7 +85,7 @@ func (p *pools) get(key poolKey) (*raft.NetworkTransport, error) {
 
 func everyPool(poolKey, *raft.NetworkTransport) bool { return true }
 
-// drop closes the idle connections of some pools, and the others once their exchanges have ended.
+// drop removes the pools that match. Their idle connections are closed now, and the others when their exchanges end.
 func (p *pools) drop(which func(poolKey, *raft.NetworkTransport) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +97,7 @@ func (p *pools) dropLocked(which func(poolKey, *raft.NetworkTransport) bool) {
 		if which(key, pool) {
 			delete(p.byKey, key)
 			_ = pool.Close()       // never fails
-			go pool.CloseStreams() // closing a TLS connection writes to it, with a timeout
+			go pool.CloseStreams() // may block: closing a TLS connection writes to it, with a timeout
 		}
 	}
 }
@@ -106,7 +109,7 @@ func (p *pools) close() {
 	p.byKey = nil
 }
 
-// dialOnly is a stream layer that accepts nothing.
+// dialOnly is the stream layer of a pool. It dials like the layer that it wraps, but accepts no connections.
 type dialOnly struct {
 	raft.StreamLayer
 	closed chan struct{}
@@ -122,6 +125,7 @@ func (d dialOnly) Close() error {
 	return nil
 }
 
+// send runs one exchange on the address's main pool.
 func (c Connections) send(to raft.ServerAddress, exchange func(*raft.NetworkTransport) error) error {
 	_, err := c.pools.use(poolKey{address: to}, exchange)
 	return err
@@ -134,8 +138,8 @@ func (c Connections) AppendEntries(id raft.ServerID, to raft.ServerAddress, args
 	return err
 }
 
-// RequestPreVote implements raft.WithPreVote. Connections between followers are idle until an
-// election, and one that has died meanwhile would cost an election timeout. So it tries a new one at once.
+// RequestPreVote implements raft.WithPreVote. Connections between followers are idle until an election, and one that
+// has died meanwhile would cost an election timeout. So after a quick failure, it retries once on a new connection.
 func (c Connections) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	exchange := func(pool *raft.NetworkTransport) error { return pool.RequestPreVote(id, to, args, resp) }
 	dropped, err := c.pools.use(poolKey{address: to}, exchange)
@@ -169,7 +173,7 @@ func (c Connections) redial(address raft.ServerAddress) {
 	c.pools.drop(func(key poolKey, _ *raft.NetworkTransport) bool { return key.address == address })
 }
 
-// CloseStreams closes the connections that there are. Later messages make new ones.
+// CloseStreams closes all current connections. Later messages open new ones.
 func (c Connections) CloseStreams() {
 	c.pools.drop(everyPool)
 	c.NetworkTransport.CloseStreams()

@@ -7,24 +7,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Identity lets a node tell apart the processes that have one id: a member, and copies of its data.
+// Identity lets a node tell apart the processes that share one id: a member, and copies of its data directory. Nodes
+// do that by exchanging probes (see Transport.Probe), whose notes mean nothing to this package.
 // Its methods must be safe for concurrent use.
 type Identity interface {
 	// AnswerProbe gets the sender and the note of a probe, and returns the note of the answer.
 	AnswerProbe(id raft.ServerID, from raft.ServerAddress, note []byte) ([]byte, error)
-	// Abstains says why this node takes no part in elections; nil: it does.
+	// Abstains returns an error if this node takes no part in elections, because it is a copy. The error gives the
+	// reason.
 	Abstains() error
-	// CheckCandidate calls done once, from any goroutine: with nil if the process that gives this
-	// address speaks for the member with this id.
+	// CheckCandidate checks that the candidate at the address from is the real member with this id, and not a copy. It
+	// calls done once, from any goroutine: with nil for the real member, and otherwise with an error.
 	CheckCandidate(id raft.ServerID, from raft.ServerAddress, done func(error))
 }
 
-// Probe checks that the node at exactly this address has this id, and exchanges notes with it. It
-// returns the address that the node advertises, and its note. Nodes up to 0.2.0 have none.
+// Probe sends a note to the address at, and checks that the node there has the given id. Unlike other messages, a probe
+// is never redirected to a newer address of that member. Probe returns the address that the node advertises, and the
+// note of its answer. Nodes up to version 0.2.0 answer without a note.
 //
-// A probe is a pre-vote in term 0, which changes nothing in Raft. Notes follow the address in its header.
+// A probe is a pre-vote request of term 0, which changes nothing in Raft. Its note follows the address in the header.
 func (t *Transport) Probe(id raft.ServerID, at raft.ServerAddress, note []byte) (advertised raft.ServerAddress, answer []byte, err error) {
-	if strings.HasPrefix(string(at), noAddress) {
+	if strings.HasPrefix(string(at), noAddress) { // a placeholder for a member whose address another member has taken
 		return "", nil, errNoAddress
 	}
 	r := t.router
@@ -33,23 +36,25 @@ func (t *Transport) Probe(id raft.ServerID, at raft.ServerAddress, note []byte) 
 	if err := r.Network.RequestPreVote(id, at, question, &resp); err != nil {
 		return "", nil, err
 	}
-	if err := r.checkSender(id, at, resp.RPCHeader); err != nil {
+	if err := r.checkSender(id, at, resp.RPCHeader); err != nil { // fails if the answer has another id
 		return "", nil, err
 	}
-	if bytes.Equal(resp.Addr, question.Addr) { // 0.2.0 echoes the header of a message with its own id
+	// If a node of version 0.2.0 gets a message whose sender has its own id, it answers with that message's header. The
+	// address and note in such an answer are ours, and not the other node's.
+	if bytes.Equal(resp.Addr, question.Addr) {
 		return at, nil, nil
 	}
-	return r.DecodePeer(resp.Addr), noteOf(resp.RPCHeader), nil
+	return r.DecodePeer(resp.Addr), noteOf(resp.RPCHeader), nil // the two parts of the header's address field
 }
 
-// Identify is Probe without notes. Nodes of other clusters don't answer, and with TLS only a
-// member's certificate is accepted.
+// Identify checks that the node at the address at has the given id, with a probe without a note. Nodes of other
+// clusters don't answer, and with TLS only a member's certificate is accepted.
 func (t *Transport) Identify(id raft.ServerID, at raft.ServerAddress) error {
 	_, _, err := t.Probe(id, at, nil)
 	return err
 }
 
-// abstains is Identity.Abstains, also without an Identity.
+// abstains calls Identity.Abstains, or returns nil if the node has no Identity.
 func (n Node) abstains() error {
 	if n.Identity == nil {
 		return nil

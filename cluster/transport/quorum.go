@@ -9,46 +9,48 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A stamp is taken just before an append is sent.
+// This file decides when a majority has confirmed that this node still leads, which a linearizable read waits for.
+
+// A stamp marks the moment just before an append is sent.
 type stamp struct {
-	sequence uint64    // orders appends and reads, without a clock
-	at       time.Time // only for reporting a lag
+	sequence uint64    // increases with each append, so it orders appends and reads without a clock
+	at       time.Time // used only to measure lag and latency
 }
 
 // quorum records which appends the voters have accepted from this leader.
 //
-// A voter that accepts an append of a term has not voted in a later one. So if a majority accepts
-// appends that were sent after some moment, no later term had a leader at that moment. It doesn't
-// matter how long the answers take.
+// A voter that accepts an append of a term has not voted in a later term. So suppose that a majority accepts appends
+// that were sent after some moment. Then no later term had a leader at that moment, however long the answers took.
 type quorum struct {
-	self   raft.ServerID
-	voters func(term uint64) []raft.Server // none unless this node leads in the term; must not block
+	self   raft.ServerID                   // this node's id
+	voters func(term uint64) []raft.Server // returns none unless this node leads in the term; must not block
 
-	mu       sync.Mutex // guards what follows
-	sequence uint64     // of the latest stamp
-	term     uint64     // the latest in which this node has led
-	accepted map[raft.ServerID]stamp
-	heard    time.Time       // when accepted last changed
-	waiting  []*confirmation // oldest first
-	latency  time.Duration   // of the latest confirmation
+	mu       sync.Mutex              // guards what follows
+	sequence uint64                  // the sequence number of the latest stamp
+	term     uint64                  // the latest term in which a node has accepted an append of this node
+	accepted map[raft.ServerID]stamp // for each node, the stamp of the latest append of that term that it has accepted
+	heard    time.Time               // when accepted last changed
+	waiting  []*confirmation         // the undecided confirmations, oldest first
+	latency  time.Duration           // how long the latest successful confirmation took
 }
 
-// A confirmation is shared by the reads that began between two appends.
+// A confirmation is a pending check that this node still leads in a term. Two reads share a confirmation if no append
+// was sent between their starts.
 type confirmation struct {
 	term  uint64
-	first stamp // of the first append that counts
-	done  chan struct{}
-	err   error // set before done is closed
+	first stamp         // only appends from this stamp on count
+	done  chan struct{} // closed when the confirmation has succeeded or failed
+	err   error         // nil for a success; set before done is closed
 }
 
-// voters returns those of Raft's latest configuration, or none unless the node leads in this term.
+// voters returns the voters of Raft's latest configuration, or none unless this node leads in the given term.
 func (n Node) voters(term uint64) (voters []raft.Server) {
 	r := n.runningRaft()
 	if r == nil {
 		return nil
 	}
 	servers := r.GetConfiguration().Configuration().Servers
-	if r.State() != raft.Leader || r.CurrentTerm() != term { // afterwards, so that the configuration is of this term
+	if r.State() != raft.Leader || r.CurrentTerm() != term { // checked after the read, so that the configuration is of this term
 		return nil
 	}
 	for _, s := range servers {
@@ -59,6 +61,7 @@ func (n Node) voters(term uint64) (voters []raft.Server) {
 	return voters
 }
 
+// stamp returns a new stamp, for an append that is about to be sent.
 func (q *quorum) stamp() stamp {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -66,8 +69,8 @@ func (q *quorum) stamp() stamp {
 	return stamp{q.sequence, time.Now()}
 }
 
-// noteAnswer counts the answer to an append if it is a success in the append's term, bears the
-// addressee's id, and is not a copy's. It reports whether it has counted it.
+// noteAnswer records a node's answer to an append, and reports whether it counts. It counts if it is a success in the
+// append's term, bears the addressee's id, and does not come from a copy.
 func (q *quorum) noteAnswer(id raft.ServerID, term uint64, sent stamp, answer *raft.AppendEntriesResponse) bool {
 	if !answer.Success || answer.Term != term || string(answer.ID) != string(id) || isOfCopy(answer) {
 		return false
@@ -86,7 +89,7 @@ func (q *quorum) noteAnswer(id raft.ServerID, term uint64, sent stamp, answer *r
 	return true
 }
 
-// silentFor returns for how long no node has accepted an append of a term. It is 0 until the first has.
+// silentFor returns how long ago a node last accepted an append of the term. It returns 0 if no node has accepted one yet.
 func (q *quorum) silentFor(term uint64) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -96,7 +99,11 @@ func (q *quorum) silentFor(term uint64) time.Duration {
 	return time.Since(q.heard)
 }
 
-// confirmed returns the latest stamp from which on a majority has accepted appends of a term.
+// confirmed returns the latest stamp that a majority of the voters has reached in the term. A voter has reached a stamp
+// if it has accepted the append with that stamp, or a later one. For example, if the leader's two followers have
+// accepted the appends 7 and 9, the result is 9, because the leader itself counts too.
+//
+// It returns the zero stamp if there is none, or if this node doesn't lead in the term.
 func (q *quorum) confirmed(term uint64) stamp {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -112,18 +119,20 @@ func (q *quorum) confirmedLocked(term uint64) (latest stamp, leads bool) {
 	stamps := make([]stamp, len(voters))
 	for i, voter := range voters {
 		if voter.ID == q.self {
-			stamps[i] = q.nextLocked()
+			stamps[i] = q.nextLocked() // the leader's own agreement is always up to date
 		} else if term == q.term {
 			stamps[i] = q.accepted[voter.ID]
 		}
 	}
+	// Sorted newest first, the stamps up to and including the middle one belong to a majority.
 	slices.SortFunc(stamps, func(a, b stamp) int { return cmp.Compare(b.sequence, a.sequence) })
 	return stamps[len(stamps)/2], true
 }
 
+// nextLocked returns the stamp that the next append would get, without using it up.
 func (q *quorum) nextLocked() stamp { return stamp{q.sequence + 1, time.Now()} }
 
-// request returns a confirmation for which only appends count that are sent from now on.
+// request returns a confirmation for which only appends sent from now on count.
 func (q *quorum) request(term uint64) *confirmation {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -133,12 +142,12 @@ func (q *quorum) request(term uint64) *confirmation {
 	}
 	c := &confirmation{term: term, first: first, done: make(chan struct{})}
 	q.waiting = append(q.waiting, c)
-	q.settleLocked() // a single voter needs nobody
+	q.settleLocked() // if this node is the only voter, the confirmation succeeds immediately
 	return c
 }
 
-// pending ends the confirmations that are decided. It returns the newest of the others, or nil,
-// and how long the last successful one took.
+// pending completes the confirmations that are decided. It returns the newest one that still waits, or nil, and how
+// long the last successful confirmation took.
 func (q *quorum) pending() (newest *confirmation, latency time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -153,7 +162,7 @@ func (q *quorum) newestLocked() *confirmation {
 	return q.waiting[len(q.waiting)-1]
 }
 
-// settleLocked ends the confirmations that have their majority, or whose term is over.
+// settleLocked completes the confirmations that have their majority, and fails those whose term is over.
 func (q *quorum) settleLocked() {
 	for len(q.waiting) > 0 {
 		c := q.waiting[0]
@@ -161,9 +170,9 @@ func (q *quorum) settleLocked() {
 		switch {
 		case !leads:
 			c.err = raft.ErrLeadershipLost
-		case latest.sequence < c.first.sequence:
+		case latest.sequence < c.first.sequence: // no majority yet, so the newer confirmations must wait too
 			return
-		default:
+		default: // confirmed
 			q.latency = time.Since(c.first.at)
 		}
 		close(c.done)

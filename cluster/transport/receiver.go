@@ -11,14 +11,14 @@ import (
 // A receiver takes every incoming message, and decides whether, when and in which form Raft gets it.
 type receiver struct {
 	node      Node
-	router    *router
-	candidacy *candidacy
-	commits   leaderCommits
-	order     reorderBuffer
+	router    *router       // builds headers and decodes addresses, and keeps the addresses of candidates
+	candidacy *candidacy    // knows whether this node, as a candidate, is waiting for votes
+	commits   leaderCommits // the commit indexes that leaders have announced, which give this node's lag
+	order     reorderBuffer // holds overlapping appends that have arrived before their predecessor
 
-	inbox      chan raft.RPC // to Raft's main goroutine; unbuffered, so no message waits after its checks
-	installing chan struct{} // holds one while Raft installs a snapshot
-	waited     atomic.Int64  // ns that overlapping appends have waited in a row
+	inbox      chan raft.RPC // read by Raft's main goroutine; unbuffered, so no message waits in it after its checks
+	installing chan struct{} // a semaphore, held while Raft installs a snapshot
+	waited     atomic.Int64  // nanoseconds that consecutive overlapping appends have waited for Raft (overlaps.go)
 
 	closed chan struct{}
 	close  func()
@@ -41,7 +41,7 @@ func newReceiver(router *router, candidacy *candidacy, n Node) *receiver {
 // run is the receiving goroutine. It ends when the receiver is closed.
 func (rc *receiver) run(network Network) {
 	for {
-		rpc, ok := rc.order.next(network.Consumer(), rc.closed)
+		rpc, ok := rc.order.next(network.Consumer(), rc.closed) // a new message, or a held append whose turn has come
 		if !ok {
 			return
 		}
@@ -49,29 +49,30 @@ func (rc *receiver) run(network Network) {
 	}
 }
 
-// receive takes a message through all steps. P9 depends on their order.
+// receive takes a message through steps 1 to 6 below, and receiveAdmitted continues with steps 7 to 11. P9 depends on
+// the order of the steps.
 //
-// Entries, snapshots and calls for an election take every step on the receiving goroutine. So no
-// other leader's message changes the log between their checks and Raft's handler. Only messages
-// that leave the log alone use other goroutines: a heartbeat runs on that of its connection
-// (receiveHeartbeat), and a vote request may change goroutines in step 6.
+// Entries, snapshots and calls for an election take every step on the receiving goroutine. So no other leader's
+// message can change the log between their checks and Raft's handler. Only messages that leave the log alone use
+// other goroutines: a heartbeat runs on its connection's goroutine (receiveHeartbeat), and a vote request may change
+// goroutines in step 6.
 func (rc *receiver) receive(rpc raft.RPC) {
 	// 1. Refuse impossible terms, before anything is learned from the message.
-	if err := checkTermLimit(rpc.Command, rc.node.Now()); err != nil {
+	if err := checkTermLimit(rpc.Command, rc.node.Now()); err != nil { // an absurdly high term
 		refuse(rpc, err)
 		return
 	}
-	if err := checkLogTerms(rpc.Command); err != nil {
+	if err := checkLogTerms(rpc.Command); err != nil { // entries whose terms don't fit the sender's term
 		refuse(rpc, err)
 		return
 	}
-	// 2. Note a candidate's address, even if a later step refuses the candidate.
+	// 2. Record a candidate's address, which may be new, even if a later step refuses the candidate.
 	rc.router.noteCandidate(rpc.Command)
-	// 3. Answer a probe. That of a copy has this node's id, so step 4 would swallow it.
+	// 3. Answer a probe. A probe from a copy of this node has this node's id, so step 4 would swallow it.
 	if rc.answerProbe(rpc) {
 		return
 	}
-	// 4. Answer this node's own message.
+	// 4. Answer a message that this node has sent to itself.
 	if rc.answerOwn(rpc) {
 		return
 	}
@@ -80,20 +81,21 @@ func (rc *receiver) receive(rpc raft.RPC) {
 		rc.holdOrRefuse(rpc)
 		return
 	}
-	// 6. Keep copies out of elections, and let this node's own election finish.
+	// 6. Keep copies out of elections, and let this node's own election finish. Other messages go on to step 7.
 	rc.admit(rpc)
 }
 
 // receiveAdmitted takes a message through the remaining steps.
 func (rc *receiver) receiveAdmitted(rpc raft.RPC) {
-	// 7. Note the leader's commit index, before step 9 caps it.
+	// 7. Record the leader's commit index, before rewrite in step 9 lowers it to the end of the append.
 	rc.commits.note(rpc.Command, rc.node.currentTerm())
-	// 8. Wait for a running snapshot, because step 9 reads the state that it leaves.
+	// 8. Wait until no snapshot is being installed, because step 9 reads the applied index that results from it.
 	r := rc.awaitRaft()
 	if r == nil {
 		return
 	}
-	// 9. Deliver a snapshot or a call for an election only if it is current. Rewrite other requests.
+	// 9. Deliver a snapshot or a call for an election only if it is not outdated. In other requests, rewrite the parts
+	// for which the library would wrongly refuse them.
 	switch q := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
 		rc.passSnapshot(r, rpc, q)
@@ -103,30 +105,33 @@ func (rc *receiver) receiveAdmitted(rpc raft.RPC) {
 		return
 	}
 	rpc.Command = rewrite(r, rpc.Command, rc.deliver)
-	// 10. Mark a copy's answer.
+	// 10. If this node is a copy, mark its answer, so that the leader doesn't count it.
 	rpc = rc.markedIfCopy(rpc)
 	// 11. Deliver, or refuse an overlapping append that would wait for a slow disk.
 	rc.deliver(rpc)
 }
 
-// receiveHeartbeat lets handle answer a heartbeat outside of Raft's main goroutine, so that a follower
-// answers even while its disk is slow. That is only for heartbeats that change nothing but the time of
-// the last contact. The others take all steps of receive.
+// receiveHeartbeat calls handle, Raft's heartbeat handler, outside of Raft's main goroutine, so that a follower answers
+// even while its disk is slow. It does so only for heartbeats that change nothing but the time of the last contact.
+// Other heartbeats take all steps of receive.
 //
-// Raft v1.7.3 would also handle those that raise the term (hashicorp/raft#695). Under a leader its next entry
-// would then be of a term that another node leads, and a candidate could win a term in which nobody voted for it.
+// Raft v1.7.3 would also use this shortcut for heartbeats that raise the term (hashicorp/raft#695). If this node were
+// the leader, its next entry would then carry a term that another node leads. If it were a candidate, it could win a
+// term in which nobody voted for it.
 func (rc *receiver) receiveHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 	if rc.answerOwn(rpc) {
 		return
 	}
 	heartbeat, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	answer := func() { rc.answerHeartbeat(rc.markedIfCopy(rpc), handle) }
+	// HandleHeartbeat runs answer if the heartbeat may take the shortcut, and returns false if it may not.
 	if !ok || !rc.node.HandleHeartbeat(heartbeat.Term, answer) {
 		rc.receive(rpc)
 	}
 }
 
-// answerProbe answers a message if it is a probe.
+// answerProbe answers a message if it is a probe, that is, a pre-vote request of term 0. The node's Identity, which
+// tells members from their copies, provides the note for the answer.
 func (rc *receiver) answerProbe(rpc raft.RPC) (answered bool) {
 	q, ok := rpc.Command.(*raft.RequestPreVoteRequest)
 	if !ok || q.Term != 0 || rc.node.Identity == nil {
@@ -137,8 +142,10 @@ func (rc *receiver) answerProbe(rpc raft.RPC) (answered bool) {
 	return true
 }
 
-// answerOwn answers a message that this node has sent itself, because it has taken over the
-// addressee's address. The library would step down as leader at its own heartbeat.
+// answerOwn answers a message that this node has sent to itself. That happens if this node now has the former address
+// of the member that it meant to reach. If the library got such a message, the leader would step down on receiving its
+// own heartbeat. The answer is a refusal with this node's id, which shows the sending side that it has reached the
+// wrong node.
 func (rc *receiver) answerOwn(rpc raft.RPC) (answered bool) {
 	q, ok := rpc.Command.(raft.WithRPCHeader)
 	if !ok || rc.node.ID == "" || string(q.GetRPCHeader().ID) != string(rc.node.ID) {
@@ -155,12 +162,17 @@ func (rc *receiver) answerOwn(rpc raft.RPC) (answered bool) {
 	return true
 }
 
-// admit passes a message on, unless it is about an election that this node or the sender must stay out of.
+// admit passes a message on to receiveAdmitted, but first checks those that concern elections. It refuses:
+//
+//   - a pre-vote request, while this node waits for votes itself;
+//   - any election message, if this node is a copy;
+//   - a request for a vote or pre-vote, if Identity.CheckCandidate finds that the candidate is not the real member.
 func (rc *receiver) admit(rpc raft.RPC) {
 	next := rc.receiveAdmitted
-	if rc.node.Raft == nil { // never in a node: see Node.Raft
+	// A real node always has a Raft. Without one, skip steps 8 and 9, which need it.
+	if rc.node.Raft == nil {
 		next = func(rpc raft.RPC) {
-			rc.commits.note(rpc.Command, 0)
+			rc.commits.note(rpc.Command, 0) // 0 stands for this node's term, which is unknown
 			rc.deliver(rc.markedIfCopy(rc.withIdleTimeout(rpc)))
 		}
 	}
@@ -174,12 +186,12 @@ func (rc *receiver) admit(rpc raft.RPC) {
 		candidate = &q.RPCHeader
 	case *raft.RequestVoteRequest:
 		candidate = &q.RPCHeader
-	case *raft.TimeoutNowRequest:
+	case *raft.TimeoutNowRequest: // concerns an election, but has no candidate to check
 	default:
 		next(rpc)
 		return
 	}
-	if err := rc.node.abstains(); err != nil {
+	if err := rc.node.abstains(); err != nil { // this node is a copy
 		rpc.Respond(nil, err)
 		return
 	}
@@ -199,7 +211,7 @@ func (rc *receiver) admit(rpc raft.RPC) {
 // refuse answers a message, which may be a snapshot, with an error.
 func refuse(rpc raft.RPC, err error) {
 	if rpc.Reader != nil {
-		go skipSnapshot(rpc, raft.RPCResponse{Error: err})
+		go skipSnapshot(rpc, raft.RPCResponse{Error: err}) // discards the snapshot's data, and then answers
 		return
 	}
 	rpc.Respond(nil, err)
@@ -208,12 +220,12 @@ func refuse(rpc raft.RPC, err error) {
 // deliver gives a message to Raft's main goroutine.
 func (rc *receiver) deliver(rpc raft.RPC) {
 	if isOverlapping(rpc.Command) {
-		rc.deliverOverlapping(rpc)
+		rc.deliverOverlapping(rpc) // refuses the append if Raft stays busy for too long
 		return
 	}
 	select {
 	case rc.inbox <- rpc:
-		rc.waited.Store(0)
+		rc.waited.Store(0) // this message ends a series of overlapping appends
 		rc.order.noteDelivered(rpc.Command)
 	case <-rc.closed:
 	}

@@ -7,10 +7,15 @@ import (
 	"time"
 )
 
-// A Keyring has the secrets that a node accepts. Two nodes connect if they have one in common.
+// This file lets operators replace the node secret while connections are open. That is the secret which both sides of a
+// new connection prove that they know. An operator first adds the new secret on all nodes, and then drops the old one.
+// A connection stops working when its secret is dropped, so the side that dialled reconnects with the newest secret
+// before that happens.
+
+// A Keyring holds the secrets that a node accepts. Two nodes can connect if they have a secret in common.
 type Keyring interface {
-	// NodeSecrets returns one to four secrets, oldest first. Any goroutine calls it, for each read
-	// and write, so it must be cheap.
+	// NodeSecrets returns one to four secrets, oldest first. It is called from any goroutine, for each read and write,
+	// so it must be cheap.
 	NodeSecrets() []string
 }
 
@@ -18,6 +23,7 @@ type fixedSecrets []string
 
 func (s fixedSecrets) NodeSecrets() []string { return s }
 
+// keyring returns Secrets, or else a Keyring with Secret alone. It returns nil if neither is set.
 func (o Options) keyring() Keyring {
 	if o.Secrets == nil && o.Secret != "" {
 		return fixedSecrets{o.Secret}
@@ -27,7 +33,7 @@ func (o Options) keyring() Keyring {
 
 var errSecretDropped = errors.New("the connection was made with a node secret that has been dropped")
 
-// provenConn carries nothing more once the secret that it was made with has been dropped.
+// provenConn is a connection on which a secret was proved. Reads and writes fail once the keyring drops that secret.
 type provenConn struct {
 	net.Conn
 	secrets Keyring
@@ -38,7 +44,7 @@ func (c *provenConn) dropped() bool { return !slices.Contains(c.secrets.NodeSecr
 
 func (c *provenConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if err == nil && c.dropped() { // afterwards: the read may have waited for long
+	if err == nil && c.dropped() { // checked after the read, which may have blocked for a long time
 		return 0, errSecretDropped
 	}
 	return n, err
@@ -51,29 +57,33 @@ func (c *provenConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// renewEvery is how often a connection is made anew while the other node lacks the newest secret.
+// renewEvery is how often a renewedConn reconnects while the other node lacks the newest secret.
 const renewEvery = time.Second
 
-// renewedConn is a dialled connection that moves to the newest secret between two exchanges. Raft
-// pools its connections for ever, so it would otherwise lose a heartbeat or a vote on each of them
-// when the old secret is dropped. One goroutine uses it at a time.
+// renewedConn is a dialled connection that switches to the newest secret by reconnecting between two exchanges. Raft
+// pools its connections for ever, so it would otherwise lose a heartbeat or a vote on each of them when the old secret
+// is dropped. One goroutine uses a renewedConn at a time.
 type renewedConn struct {
 	net.Conn
 	secrets Keyring
-	connect func() (_ net.Conn, secret string, _ error)
-	secret  string
-	made    time.Time
+	connect func() (_ net.Conn, secret string, _ error) // dials, and returns the secret that was proved
+	secret  string                                      // the secret that was proved on Conn
+	made    time.Time                                   // when the last attempt to connect ended
 }
 
-// SetDeadline is how Raft begins an exchange.
+// SetDeadline is called by Raft at the start of each exchange. It first reconnects if the connection's secret has been
+// dropped, or if there is a newer secret and the last attempt is at least renewEvery ago.
 func (c *renewedConn) SetDeadline(t time.Time) error {
 	secrets := c.secrets.NodeSecrets()
+	// The secrets are oldest first: at < 0 means that c.secret was dropped, and any position but the last means that
+	// there is a newer secret.
 	if at := slices.Index(secrets, c.secret); at < 0 || at < len(secrets)-1 && time.Since(c.made) >= renewEvery {
-		_ = c.renew() // the exchange tries the old connection then, and reports what is wrong
+		_ = c.renew() // after a failure, the exchange uses the old connection, and reports any error
 	}
 	return c.Conn.SetDeadline(t)
 }
 
+// renew replaces the connection with a new one. If connecting fails, it keeps the old connection.
 func (c *renewedConn) renew() error {
 	next, secret, err := c.connect()
 	c.made = time.Now()

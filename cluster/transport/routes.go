@@ -11,33 +11,33 @@ import (
 )
 
 const (
-	// maxHeard bounds how many senders' addresses are kept.
+	// maxHeard limits how many candidates' addresses are kept in router.heard. At the limit, all are forgotten.
 	maxHeard = 64
-	// noAddress begins the address of a member whose own is not known. Nobody can dial it.
+	// noAddress is the prefix of the placeholder address that NoAddress returns. It can't be dialled.
 	noAddress = "unknown/"
 )
 
-// ErrWrongNode says that another node has answered than the one that a message was for.
+// ErrWrongNode means that a message was answered by a different node than its addressee.
 var ErrWrongNode = errors.New("another node has this address")
 
 var errNoAddress = errors.New("another member has taken over its address")
 
-// NoAddress is what Raft's configuration has for a member whose address another one has taken.
-// The library allows no address twice, and none that is empty.
+// NoAddress returns the placeholder that Raft's configuration holds for a member whose address another member has taken
+// over. The library allows neither duplicate nor empty addresses.
 func NoAddress(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(noAddress + id) }
 
-// router sends each message to where its addressee is now, and counts an answer only if that
-// node has given it. The library takes whoever answers at an address for the member that had it.
-// After two members have swapped addresses, one could then be counted twice for a majority.
+// router is the lowest sending layer. It sends each message to the addressee's current address, and accepts an answer
+// only if the addressee itself gave it. The library assumes that whoever answers at an address is the member recorded
+// for it. After two members have swapped addresses, one of them could then be counted twice for a majority.
 type router struct {
 	Network
 	node   Node
-	quorum *quorum
-	copies copyFilter
+	quorum *quorum    // records which appends the voters have accepted, to confirm leadership for reads
+	copies copyFilter // holds back the answers of copies, so that they decide nothing
 
 	mu     sync.Mutex                           // guards what follows
-	routes map[raft.ServerID]raft.ServerAddress // in place of the configuration's
-	heard  map[raft.ServerID]raft.ServerAddress // as candidates have given them
+	routes map[raft.ServerID]raft.ServerAddress // addresses that override those in Raft's configuration
+	heard  map[raft.ServerID]raft.ServerAddress // the addresses that candidates have given as their own
 }
 
 func newRouter(network Network, n Node) *router {
@@ -48,7 +48,8 @@ func newRouter(network Network, n Node) *router {
 	}
 }
 
-// SetRoute has messages for a member go to this address; "": to the one in Raft's configuration.
+// SetRoute sends a member's messages to the given address instead of the one in Raft's configuration. An empty address
+// removes the route.
 func (t *Transport) SetRoute(id raft.ServerID, to raft.ServerAddress) {
 	t.router.mu.Lock()
 	defer t.router.mu.Unlock()
@@ -58,13 +59,15 @@ func (t *Transport) SetRoute(id raft.ServerID, to raft.ServerAddress) {
 	}
 }
 
-// Routes returns those that SetRoute has set, and the addresses that candidates have given as their own.
+// Routes returns the routes from SetRoute, and the addresses that candidates have given as their own.
 func (t *Transport) Routes() (set, heard map[raft.ServerID]raft.ServerAddress) {
 	t.router.mu.Lock()
 	defer t.router.mu.Unlock()
 	return maps.Clone(t.router.routes), maps.Clone(t.router.heard)
 }
 
+// route returns the address from SetRoute for a member. If there is none, it returns recorded, which is the member's
+// address in Raft's configuration.
 func (r *router) route(id raft.ServerID, recorded raft.ServerAddress) raft.ServerAddress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -74,20 +77,20 @@ func (r *router) route(id raft.ServerID, recorded raft.ServerAddress) raft.Serve
 	return recorded
 }
 
-// checkSender refuses an answer of another node. DNS or a proxy may have been outdated when the
-// connection was made, and the library would keep it for ever.
+// checkSender returns ErrWrongNode if an answer is not from the node with this id, and then drops the connections to
+// the address. DNS or a proxy may have been outdated when they were opened, and the library would keep them for ever.
 func (r *router) checkSender(id raft.ServerID, at raft.ServerAddress, answer raft.RPCHeader) error {
 	if string(answer.ID) == string(id) {
 		return nil
 	}
-	if pooled, ok := r.Network.(pooledNetwork); ok {
+	if pooled, ok := r.Network.(pooledNetwork); ok { // only the network over TCP has connections to drop
 		pooled.redial(at)
 	}
 	return fmt.Errorf("%w: %s is node %s", ErrWrongNode, at, answer.ID)
 }
 
-// LocalAddr keeps the host name, which the library would replace by its IP address: certificates
-// and the proof of the secret are for the name.
+// LocalAddr returns this node's address with its host name, which the library would replace by an IP address.
+// Certificates and the proof of the secret are valid only for the name.
 func (r *router) LocalAddr() raft.ServerAddress {
 	if r.node.Addr != "" {
 		return r.node.Addr
@@ -95,28 +98,29 @@ func (r *router) LocalAddr() raft.ServerAddress {
 	return r.Network.LocalAddr()
 }
 
+// AppendEntries sends an append to the member's current address, and checks that the member itself has answered.
 func (r *router) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	to = r.route(id, to)
-	sent := r.quorum.stamp()
+	sent := r.quorum.stamp() // marks the moment of sending: the answer confirms only reads that began before it
 	err := r.Network.AppendEntries(id, to, args, resp)
 	if err == nil {
 		err = r.checkSender(id, to, resp.RPCHeader)
 	}
 	if err == nil {
 		r.quorum.noteAnswer(id, args.Term, sent, resp)
-		err = r.copies.await(id, sent, args, resp)
+		err = r.copies.await(id, sent, args, resp) // a copy's success waits here until a majority has answered without it
 	}
 	if err != nil {
-		*resp = raft.AppendEntriesResponse{} // the library uses it again, and decoding keeps what an answer lacks
+		*resp = raft.AppendEntriesResponse{} // the library reuses resp, and decoding keeps the fields that an answer omits
 	}
 	return err
 }
 
-// RequestVote counts a vote only for the node that gave it. A candidate may also reach a wiped
-// node at the address of its former self.
+// RequestVote counts a vote only if the addressee itself gave it. For example, the addressee may have been wiped, and
+// now run at the same address with a new id.
 func (r *router) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if r.node.abstains() != nil {
-		return nil // not granted; Raft would log an error at every attempt
+	if r.node.abstains() != nil { // this node is a copy, and so asks for no votes
+		return nil // the vote counts as not granted; an error would make Raft log every attempt
 	}
 	to = r.route(id, to)
 	err := r.Network.RequestVote(id, to, args, resp)
@@ -124,6 +128,7 @@ func (r *router) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft
 	return err
 }
 
+// RequestPreVote follows the same rules as RequestVote.
 func (r *router) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if r.node.abstains() != nil {
 		return nil
@@ -134,8 +139,8 @@ func (r *router) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *r
 	return err
 }
 
-// InstallSnapshot gets an answer that names no sender. So a success counts only once the member
-// has confirmed, by an empty append, that it has the log up to the snapshot.
+// InstallSnapshot sends a snapshot. The answer to a snapshot names no sender, so a success counts only once the member
+// has confirmed, by accepting an empty append, that it has the log up to the snapshot.
 func (r *router) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if err := r.Network.InstallSnapshot(id, r.route(id, to), args, resp, data); err != nil || !resp.Success {
 		return err
@@ -146,7 +151,7 @@ func (r *router) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *
 	return err
 }
 
-// appendAfter is an empty append that succeeds only at a node that has the log up to a snapshot.
+// appendAfter returns an empty append that succeeds only at a node that has the log up to the snapshot.
 func appendAfter(s *raft.InstallSnapshotRequest) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term, PrevLogEntry: s.LastLogIndex, PrevLogTerm: s.LastLogTerm}
 }
@@ -155,8 +160,9 @@ func (r *router) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.
 	return r.Network.TimeoutNow(id, r.route(id, to), args, resp)
 }
 
-// noteCandidate remembers where a candidate says it is. One that has moved may know this node's
-// address, while nothing else tells this node the new one.
+// noteCandidate records the sender's address if the message is another node's pre-vote request. A member that has moved
+// may still reach this node, while this node can't reach the member. Its request may then be the only way to learn its
+// new address.
 func (r *router) noteCandidate(message any) {
 	q, ok := message.(*raft.RequestPreVoteRequest)
 	if !ok || string(q.ID) == string(r.node.ID) {
@@ -167,5 +173,5 @@ func (r *router) noteCandidate(message any) {
 	if len(r.heard) >= maxHeard {
 		clear(r.heard)
 	}
-	r.heard[raft.ServerID(q.ID)] = r.DecodePeer(q.Addr)
+	r.heard[raft.ServerID(q.ID)] = r.DecodePeer(q.Addr) // the address without its note
 }

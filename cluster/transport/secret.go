@@ -12,17 +12,25 @@ import (
 	"slices"
 )
 
-// Both sides of a connection prove that they know the secret, and neither sends it: each answers
-// the other's random challenge. So whoever listens at a dead node's address learns nothing, and
-// what was overheard is of no use for another connection.
+// This file is the handshake in which both sides of a connection prove that they know the node secret. Neither sends
+// the secret: each answers the other's random challenge with an HMAC. So a stranger who listens at a dead node's
+// address learns nothing, and an overheard proof is useless on another connection. There are three messages:
 //
-// A node may have several secrets. The listener answers first, so the dialer's challenge ends with a
-// hint at each of its secrets, and the listener takes the newest that both have. To nodes of 0.1.0
-// the hints are random bytes, and they get the oldest secret.
+//  1. The dialer sends its challenge.
+//  2. The listener sends its challenge and its proof.
+//  3. The dialer sends its proof.
+//
+// The parameter greeting is a string that both sides know, and that the proofs cover. It has the cluster's id and the
+// listener's address, so a proof is useless in another cluster or at another node.
+//
+// While the secret is being replaced, a node has several, which are passed as secrets, oldest first. The listener has
+// to choose one before it has seen a proof. So the dialer's challenge ends with a hint (a short HMAC) for each of its
+// secrets, and the listener chooses the newest secret that both have. Nodes of version 0.1.0 know no hints, and send
+// random bytes in their place. For such a dialer, the listener chooses the oldest secret.
 
 const (
 	challengeBytes = 32
-	nonceBytes     = 16 // of the dialer's challenge; the rest has room for hints
+	nonceBytes     = 16 // the random start of the dialer's challenge; the rest has room for hints
 	hintBytes      = 4
 )
 
@@ -53,13 +61,15 @@ func challenge() []byte {
 	return b
 }
 
-// hint only helps to choose a secret, and proves nothing.
+// hint returns a short HMAC by which the listener recognizes a secret. It proves nothing.
 func hint(secret string, nonce []byte) []byte {
-	return proof(secret, "", "hint", nonce, nil)[:hintBytes]
+	return proof(secret, "", "hint", nonce, nil)[:hintBytes] // covers only the nonce: no greeting, no second challenge
 }
 
+// hintingChallenge returns the dialer's challenge: a random nonce, followed by a hint for each secret that fits.
 func hintingChallenge(secrets []string) []byte {
 	b := challenge()
+	// Four hints fit after the nonce. Bytes that no hint overwrites stay random.
 	for i, secret := range secrets[:min(len(secrets), (challengeBytes-nonceBytes)/hintBytes)] {
 		copy(b[nonceBytes+i*hintBytes:], hint(secret, b[:nonceBytes]))
 	}
@@ -76,17 +86,18 @@ func hintedSecret(secrets []string, challenge []byte) string {
 	return secrets[0]
 }
 
+// proveAsDialer runs the dialer's side of the handshake, and returns the secret that both sides have proved.
 func proveAsDialer(c io.ReadWriter, secrets []string, greeting string) (secret string, err error) {
 	own := hintingChallenge(secrets)
 	if _, err := c.Write(own); err != nil {
 		return "", err
 	}
-	got := make([]byte, challengeBytes+sha256.Size)
+	got := make([]byte, challengeBytes+sha256.Size) // the listener's challenge, followed by its proof
 	if _, err := io.ReadFull(c, got); err != nil {
 		return "", proofReadError(err)
 	}
 	theirs := got[:challengeBytes]
-	for _, secret := range secrets {
+	for _, secret := range secrets { // find the secret that the listener has chosen
 		if hmac.Equal(got[challengeBytes:], proof(secret, greeting, "listener", own, theirs)) {
 			_, err := c.Write(proof(secret, greeting, "dialer", own, theirs))
 			return secret, err
@@ -95,6 +106,7 @@ func proveAsDialer(c io.ReadWriter, secrets []string, greeting string) (secret s
 	return "", errSecret
 }
 
+// proveAsListener runs the listener's side of the handshake, and returns the secret that both sides have proved.
 func proveAsListener(c io.ReadWriter, secrets []string, greeting string) (secret string, err error) {
 	theirs := make([]byte, challengeBytes)
 	if _, err := io.ReadFull(c, theirs); err != nil {

@@ -8,37 +8,39 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// withIdleTimeout makes an incoming snapshot fail when no data arrives for SnapshotIdle. Raft reads it on
-// its main goroutine, without a deadline. So a leader that freezes or is cut off in the middle would
-// keep this node from voting for the next one.
+// withIdleTimeout wraps an incoming snapshot so that reading it fails when no data arrives for Node.SnapshotIdle. Other
+// messages are returned unchanged. Raft reads a snapshot on its main goroutine, without a deadline. So a leader that
+// freezes or is cut off halfway would keep this node from voting for the next leader.
 func (rc *receiver) withIdleTimeout(rpc raft.RPC) raft.RPC {
 	idle := rc.node.SnapshotIdle
-	if rpc.Reader == nil || idle == 0 {
+	if rpc.Reader == nil || idle == 0 { // not a snapshot, or no timeout is set
 		return rpc
 	}
-	r, w := net.Pipe()
-	answer := make(chan raft.RPCResponse, 1)
-	drained := make(chan struct{})
-	go func() { // ends with the snapshot or its connection
+	r, w := net.Pipe()                       // unlike rpc.Reader, a pipe supports read deadlines
+	answer := make(chan raft.RPCResponse, 1) // receives Raft's answer
+	drained := make(chan struct{})           // closed when all of the snapshot's data has been read
+	// This goroutine feeds the pipe. It returns when the snapshot or its connection ends.
+	go func() {
 		defer close(drained)
-		_, _ = io.Copy(w, rpc.Reader) // Raft notices a snapshot that is too short
+		_, _ = io.Copy(w, rpc.Reader) // an error needs no handling: Raft notices a snapshot that is too short
 		w.Close()
-		_, _ = io.Copy(io.Discard, rpc.Reader)
+		_, _ = io.Copy(io.Discard, rpc.Reader) // if Raft stopped reading early, discard the rest
 	}()
+	// This goroutine passes Raft's answer on to the sender.
 	go func() {
 		select {
 		case a := <-answer:
 			r.Close()
-			<-drained // after the answer, the connection is read for the next message
+			<-drained // the data must be consumed first: after the answer, the connection's next message is read
 			rpc.RespChan <- a
-		case <-rc.closed:
+		case <-rc.closed: // the transport is shutting down
 			r.Close()
 		}
 	}()
 	return raft.RPC{Command: rpc.Command, Reader: idleReader{r, idle}, RespChan: answer}
 }
 
-// idleReader fails for good once a read has waited for idle.
+// idleReader reads from a pipe. Once a read has waited longer than idle, that read and all later ones fail.
 type idleReader struct {
 	pipe net.Conn
 	idle time.Duration

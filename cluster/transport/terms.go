@@ -8,31 +8,32 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Nodes take part in an election only in a term that is greater than all before. So a single
-// message with the greatest possible term would end all elections, on every node, for good.
+// This file refuses messages with absurdly high terms. Each election needs a greater term than all before it. So a
+// single message with the greatest possible term would end all elections, on every node, for good.
 const (
-	// firstTerms is far more than elections can reach, also where a clock is wrong.
+	// firstTerms is the limit's value in the year 2000, and the least that it can be. Real elections never get that
+	// far, so even a node whose clock is wrong accepts all real terms.
 	firstTerms = 1 << 40
-	// termsPerSecond are added to that for each second since 2000, which is more than
-	// elections can use up. So whatever an attacker sends, there are always terms left.
+	// termsPerSecond is added to the limit for each second since the year 2000. An attacker can push the term up to the
+	// limit, but the limit rises faster than elections use terms, so there are always terms left.
 	termsPerSecond = 1000
 )
 
-// TermLimit is the greatest term that a node believes in at this time. It doesn't depend on the
-// term that the node is in: nodes that stopped believing each other's terms, because one was away
-// or was led ahead in small steps, would never find together again.
+// TermLimit returns the greatest term that a node accepts at the given time. The limit doesn't depend on the node's own
+// term. If it did, two nodes whose terms had drifted far apart, because one was away or was pushed ahead in small steps,
+// would refuse each other's messages for ever.
 func TermLimit(now time.Time) uint64 {
 	seconds := now.Unix() - time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
 	return firstTerms + termsPerSecond*uint64(max(seconds, 0))
 }
 
-// termLimiter refuses answers whose term is beyond the limit of the moment.
+// termLimiter is the sending layer that turns an answer with a term above TermLimit into an error.
 type termLimiter struct {
 	Network
 	now func() time.Time
 }
 
-// checkTermLimit looks at a request or an answer.
+// checkTermLimit returns an error if a request or an answer mentions a term above TermLimit.
 func checkTermLimit(message any, now time.Time) error {
 	if term, limit := latestTerm(message), TermLimit(now); term > limit {
 		return fmt.Errorf("refused a message of term %d: no cluster can have had more than %d elections by now", term, limit)
@@ -40,7 +41,7 @@ func checkTermLimit(message any, now time.Time) error {
 	return nil
 }
 
-// latestTerm is the greatest term that a message of Raft mentions.
+// latestTerm returns the greatest term that a Raft message mentions.
 func latestTerm(message any) uint64 {
 	switch m := message.(type) {
 	case *raft.AppendEntriesRequest:

@@ -14,26 +14,27 @@ import (
 // expiryCheckEvery is how often the certificates of open connections are checked.
 const expiryCheckEvery = time.Second
 
-// tlsLayer is TLS on the connections of a cluster. Both sides show a certificate of the cluster's
-// authority before anything else.
+// tlsLayer adds mutual TLS to the connections between nodes: before anything else, both sides present a certificate
+// from the cluster's CA. It tracks the open connections, so that sweep can close those that are no longer valid.
 type tlsLayer struct {
-	certs *certs.Source
+	certs *certs.Source // has the node's certificate and the trusted CAs, and performs the handshakes
 
 	mu   sync.Mutex // guards open
 	open map[*expiringConn]struct{}
 }
 
-// expiringConn is a connection that is closed when a certificate expires that it was made with,
-// or the peer's CA is dropped. Raft keeps its connections for ever, and nobody would check them again.
+// expiringConn is a TLS connection that is closed when one of its certificates expires, or when the peer's CA is no
+// longer trusted. Raft keeps its connections for ever, so their certificates would otherwise never be checked again.
 type expiringConn struct {
 	net.Conn
-	raw net.Conn // below TLS
-	end time.Time
-	of  *tlsLayer
+	raw net.Conn  // the connection below TLS
+	end time.Time // when the first of its certificates expires
+	of  *tlsLayer // the layer that tracks this connection
 
-	chains [][]*x509.Certificate // of the peer
+	chains [][]*x509.Certificate // the peer's verified certificate chains
 }
 
+// newTLSLayer returns nil if c is nil, which means that the cluster uses no TLS.
 func newTLSLayer(c *certs.Source) *tlsLayer {
 	if c == nil {
 		return nil
@@ -88,13 +89,14 @@ func (s *tlsLayer) sweep(done <-chan struct{}) {
 		var expired []*expiringConn
 		s.mu.Lock()
 		for c := range s.open {
+			// A certificate has expired, or the CAs that vouched for the peer are no longer among the trusted ones.
 			if now.After(c.end) || s.certs.Dropped(c.chains) {
 				expired = append(expired, c)
 			}
 		}
 		s.mu.Unlock()
 		for _, c := range expired {
-			c.raw.Close() // not a word more; its user, who sees it, closes the rest
+			c.raw.Close() // below TLS, so nothing more is sent; the connection's user gets an error and calls Close
 		}
 	}
 }

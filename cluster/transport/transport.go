@@ -21,30 +21,34 @@ type Network interface {
 
 // Node is what a Transport needs to know of its node.
 type Node struct {
-	// ID and Addr are what the others know it by. Without Addr, the network's own counts.
+	// ID and Addr are this node's Raft id and advertised address. If Addr is empty, the network's address is used.
 	ID   raft.ServerID
 	Addr raft.ServerAddress
 	// Now is the wall clock.
 	Now func() time.Time
-	// CommitLimit is the last index that may be announced as committed.
+	// CommitLimit returns the highest index that may be announced as committed. A leader writes its log in the
+	// background, so Raft may count an entry as committed before it is on a majority's disks.
 	CommitLimit func() uint64
-	// HandleHeartbeat runs handle, on any goroutine, if the heartbeat of this term changes nothing
-	// but the time of the last contact. False: it has not run it.
+	// HandleHeartbeat decides whether a heartbeat of the given term may bypass Raft's main goroutine. It may if it
+	// changes nothing but the time of the last contact: HandleHeartbeat then runs handle and returns true. Otherwise it
+	// only returns false. It is called from any goroutine.
 	HandleHeartbeat func(term uint64, handle func()) bool
-	// Leads says that this node leads in a term, and that the other one is a member.
+	// Leads reports whether this node leads in the term, and the other node is a member.
 	Leads func(term uint64, other raft.ServerID) bool
-	// Raft returns this node's Raft, or nil while that starts. Without it, incoming messages are not adjusted.
+	// Raft returns this node's Raft, or nil while Raft starts. A real node always sets this field. If it is nil,
+	// incoming messages are neither rewritten nor checked for being late.
 	Raft func() *raft.Raft
-	// Identity tells members from copies of their data; nil: whoever has an id is that member.
+	// Identity tells members from copies of their data. If it is nil, any process with a member's id is that member.
 	Identity Identity
-	// SnapshotIdle is how long an incoming snapshot may deliver no data; 0: for ever.
+	// SnapshotIdle is how long an incoming snapshot may deliver no data. 0 means no limit.
 	SnapshotIdle time.Duration
-	// RefusesHandOver reports whether this node must not take over when its leader tells it to; nil: it may.
+	// RefusesHandOver reports whether this node must refuse to take over from its leader. It may be nil.
 	RefusesHandOver func() bool
-	// OutOfRoom reports whether the log can't take another entry; nil: it always can.
+	// OutOfRoom reports whether the log can't take another entry, so the node must not stand for election. It may be nil.
 	OutOfRoom func() bool
 }
 
+// runningRaft returns this node's Raft, or nil if there is none yet.
 func (n Node) runningRaft() *raft.Raft {
 	if n.Raft == nil {
 		return nil
@@ -52,7 +56,7 @@ func (n Node) runningRaft() *raft.Raft {
 	return n.Raft()
 }
 
-// currentTerm is 0 while Raft starts.
+// currentTerm returns Raft's term, or 0 while Raft starts.
 func (n Node) currentTerm() uint64 {
 	if r := n.runningRaft(); r != nil {
 		return r.CurrentTerm()
@@ -68,14 +72,16 @@ const (
 	pollEvery = 10 * time.Millisecond
 	// reportedFailures is how many failed appends in a row Raft gets to see, and logs.
 	reportedFailures = 3
-	// patientAttempts is how often an append may time out before it counts as failed. That outlasts the
-	// default bound of a flush, and grows with the election timeout. Longer flushes only make a follower fall behind.
+	// patientAttempts is how often an append may time out before it counts as failed (see appendPatiently). Three
+	// timeouts together are longer than a flush may take by default, and they grow with the election timeout. A
+	// follower whose flushes take even longer only falls behind.
 	patientAttempts = 3
-	// longAttempt tells an append that has timed out from one that was refused.
+	// longAttempt tells timeouts from other failures: an append that fails after at least this long counts as timed
+	// out.
 	longAttempt = 500 * time.Millisecond
-	// retryPause replaces Raft's backoff.
+	// retryPause is the fixed delay between retries, which replaces Raft's exponential backoff.
 	retryPause = 100 * time.Millisecond
-	// messageBytes limits the entries of one message, which has to arrive within a fixed timeout.
+	// messageBytes limits the size of the entries in one message, which has to arrive within a fixed timeout.
 	messageBytes = 2 << 20
 )
 
@@ -84,36 +90,40 @@ var ErrResigned = errors.New("this node has resigned as leader")
 
 var errOutOfRoom = errors.New("this node stands in no election until its disk has room")
 
-// Transport is the transport that Raft is given.
+// Transport is the raft.Transport that a node gives to Raft. It is the top sending layer, and owns the receiver.
 //
-// It sends followers what they lack as soon as they can take it. Raft doubles its pause after
-// each failure in a row, up to ten seconds, and a node that has recovered would be of no use
-// until that is over. So Raft sees only the first few failures, and the transport does the retries.
+// It sends followers what they lack as soon as they can take it. Raft doubles its backoff after each consecutive
+// failure, up to ten seconds, and a node that has recovered would be useless until the backoff is over. So Raft sees
+// only the first few failures, and the transport does the further retries itself.
 type Transport struct {
-	Network
+	Network   // the lower sending layers
 	ctx       context.Context
 	node      Node
-	router    *router
-	followers followers
-	receiver  *receiver
-	extra     *extraHeartbeats
-	resigned  atomic.Pointer[resignation]
+	router    *router                     // the lowest sending layer
+	followers followers                   // what this node, as leader, has observed of each follower
+	receiver  *receiver                   // checks incoming messages, and passes them to Raft
+	extra     *extraHeartbeats            // sends the heartbeats that confirm leadership for reads
+	resigned  atomic.Pointer[resignation] // never nil; its term is 0 until Resign is called
 }
 
+// A resignation records the latest call of Resign.
 type resignation struct {
 	term         uint64
 	abstainUntil time.Time
 }
 
-// New makes the transport of a node. Its work ends with ctx.
+// New returns the transport of a node. Its retries and extra heartbeats stop when ctx is done.
 func New(ctx context.Context, network Network, n Node) *Transport {
-	router := newRouter(network, n)
-	checked := termLimiter{router, n.Now}
-	limited := commitLimiter{checked, n.CommitLimit}
+	// The sending layers, from the bottom up. Each wraps the one before it.
+	router := newRouter(network, n)                  // sends to a member's current address
+	checked := termLimiter{router, n.Now}            // refuses answers with absurdly high terms
+	limited := commitLimiter{checked, n.CommitLimit} // caps the announced commit index
+	// These two layers serve this node when it stands for election: voteRetrier retries its vote requests, and the
+	// candidacy tracks which votes it waits for.
 	standing := newCandidacy(voteRetrier{limited, ctx, n})
 	t := &Transport{Network: standing, ctx: ctx, node: n, router: router, receiver: newReceiver(router, standing, n)}
 	t.resigned.Store(new(resignation))
-	router.copies.pause = t.pause
+	router.copies.pause = t.pause // the router sleeps with this while it holds back a copy's answer
 	t.extra = &extraHeartbeats{router: router, maySend: t.maySend, wake: make(chan struct{}, 1), inFlight: map[raft.ServerID]int{}}
 	go t.extra.run(ctx)
 	go t.receiver.run(network)
@@ -134,14 +144,15 @@ func (t *Transport) Close() error {
 	return t.Network.Close()
 }
 
-// Resign ends this node's leadership of a term, even if Raft's main goroutine is stuck: it stops
-// the heartbeats, so the others elect a leader. The node stands in no election for abstain.
+// Resign ends this node's leadership of a term, even if Raft's main goroutine is stuck: it stops the heartbeats, so the
+// other nodes elect a new leader. For the duration abstain, this node does not stand for election.
 func (t *Transport) Resign(term uint64, abstain time.Duration) {
 	t.resigned.Store(&resignation{term, time.Now().Add(abstain)})
 }
 
 func (t *Transport) hasResigned(term uint64) bool { return term != 0 && t.resigned.Load().term == term }
 
+// RequestPreVote fails without sending anything while this node abstains after Resign, or its log is out of room.
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if r := t.resigned.Load(); args.Term > r.term && time.Now().Before(r.abstainUntil) {
 		return ErrResigned
@@ -152,8 +163,9 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args
 	return t.Network.RequestPreVote(id, to, args, resp)
 }
 
+// AppendEntries sends a heartbeat once, and any other append in parts and with retries.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if err := t.maySend(args.Term); err != nil {
+	if err := t.maySend(args.Term); err != nil { // fails if this node's leadership of the term is over or ending
 		return err
 	}
 	if heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0; heartbeat {
@@ -164,7 +176,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 
 type appendFunc func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error
 
-// appendInParts sends a large append as several messages, one after the other.
+// appendInParts sends a large append as several messages, one after the other. It stops at the first error or refusal.
 func appendInParts(send appendFunc, id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for rest := *args; ; {
 		part := rest
@@ -173,10 +185,13 @@ func appendInParts(send appendFunc, id raft.ServerID, to raft.ServerAddress, arg
 			return err
 		}
 		last := part.Entries[len(part.Entries)-1]
+		// The next part continues after the last entry of this one.
 		rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, rest.Entries[len(part.Entries):]
 	}
 }
 
+// sendHeartbeat sends one heartbeat, and stores the result in the follower's record. An answer of a later term discards
+// the records of all followers, because this node has then been deposed.
 func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	began := time.Now()
 	if err := t.Network.AppendEntries(id, to, args, resp); err != nil {
@@ -187,7 +202,7 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, args 
 	return nil
 }
 
-// firstMessage returns the entries that fit into one message, and at least one.
+// firstMessage returns as many of the first entries as fit into one message, but at least one.
 func firstMessage(entries []*raft.Log) []*raft.Log {
 	size := 0
 	for i, e := range entries {
@@ -198,10 +213,12 @@ func firstMessage(entries []*raft.Log) []*raft.Log {
 	return entries
 }
 
-// replicate sends one message of entries.
+// replicate sends one append, and records the result for the follower. After a failure, it waits until the follower
+// answers a heartbeat. It then either returns the error, so that Raft builds a new append, or retries by itself, so
+// that Raft's backoff stops growing.
 func (t *Transport) replicate(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if len(args.Entries) > 0 {
-		t.followers.update(id, args.Term, (*follower).noteSending)
+		t.followers.update(id, args.Term, (*follower).noteSending) // starts timing the acknowledgement
 	}
 	for {
 		began := time.Now()
@@ -212,21 +229,26 @@ func (t *Transport) replicate(id raft.ServerID, to raft.ServerAddress, args *raf
 		t.followers.update(id, args.Term, func(f *follower) { f.failures++ })
 		failed := time.Now()
 		t.awaitContact(id, args.Term, began)
-		wasAway := time.Since(failed) > retryPause // it may have restarted, and needs the present commit index
+		// A follower that was unreachable for a while may have restarted. It then needs a new append, with the current
+		// commit index.
+		wasAway := time.Since(failed) > retryPause
+		// Raft gets the error if the follower was away, if this is one of the first failures, if the follower's address
+		// has changed, or if this node no longer replicates to it. Otherwise the loop retries after the pause.
 		if f := t.followers.get(id); wasAway || f.failures <= reportedFailures || f.addr != to || !t.pause(id, args.Term, retryPause) {
 			return err
 		}
 	}
 	t.followers.update(id, max(args.Term, resp.Term), func(f *follower) { f.noteAnswer(args, resp) })
-	if couldNotStore(args, resp) {
+	if couldNotStore(args, resp) { // for example, the follower's disk is full
+		// Wait briefly here, and tell Raft to skip its own backoff.
 		resp.NoRetryBackoff = t.pause(id, args.Term, retryPause)
 	}
 	return nil
 }
 
-// appendPatiently repeats an append that has timed out at a node that answers heartbeats: its flush
-// may take longer than the timeout. Raft would repeat it with further entries, which need another
-// flush, so none would ever be acknowledged.
+// appendPatiently sends an append, and resends it unchanged if it times out at a follower that still answers heartbeats:
+// the follower's flush may take longer than the timeout. Raft would retry with additional entries, which need another
+// flush, so no append would ever be acknowledged.
 func (t *Transport) appendPatiently(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for attempt := 1; ; attempt++ {
 		began := time.Now()
@@ -235,15 +257,19 @@ func (t *Transport) appendPatiently(id raft.ServerID, to raft.ServerAddress, arg
 			return err
 		}
 		f := t.followers.get(id)
+		// Give up if the follower has not answered a heartbeat recently (f.heard), if its address has changed, or if
+		// this node no longer replicates to it.
 		if time.Since(f.heard) > longAttempt || f.addr != to || t.hasResigned(args.Term) || !t.node.Leads(args.Term, id) {
 			return err
 		}
-		args = withoutOverlapNote(args) // the repetition has to wait for that flush
+		// A follower that is busy with a flush refuses appends that are marked as overlapping. The retry must wait for
+		// the flush instead, so it drops that mark.
+		args = withoutOverlapNote(args)
 	}
 }
 
-// InstallSnapshot first asks whether the node still needs the snapshot. A slow disk can take longer
-// than the network's timeout to store one, and Raft would then send it again for ever.
+// InstallSnapshot sends a snapshot, but first asks whether the node still needs it. A slow disk can take longer than
+// the network's timeout to store a snapshot, and Raft would then send it again for ever.
 func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if err := t.maySend(args.Term); err != nil {
 		return err
@@ -259,9 +285,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 		return nil
 	}
 	began := time.Now()
-	sending := func() error {
+	sending := func() error { // runs before each piece of the snapshot is sent
 		if t.hasResigned(args.Term) || !t.node.Leads(args.Term, id) {
-			return raft.ErrLeadershipLost // the receiver cannot vote while a snapshot trickles in
+			return raft.ErrLeadershipLost // stop sending: the receiver cannot vote while a snapshot trickles in
 		}
 		t.followers.update(id, args.Term, func(f *follower) { f.noteSnapshotPiece(began) })
 		return nil
@@ -273,9 +299,10 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 	return err
 }
 
+// notifyingReader calls notify before each read.
 type notifyingReader struct {
 	io.Reader
-	notify func() error // an error ends the reading
+	notify func() error // if it returns an error, the read fails with that error
 }
 
 func (r notifyingReader) Read(b []byte) (int, error) {
@@ -285,20 +312,21 @@ func (r notifyingReader) Read(b []byte) (int, error) {
 	return r.Reader.Read(b)
 }
 
-// awaitContact waits until a heartbeat has been answered since then, or there is no reason to
-// wait any more.
+// awaitContact waits until the node has answered a heartbeat after the time since, or until this node no longer
+// replicates to it.
 func (t *Transport) awaitContact(id raft.ServerID, term uint64, since time.Time) {
 	for !t.followers.get(id).heard.After(since) && t.pause(id, term, pollEvery) {
 	}
 }
 
-// pause waits, unless this node no longer replicates to the other in this term.
+// pause sleeps for d and returns true. It returns false without sleeping if this node no longer replicates to the node
+// id in this term, and returns false early if the transport's context is done.
 func (t *Transport) pause(id raft.ServerID, term uint64, d time.Duration) (waited bool) {
 	return !t.hasResigned(term) && t.node.Leads(term, id) && await.Sleep(t.ctx, d)
 }
 
-// commitLimiter announces no commit beyond what is on a majority's disks (see
-// storage.AsyncLog).
+// commitLimiter is the sending layer that caps the commit index in appends, so that followers learn only of commits
+// that are on a majority's disks (see storage.AsyncLog).
 type commitLimiter struct {
 	Network
 	limit func() uint64

@@ -1,4 +1,9 @@
-// Package batch is group commit: it puts writes, or renewals, that arrive together into one entry of the log.
+// Package batch implements group commit: it puts writes, renewals or releases that arrive together into one log entry.
+//
+// The leader has one Batcher for each of these three kinds. A proposal is one request's command. It waits in the
+// Batcher until a join function (join.go) combines it with others into the command of an entry. That entry must pass
+// the gate, which has a fixed number of slots for commands at Raft, and gives them out by priority. The entry is "in
+// flight" from when it has a slot until Raft has answered. The answer is its Verdict.
 package batch
 
 import (
@@ -19,62 +24,73 @@ import (
 // lease is renewed only if it has time left when the leader stamps the renewal's entry with that clock (P7).
 const maxRenewalDelay = 100 * time.Millisecond
 
-// lingerTime is how long after the start of an entry the commands that can wait start no other. An entry costs
-// the nodes as much as nine renewals in it. It is less than renewalPatience, so the longest wait stays the same.
+// lingerTime is the minimum time between the starts of two entries, if all waiting proposals have Urgency.CanWait. To
+// wait for this time is to "linger". It lets more renewals share an entry, which pays because the entry itself costs
+// the nodes as much work as nine renewals. lingerTime is less than maxRenewalDelay, so the longest wait stays the same.
 const lingerTime = 50 * time.Millisecond
 
-// maxOverlapping is how many entries may be in flight because followers are distant. It leaves most of the gate to others.
+// If the followers are distant, the next entry may begin before the previous one is committed (see Batcher.gap).
+// maxOverlapping limits how many entries are in flight for that reason, so that most gate slots stay free for others.
 const maxOverlapping = 40
 
-// A Batcher collects commands of one kind while an entry of theirs is in flight, and puts them
-// into the next one together. With no entry in flight, a command is proposed at once, unless it can wait.
+// A Batcher collects commands of one kind while its previous entry is in flight, and puts them into the next entry
+// together. The next entry begins when one of these holds:
+//
+//   - No entry is in flight.
+//   - The next entry is overdue: it has waited for the previous one as long as it should (see delayAfter).
+//   - The previous entry had no room for all waiting proposals.
+//
+// In the first two cases, the entry may still linger (see lingerTime).
 type Batcher struct {
-	class    gate.Class // of the entries
+	class    gate.Class // the priority of its entries at the gate
 	gate     *gate.Gate
-	handOver HandOver
-	bytes    *atomic.Int64        // in flight; the size of a proposal is subtracted when it is answered
-	gap      func() time.Duration // how soon the followers can be sent another entry; zero: after a commit
-	// join makes one command of the first that wait, and says of how many.
+	handOver HandOver      // passes an entry's command to Raft
+	bytes    *atomic.Int64 // the size of all unanswered proposals; Propose's caller adds, the Batcher subtracts
+	// gap returns how soon after one entry the followers can be sent the next. Zero means only after the first is
+	// committed.
+	gap func() time.Duration
+	// join combines the first waiting proposals into one command, and returns how many it has used.
 	join func(waiting []*Proposal) (*fsmpb.Command, int)
-	wake chan struct{} // buffer of one: it may be time for the next entry
+	wake chan struct{} // tells Run that the next entry may be due; has a buffer of one
 
 	mu       sync.Mutex  // guards what follows
-	waiting  []*Proposal // by rank
-	inFlight int         // entries
-	more     bool        // the last entry had no room for all that waited, so the next one may begin at once
+	waiting  []*Proposal // sorted by Urgency.Rank
+	inFlight int         // the number of entries in flight
+	more     bool        // the last entry had no room for all proposals, so the next may begin immediately
 
 	overdueTimer *time.Timer // sets overdue; started when an entry begins, and nil until first needed
-	overdue      bool        // it has run out, so the next entry may begin at once
+	overdue      bool        // the next entry need not wait any longer for those in flight
 
 	lingerUntil time.Time   // lingerTime after the beginning of the last entry
-	linger      *time.Timer // wakes Run then; nil until a proposal needs it
+	linger      *time.Timer // wakes Run at lingerUntil; nil until a proposal lingers
 }
 
 // Urgency says how soon a command needs its entry.
 type Urgency struct {
-	Rank    uint64 // the lowest goes first, and among equals who came first
-	CanWait bool   // up to lingerTime, for others to share the entry
+	Rank    uint64 // the lowest goes first, equal ones in order of arrival; for renewals, the time left
+	CanWait bool   // the command may wait up to lingerTime for others to share its entry
 }
 
 // A Proposal is a command that can share its entry.
 type Proposal struct {
 	command *fsmpb.Command
 	urgency Urgency
-	size    int64
-	Done    chan Verdict   // buffer of one
-	entry   *fsmpb.Command // that it was put into; nil: it waits
-	place   int            // among the writes of the entry
+	size    int64          // what it adds to Batcher.bytes
+	Done    chan Verdict   // receives the verdict; has a buffer of one
+	entry   *fsmpb.Command // the joined command that contains this proposal; nil while it waits
+	place   int            // its position in that command
 }
 
-// A Verdict is what became of an entry, or of one proposal in it.
+// A Verdict is the result of an entry, or of one proposal in it.
 type Verdict struct {
 	Outcome *fsmpb.Outcome
-	Index   uint64 // public, of the entry
-	Stamped time.Time
-	Err     error // in place of the others
+	Index   uint64    // the entry's index, as clients see it
+	Stamped time.Time // when the leader stamped the entry with the cluster clock
+	Err     error     // if not nil, the other fields are unset
 }
 
-// HandOver gives Raft a command that has a slot of the gate. It gives the slot back, and then calls ended.
+// HandOver passes a command to Raft. The caller must hold a gate slot for it. When the command has succeeded or failed,
+// HandOver frees the slot and then calls ended. (It has nothing to do with a hand-over of leadership.)
 type HandOver func(c *fsmpb.Command, ended func(Verdict))
 
 // New returns a Batcher, whose Run method the caller must run. join is JoinWrites, JoinRenewals or JoinReleases.
@@ -83,9 +99,11 @@ func New(class gate.Class, join func([]*Proposal) (*fsmpb.Command, int), g *gate
 	return &Batcher{class: class, join: join, gate: g, handOver: handOver, bytes: bytes, gap: gap, wake: make(chan struct{}, 1)}
 }
 
-// Propose has a command wait for its entry. Its verdict comes through Done, unless it is withdrawn.
+// Propose queues a command for an entry. size is what the caller has added to the Batcher's byte counter for it.
+// The verdict arrives on the proposal's Done channel, unless the proposal is withdrawn.
 func (s *Batcher) Propose(c *fsmpb.Command, u Urgency, size int64) *Proposal {
 	p := &Proposal{command: c, urgency: u, size: size, Done: make(chan Verdict, 1)}
+	// If the next entry is due, try to propose it right here. Wake Run if that leaves work to do.
 	if s.add(p) && !s.proposeNow() {
 		await.Signal(s.wake)
 	}
@@ -96,6 +114,7 @@ func (s *Batcher) Propose(c *fsmpb.Command, u Urgency, size int64) *Proposal {
 func (s *Batcher) add(p *Proposal) (due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// The comparison never reports a match, so the search ends at the first proposal of a greater rank.
 	at, _ := slices.BinarySearchFunc(s.waiting, p.urgency.Rank, func(w *Proposal, rank uint64) int {
 		if w.urgency.Rank <= rank {
 			return -1
@@ -106,7 +125,8 @@ func (s *Batcher) add(p *Proposal) (due bool) {
 	return (s.inFlight == 0 || s.overdue) && !s.lingers()
 }
 
-// lingers reports whether all proposals still wait for company, and then has Run woken in time. The caller has the lock.
+// lingers reports whether the next entry should wait for more proposals: all waiting ones have CanWait, and lingerUntil
+// is still ahead. If so, it arranges for Run to be woken at that time. The caller holds mu.
 func (s *Batcher) lingers() bool {
 	if len(s.waiting) == 0 || slices.ContainsFunc(s.waiting, func(p *Proposal) bool { return !p.urgency.CanWait }) {
 		return false
@@ -118,7 +138,8 @@ func (s *Batcher) lingers() bool {
 	return left > 0
 }
 
-// take removes what the next entry carries, and makes its command; nothing if no entry may begin. more: something is left.
+// take begins the next entry: it removes the proposals that fit from the queue, and returns them with their joined
+// command. more reports whether proposals are left. If no entry may begin now, take returns no proposals.
 func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 	gap := s.gap()
 	s.mu.Lock()
@@ -129,7 +150,7 @@ func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 	}
 	s.inFlight++
 	s.lingerUntil = time.Now().Add(lingerTime)
-	s.linger = nil // if it still fires, Run finds nothing due
+	s.linger = nil // if the old timer still fires, Run finds nothing due
 	c, n := s.join(s.waiting)
 	taken = s.waiting[:n:n]
 	for i, p := range taken {
@@ -145,9 +166,9 @@ func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 // until no entry is in flight. The caller holds mu.
 func (s *Batcher) delayAfter(c *fsmpb.Command, gap time.Duration) time.Duration {
 	switch {
-	case gap > 0 && s.inFlight < maxOverlapping:
+	case gap > 0 && s.inFlight < maxOverlapping: // the followers can take entries that overlap
 		return min(gap, maxRenewalDelay)
-	case c.GetRenew() != nil:
+	case c.GetRenew() != nil: // renewals never wait indefinitely
 		return maxRenewalDelay
 	}
 	return 0
@@ -172,14 +193,16 @@ func (s *Batcher) restartOverdueTimer(delay time.Duration) {
 	})
 }
 
-// mayBegin says the same as due. The caller has the lock.
+// mayBegin reports whether the next entry may begin now. It may if the last entry left proposals over. It also may if
+// it is overdue or no entry is in flight, provided that it doesn't linger. The caller holds mu.
 func (s *Batcher) mayBegin() bool { return s.more || (s.overdue || s.inFlight == 0) && !s.lingers() }
 
-// ended says that an entry is over.
+// ended records that an entry is no longer in flight, and wakes Run if the next entry may be due.
 func (s *Batcher) ended() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inFlight == maxOverlapping { // the next entry has waited for this one's place
+	// At this limit, delayAfter made the next entry wait longer than the followers require. Now it may begin.
+	if s.inFlight == maxOverlapping {
 		s.overdue = true
 	}
 	s.inFlight--
@@ -188,14 +211,15 @@ func (s *Batcher) ended() {
 	}
 }
 
-// due says whether it is time for the next entry.
+// due is mayBegin for a caller that doesn't hold mu.
 func (s *Batcher) due() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mayBegin()
 }
 
-// Withdraw says whether the proposal was still waiting. Then it will not happen.
+// Withdraw removes a proposal from the queue, and reports whether it was still there. If so, it will never be proposed
+// and gets no verdict.
 func (s *Batcher) Withdraw(p *Proposal) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -206,8 +230,7 @@ func (s *Batcher) Withdraw(p *Proposal) bool {
 	return i >= 0
 }
 
-// Run proposes what waits until ctx ends. An entry waits for the ones before it, unless
-// more waits than it can carry, or its patience has run out.
+// Run proposes the entries that Propose could not propose immediately, until ctx is done.
 func (s *Batcher) Run(ctx context.Context) {
 	for {
 		select {
@@ -216,20 +239,24 @@ func (s *Batcher) Run(ctx context.Context) {
 		case <-s.wake:
 		}
 		for more := s.due(); more; {
+			// Enter waits for a gate slot, for at most the time gate.Bound.
 			more = s.proposeNext(s.gate.Enter(ctx, s.class, gate.Bound))
 		}
 	}
 }
 
-// proposeNow does what Run does, in the goroutine of a request: to wake another one takes longer. done is
-// false if Run is needed nevertheless, because the gate has no free slot, or more is left.
+// proposeNow proposes the next entry on the request's own goroutine, which is quicker than waking Run. It returns false
+// if Run is still needed, because the gate has no free slot or proposals are left.
 func (s *Batcher) proposeNow() (done bool) {
 	defer func() {
-		if p := recover(); p != nil { // HTTP handlers survive a panic, and the entry would be in flight for ever
+		// The HTTP server would recover from a panic, and the entry would then count as in flight for ever.
+		// So panic again on a new goroutine, which ends the process.
+		if p := recover(); p != nil {
 			stack := debug.Stack()
 			go panic(fmt.Sprintf("%v, while proposing\n%s", p, stack))
 		}
 	}()
+	// Take a gate slot if one is free, propose (nil: no error at the gate), and check that no proposals are left.
 	return s.gate.EnterNow() && !s.proposeNext(nil)
 }
 
@@ -241,7 +268,7 @@ func (s *Batcher) proposeNext(gateErr error) (more bool) {
 	switch {
 	case len(taken) == 0:
 		if gateErr == nil {
-			s.gate.Leave()
+			s.gate.Leave() // free the unused slot
 		}
 		return false
 	case gateErr != nil:
@@ -263,20 +290,21 @@ func (s *Batcher) proposeNext(gateErr error) (more bool) {
 	return more
 }
 
-// answer gives each proposal its part of the verdict on their entry.
+// answer sends each proposal its part of the verdict on their shared entry.
+// The entry's outcome has a list of results for its kind of command, in the order of the proposals.
 func (s *Batcher) answer(all []*Proposal, v Verdict) {
 	renewals, writes, releases := v.Outcome.GetRenewals(), v.Outcome.GetWrites(), v.Outcome.GetReleases()
 	for i, p := range all {
 		s.bytes.Add(-p.size)
 		switch n := len(p.command.GetRenew().GetRenewals()); {
-		case v.Err != nil:
+		case v.Err != nil: // all proposals get the same error
 		case p.command.GetRelease() != nil:
-			if len(all) > 1 { // see JoinReleases
+			if len(all) > 1 { // a single release is proposed unjoined, so the entry's whole outcome is its own
 				v.Outcome = releases[i]
 			}
-		case n > 0:
+		case n > 0: // a proposal of n renewals gets the next n results
 			v.Outcome, renewals = &fsmpb.Outcome{Renewals: renewals[:n]}, renewals[n:]
-		default:
+		default: // a write
 			v.Outcome = writes[i]
 		}
 		p.Done <- v

@@ -9,7 +9,10 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// What an entry of several writes or releases carries at the most. More in one entry saves little.
+// This file has the join functions that a Batcher can use. Each combines as many of the first waiting proposals as fit
+// into one command, at least one, and returns that command and the number of proposals in it.
+
+// The limits for an entry of several writes or releases. Larger entries would save little.
 const (
 	maxSharedOps   = 256
 	maxSharedBytes = 512 << 10
@@ -22,7 +25,8 @@ func needsIdempotencyKey(w *fsmpb.Write) bool {
 	return w.Request.GetKey() == "" && w.Request.GetUntilMs() != 0
 }
 
-// KeyOf is the key of a write, its own or the one that it has got from its entry; "": it needs none.
+// KeyOf returns the idempotency key of the write at a position in an entry: either its own, or the one derived from
+// the entry's. It returns "" if the write needs none.
 func KeyOf(c *fsmpb.Writes, place int) string {
 	if w := c.Writes[place]; !needsIdempotencyKey(w) {
 		return w.Request.GetKey()
@@ -30,10 +34,12 @@ func KeyOf(c *fsmpb.Writes, place int) string {
 	return fsm.KeyInEntry(c.Key, place, c.UntilMs)
 }
 
-// JoinWrites puts no two writes of the same key into an entry, because the version of a key is
-// the index of the entry.
+// JoinWrites joins writes. It stops before a second write to the same stored key: a key's version is the index of the
+// entry, so both writes would get the same version. If any write needs an idempotency key, the entry gets a random one,
+// which expires at the latest UntilMs of those writes.
 func JoinWrites(waiting []*Proposal) (*fsmpb.Command, int) {
 	all := &fsmpb.Writes{}
+	// The stored keys that the entry writes so far, one for each operation, and the size of its proposals in bytes.
 	keys, size := make(map[string]bool, min(len(waiting), maxSharedOps)), int64(0)
 	for i, p := range waiting {
 		w := p.command.GetWrite()
@@ -52,20 +58,23 @@ func JoinWrites(waiting []*Proposal) (*fsmpb.Command, int) {
 		}
 	}
 	if all.UntilMs != 0 {
-		all.Key = strconv.FormatUint(all.UntilMs, 36) + rand.Text() // the time first, as in wire.NewExpiringKey
+		// The expiry time, in base 36, comes first only for the sort order: nodes keep remembered requests sorted, and
+		// new ones then land next to each other in memory.
+		all.Key = strconv.FormatUint(all.UntilMs, 36) + rand.Text()
 	}
 	return &fsmpb.Command{Op: &fsmpb.Command_Writes{Writes: all}}, len(all.Writes)
 }
 
-// maxRenewals bounds how many renewals an entry carries, unless one call alone has more.
+// maxRenewals limits the renewals in an entry, unless a single proposal has more.
 const maxRenewals = 4096
 
+// RenewalsOf returns the command that carries the given renewals.
 func RenewalsOf(rs []*fsmpb.Renewal) *fsmpb.Command {
 	return &fsmpb.Command{Op: &fsmpb.Command_Renew{Renew: &fsmpb.Renew{Renewals: rs}}}
 }
 
-// JoinRenewals takes those whose leases have the least time left: who renews all the time must not
-// cost others their leases.
+// JoinRenewals joins renewals. The Batcher keeps them sorted by the time that their leases have left, so the most
+// urgent ones are taken first, and a client that renews constantly can't cost others their leases.
 func JoinRenewals(waiting []*Proposal) (*fsmpb.Command, int) {
 	var all []*fsmpb.Renewal
 	for i, p := range waiting {
@@ -78,19 +87,22 @@ func JoinRenewals(waiting []*Proposal) (*fsmpb.Command, int) {
 	return RenewalsOf(all), len(waiting)
 }
 
-// Key is the Idempotency-Key of a write that is in an entry, else "". Call it after its verdict, or after Withdraw.
+// Key returns the idempotency key of a write that has been put into an entry, and "" for any other proposal.
+// Call it only after the verdict, or after Withdraw.
 func (p *Proposal) Key() string {
-	if entry := p.entry.GetWrites(); entry != nil {
-		return KeyOf(entry, p.place)
+	if entry := p.entry.GetWrites(); entry != nil { // p.entry is the joined command, and nil while p waits
+		return KeyOf(entry, p.place) // p.place is the write's position in that command
 	}
 	return ""
 }
 
-// JoinReleases leaves a lone release as it is, so that it can let a waiter in.
+// JoinReleases joins releases. It leaves a single release unchanged, because only a release with an entry of its own
+// can grant the lease to a waiter in that same entry.
 func JoinReleases(waiting []*Proposal) (*fsmpb.Command, int) {
 	var all []*fsmpb.Release
 	var size int64
 	for i, p := range waiting {
+		// Stop at the limit on the number of releases, or on their size. The first release is always taken.
 		if size += p.size; i == maxSharedOps || i > 0 && size > maxSharedBytes {
 			break
 		}

@@ -1,4 +1,7 @@
-// Package gate admits proposals to Raft by priority, a bounded number at a time.
+// Package gate limits how many proposals are in flight at Raft, and admits waiting ones by priority.
+//
+// A proposal is a command that the leader wants to commit. It takes one of the gate's slots before it is passed to
+// Raft, and frees the slot when Raft has answered. A waiter, in this package, is a proposal that waits for a slot.
 package gate
 
 import (
@@ -13,35 +16,35 @@ import (
 )
 
 const (
-	// Slots is how many proposals may be in flight at Raft, whose own
-	// queue is first come, first served: what has gone through the gate can no
-	// longer be overtaken. It is twice what one append carries, so that the next one stands
-	// ready. Half as many cost over a third of the writes
-	// at 256 clients, in simulation with a disk of 4 ms.
+	// Slots is how many proposals may be in flight at Raft. It is kept small because priorities end at the gate: Raft's
+	// own queue is first come, first served. Slots is twice the number of entries that Raft sends to a follower in one
+	// message, so that the next message is always ready. With half as many slots, a simulation with 256 clients and a 4
+	// ms disk had over a third fewer writes.
 	Slots = 256
-	// Bound is how long a proposal waits for its turn at the gate, and then
-	// for Raft to take it. One that was not taken is surely not applied.
+	// Bound is a timeout that callers apply twice: to a proposal's wait at the gate, and then to its wait until Raft
+	// takes it. A proposal that Raft has not taken is definitely not applied.
 	Bound = 2 * time.Second
-	// lowerTurn is which of the slots handed to waiters go to a lower class.
+	// lowerTurn prevents starvation: of the slots that go to waiters, every 16th goes to a class of lower priority.
 	lowerTurn = 16
 )
 
-// ErrOverloaded says that a proposal got no turn.
+// ErrOverloaded means that a proposal got no slot in time.
 var ErrOverloaded = errors.New("too much in flight")
 
-// A Class orders the proposals that wait for Raft: overload must not cost a live
-// holder its lease (P7). The lowest number goes first.
+// A Class is the priority of a proposal at the gate. Priorities keep overload from costing a live holder its lease (P7).
+// The "highest" class, which goes first, has the lowest number.
 type Class int
 
 const (
-	Leader  Class = iota // renewals and ticks, one of each at a time, and members
-	Ending               // releases, and Cancels of what waits
-	Advance              // leases that are over, and the next in line: a few at a time
-	Write
-	Acquire // what makes new work, and whatever is not named in ClassOf
-	classes // how many there are
+	Leader  Class = iota // renewals and clock ticks (one of each at a time); changes to members or the log format
+	Ending               // releases, cancellations of acquires, and freeing the lease names that a restore has blocked
+	Advance              // expiries, and grants to the first client in a lease's queue (a few at a time)
+	Write                // writes to keys, and restores
+	Acquire              // acquires, which create new work, and any command that ClassOf doesn't name
+	classes              // the number of classes; also stands for "no class"
 )
 
+// ClassOf returns the priority of a command.
 func ClassOf(c *fsmpb.Command) Class {
 	switch c.Op.(type) {
 	case *fsmpb.Command_Renew, *fsmpb.Command_Tick, *fsmpb.Command_SetNode, *fsmpb.Command_RemoveNode, *fsmpb.Command_UseFormat:
@@ -56,42 +59,41 @@ func ClassOf(c *fsmpb.Command) Class {
 	return Acquire
 }
 
-// A Gate admits proposals to Raft, so many at a time. Below that bound nobody
-// waits. Above it a slot that becomes free goes to the highest class that waits,
-// and in it to who came first; but every sixteenth goes to one of the lower
-// classes that wait, the lowest first and then in turn, so that a steady stream
-// of one class starves no other for ever.
+// A Gate hands out a fixed number of slots. While a slot is free, no proposal waits. Otherwise a freed slot goes to the
+// oldest waiter of the highest class. But one slot in 16 goes to the lower classes that have waiters, round-robin and
+// starting with the lowest, so that a steady stream of one class can't starve the others.
 //
-// Its methods may be called from any goroutine. How many may wait is bounded by
-// their bytes (Config.MaxInFlightBytes).
+// Its methods may be called from any goroutine. The Gate doesn't limit the number of waiters: the caller limits their
+// total size (cluster.Config.MaxInFlightBytes).
 type Gate struct {
-	mu      sync.Mutex // guards what follows, and all waiters
-	free    int        // slots; 0 while anybody waits
-	closed  error      // what everybody is told from now on; nil: open
-	waiting [classes]list.List
-	handed  uint64 // slots that went to waiters
-	lower   Class  // which got the last slot of a lower class
+	mu      sync.Mutex         // guards what follows, and all waiters
+	free    int                // the number of free slots; 0 while any proposal waits
+	closed  error              // the error given to Close; nil while the gate is open
+	waiting [classes]list.List // a queue of *waiter for each class, oldest first
+	handed  uint64             // how many slots have gone to waiters
+	lower   Class              // the class that was served at the lower classes' last turn; at first, no class
 }
 
 // waiter is one proposal in a queue.
 type waiter struct {
 	class   Class
-	place   *list.Element // nil: decided
-	err     error         // if decided: nil is a slot
-	decided chan struct{} // closed then
+	place   *list.Element // its element in the queue; nil once the wait is decided
+	err     error         // the decision: nil if the waiter got a slot
+	decided chan struct{} // closed once the wait is decided
 }
 
+// New returns an open Gate with the given number of slots.
 func New(slots int) *Gate { return &Gate{free: slots, lower: classes} }
 
-// Enter waits for a slot, which leave gives back. After an error there is none
-// to give back, and surely nothing was handed over: the error is one of the
-// sentinels that say so (P10), ErrOverloaded if ctx or the bound came first.
-func (g *Gate) Enter(ctx context.Context, c Class, bound time.Duration) error {
+// Enter waits for a slot, which the caller must free with Leave. After an error the caller has no slot, and the proposal
+// has definitely not reached Raft (P10). The error wraps ErrOverloaded if ctx is done or the timeout passes first.
+// Otherwise it is the error given to TurnAway or Close, which must also mean "not applied".
+func (g *Gate) Enter(ctx context.Context, c Class, timeout time.Duration) error {
 	if ctx.Err() != nil {
 		return GivenUp(ctx)
 	}
 	w, err := g.queue(c)
-	if w == nil {
+	if w == nil { // no wait is needed: the caller has a slot (err is nil), or the gate is closed
 		return err
 	}
 	select {
@@ -100,13 +102,13 @@ func (g *Gate) Enter(ctx context.Context, c Class, bound time.Duration) error {
 	case <-ctx.Done():
 		g.withdraw(w)
 		return GivenUp(ctx)
-	case <-time.After(bound):
+	case <-time.After(timeout):
 		g.withdraw(w)
-		return fmt.Errorf("%w: no turn within %s", ErrOverloaded, bound)
+		return fmt.Errorf("%w: no turn within %s", ErrOverloaded, timeout)
 	}
 }
 
-// EnterNow takes a slot if there is one.
+// EnterNow takes a slot without waiting, and reports whether it got one.
 func (g *Gate) EnterNow() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -117,13 +119,15 @@ func (g *Gate) EnterNow() bool {
 	return true
 }
 
-// GivenUp names the cause without being it: a context that ended elsewhere means
-// an unknown outcome, and here it does not.
+// GivenUp returns the error for a proposal whose context was done before it reached Raft. It wraps ErrOverloaded, which
+// tells callers that the proposal was definitely not applied. It quotes the context's error, but deliberately doesn't
+// wrap it, because callers take a context's error to mean an unknown outcome.
 func GivenUp(ctx context.Context) error {
 	return fmt.Errorf("%w: given up before its turn: %v", ErrOverloaded, context.Cause(ctx))
 }
 
-// queue takes a slot, or a place in the queue if there is none.
+// queue takes a free slot and returns (nil, nil), or else queues a new waiter and returns it. It returns an error if the
+// gate is closed.
 func (g *Gate) queue(c Class) (*waiter, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -139,26 +143,26 @@ func (g *Gate) queue(c Class) (*waiter, error) {
 	return w, nil
 }
 
-// withdraw ends a wait. A slot that came at the same moment goes to the next.
+// withdraw ends the wait of a proposal that has given up. If it got a slot at the same moment, the slot is passed on.
 func (g *Gate) withdraw(w *waiter) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case w.place != nil:
+	case w.place != nil: // still queued
 		g.decide(w, ErrOverloaded)
-	case w.err == nil:
+	case w.err == nil: // it got a slot
 		g.pass()
 	}
 }
 
-// Leave gives a slot back.
+// Leave frees a slot.
 func (g *Gate) Leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.pass()
 }
 
-// TurnAway ends all waits with the error.
+// TurnAway fails all current waiters with err. The gate stays open.
 func (g *Gate) TurnAway(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -169,7 +173,7 @@ func (g *Gate) TurnAway(err error) {
 	}
 }
 
-// Close ends all waits, and nobody enters from now on.
+// Close fails all current waiters, and all later calls of Enter, with err.
 func (g *Gate) Close(err error) {
 	g.mu.Lock()
 	g.closed = err
@@ -179,7 +183,7 @@ func (g *Gate) Close(err error) {
 
 // The methods below are called with the lock held.
 
-// pass hands a slot to whose turn it is.
+// pass gives a freed slot to the waiter whose turn it is, or counts it as free if there is no waiter.
 func (g *Gate) pass() {
 	c := g.next()
 	if c == classes {
@@ -189,7 +193,7 @@ func (g *Gate) pass() {
 	g.decide(g.first(c), nil)
 }
 
-// next is the class whose turn it is; classes: nobody waits.
+// next returns the class that gets the next slot, or the constant classes if there is no waiter.
 func (g *Gate) next() Class {
 	highest := Class(0)
 	for highest < classes && g.waiting[highest].Len() == 0 {
@@ -202,13 +206,15 @@ func (g *Gate) next() Class {
 	if g.handed%lowerTurn != 0 {
 		return highest
 	}
-	for range classes { // upwards from below the last one, and around
+	// It is the lower classes' turn. They are those numbered above highest. Count down from the class that was served
+	// at their last turn, wrap around to the greatest number, and take the first class that has a waiter.
+	for range classes {
 		g.lower--
 		if g.lower <= highest {
 			g.lower = classes - 1
 		}
 		if g.waiting[g.lower].Len() > 0 {
-			return g.lower // the highest itself, if it is the lowest class
+			return g.lower // this equals highest if there is no lower class
 		}
 	}
 	return highest
@@ -216,6 +222,7 @@ func (g *Gate) next() Class {
 
 func (g *Gate) first(c Class) *waiter { return g.waiting[c].Front().Value.(*waiter) }
 
+// decide takes a waiter out of its queue and wakes it, with a slot if err is nil.
 func (g *Gate) decide(w *waiter, err error) {
 	g.waiting[w.class].Remove(w.place)
 	w.place, w.err = nil, err

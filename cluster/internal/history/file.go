@@ -9,22 +9,29 @@ import (
 	"fencepost/cluster/datadir"
 )
 
-// A file has the records of some leases. Only the holder of the store's turn uses it.
+// A file is one of the history's files on disk, with the records of some leases. It is a sequence of blocks. Each block
+// has a header with a checksum and a log index, followed by encoded records. The index says that, with this block, the
+// file has all of its records up to that entry. The function block builds one block, and unpack reads a whole file.
+//
+// Only the goroutine that holds Store.filesLock may use a file.
 type file struct {
 	path    string
-	through uint64 // it should be complete up to this index
-	size    int64
-	checked bool // it was whole at this size, so a block can be appended
-	lost    bool // records are missing, and it has no marker for them yet
-	dirty   bool // it has not been flushed since it was written
+	through uint64 // the file should have all of its records up to this log index
+	size    int64  // its size in bytes when it was last read or written
+	checked bool   // it was intact at that size, so a block can be appended
+	lost    bool   // records are missing, and the file has no marker for them yet
+	dirty   bool   // it has not been flushed since it was written
 }
 
-// read returns the encoded records. If some that were written are not there, a marker stands for them.
+// read returns the file's encoded records. If the file's blocks don't reach the log index f.through, it was damaged or
+// deleted. read then adds a marker for the lost records (kindLost), with the time nowMS.
 func (f *file) read(nowMS int64) (records []byte, err error) {
 	data, err := os.ReadFile(f.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+	// unpack stops at the first damaged block. through is the index that the intact blocks reach, and whole is true if
+	// there was no damage.
 	records, through, whole := unpack(data)
 	f.size, f.checked = int64(len(data)), whole && through >= f.through
 	if f.lost = through < f.through; f.lost {
@@ -33,17 +40,20 @@ func (f *file) read(nowMS int64) (records []byte, err error) {
 	return records, nil
 }
 
-// write adds records. It rewrites the file if that is damaged, or would have more than share bytes.
-// After an error the records may be there or not.
+// write adds encoded records, which make the file complete up to the index through. share is the file's part of the
+// disk budget, in bytes. Normally write appends a block. If the file is damaged, or would outgrow share, write rewrites
+// it, and drops as many records as it takes to fit into three quarters of share. After an error, the new records may or
+// may not be in the file.
 func (f *file) write(records []byte, through uint64, share int64) (rewritten bool, err error) {
 	now := time.Now()
-	if info, err := os.Stat(f.path); err != nil || info.Size() != f.size {
+	if info, err := os.Stat(f.path); err != nil || info.Size() != f.size { // the file is missing, or was changed from outside
 		f.checked = false
 	}
+	// A block can be appended if the file is known to be intact, and stays within share.
 	fits := func() bool { return f.checked && f.size+blockHeader+int64(len(records)) <= share }
 	var old []byte
 	if !fits() {
-		if old, err = f.read(now.UnixMilli()); err != nil {
+		if old, err = f.read(now.UnixMilli()); err != nil { // this checks the file, so the records may fit after all
 			return false, err
 		}
 	}
@@ -56,13 +66,14 @@ func (f *file) write(records []byte, through uint64, share int64) (rewritten boo
 	b := block(through, encode(trim(all, int(share*3/4), now)))
 	if err := datadir.ReplaceFile(f.path, b); err != nil {
 		f.checked = false
-		_ = os.Remove(f.path + ".tmp") // the next attempt overwrites it anyway
+		_ = os.Remove(f.path + ".tmp") // ReplaceFile's temporary file; if it stays, the next attempt overwrites it
 		return true, err
 	}
 	f.through, f.size, f.checked, f.lost, f.dirty = through, int64(len(b)), true, false, false
 	return true, nil
 }
 
+// append adds an encoded block to the end of the file, without flushing it.
 func (f *file) append(b []byte, through uint64) error {
 	out, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
@@ -77,7 +88,7 @@ func (f *file) append(b []byte, through uint64) error {
 	return nil
 }
 
-// sync makes the file durable. One that has been removed is found lost when it is read.
+// sync makes the file durable. A deleted file is no error here: read detects the loss later.
 func (f *file) sync() error {
 	if !f.dirty {
 		return nil

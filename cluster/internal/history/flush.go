@@ -16,6 +16,10 @@ import (
 	"fencepost/internal/noroom"
 )
 
+// This file has the goroutine that writes the Store's buffers to its files. Each file has one buffer, with the encoded
+// records that are not yet written. Here, to "flush" is to write the buffers out, and to "sync" is to make the files
+// durable.
+
 const (
 	flushEvery = time.Second
 	// syncTimeout is how long a Raft snapshot, or a node that stops, waits for the history to become durable.
@@ -25,20 +29,21 @@ const (
 
 var errNoRoom = errors.New("the disk is nearly full, and the log comes first")
 
-// A checkpoint says what is durable. Files are flushed only for one, which comes before each snapshot:
-// after a crash, the replay of the log brings everything since.
+// A checkpoint is stored in checkpointFile, and records how much of the history is durable. The files are synced only
+// for a checkpoint, which is written before each Raft snapshot and when the node stops. That is enough: after a crash,
+// the replay of the Raft log records everything since the snapshot again.
 type checkpoint struct {
-	Seen     uint64           `json:"seen"`
-	SeenMS   int64            `json:"seen_ms"`
-	Through  [allFiles]uint64 `json:"through"`
-	Missed   []Gap            `json:"missed"`
-	Restores []restore        `json:"restores"`
+	Seen     uint64           `json:"seen"`     // the last entry that was recorded, or is in a gap
+	SeenMS   int64            `json:"seen_ms"`  // the time of that entry
+	Through  [allFiles]uint64 `json:"through"`  // for each file, the log index up to which it is complete
+	Missed   []Gap            `json:"missed"`   // the gaps that affect all files
+	Restores []restore        `json:"restores"` // the latest entries that restored a backup
 }
 
-// Open continues the history that is in the directory, or discards it if the node has no log yet.
-// It returns the function that writes it until ctx ends.
+// Open continues the history that is in the directory. If discard is set, as for a node that has no Raft log yet, it
+// deletes that history first. It returns a function that the caller must run, which writes the history until ctx is done.
 func (s *Store) Open(discard bool) (run func(ctx context.Context)) {
-	if s.share == 0 {
+	if s.share == 0 { // the disk budget is 0, so no history is kept
 		return func(context.Context) {}
 	}
 	if discard {
@@ -60,7 +65,7 @@ func (s *Store) Open(discard bool) (run func(ctx context.Context)) {
 		f.path, f.through = filepath.Join(s.dir, fmt.Sprintf("%02d.v1", i)), c.Through[i]
 		if info, err := os.Stat(f.path); err == nil {
 			f.size = info.Size()
-			s.Bytes.Add(f.size)
+			s.Bytes.Add(f.size) // the total size of the files
 		}
 	}
 	s.mu.Lock()
@@ -74,6 +79,8 @@ func (s *Store) Open(discard bool) (run func(ctx context.Context)) {
 	return s.run
 }
 
+// decode reads a checkpoint file. It has the checksummed block format of the other files, with JSON in place of
+// records.
 func (c *checkpoint) decode(data []byte) error {
 	text, _, whole := unpack(data)
 	if !whole {
@@ -82,7 +89,7 @@ func (c *checkpoint) decode(data []byte) error {
 	return json.Unmarshal(text, c)
 }
 
-// run returns soon after ctx has ended, even if the disk hangs.
+// run writes the history until ctx is done. It then waits for the last checkpoint, but returns even if the disk hangs.
 func (s *Store) run(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {
@@ -96,18 +103,20 @@ func (s *Store) run(ctx context.Context) {
 	}
 }
 
+// keepWriting flushes every flushEvery, and when the buffers are full. For each call of Sync, and a last time when ctx
+// is done, it also writes a checkpoint.
 func (s *Store) keepWriting(ctx context.Context) {
 	ticks, failing := time.Tick(flushEvery), false
 	for last := false; !last; {
 		var synced chan struct{}
-		full := s.full
+		full := s.full // signalled when the buffers are full
 		if failing {
-			full = nil
+			full = nil // while writing fails, full buffers trigger no early flush
 		}
 		select {
 		case <-ticks:
 		case <-full:
-		case synced = <-s.syncs:
+		case synced = <-s.syncs: // a call of Sync, which waits until synced is closed
 		case <-ctx.Done():
 			last = true
 		}
@@ -122,7 +131,7 @@ func (s *Store) keepWriting(ctx context.Context) {
 	}
 }
 
-// Sync waits until what was recorded is durable, or that has failed or taken too long.
+// Sync waits until everything recorded so far is durable, or until that has failed or syncTimeout has passed.
 func (s *Store) Sync() {
 	s.mu.Lock()
 	open := s.open
@@ -142,7 +151,8 @@ func (s *Store) Sync() {
 	}
 }
 
-// flush writes the buffers, and then a checkpoint if asked. What can't be written stays in its buffer.
+// flush writes the buffers to their files. If durably is set, it also syncs the files and writes a checkpoint. Records
+// that can't be written stay in their buffer.
 func (s *Store) flush(ctx context.Context, durably bool) (err error) {
 	s.mu.Lock()
 	c := checkpoint{Seen: s.seen, SeenMS: s.seenMS, Missed: slices.Clone(s.missed), Restores: slices.Clone(s.restores)}
@@ -161,12 +171,14 @@ func (s *Store) flush(ctx context.Context, durably bool) (err error) {
 		if err == nil {
 			err = fileErr
 		}
-		if rewritten && !durably { // files fill up at about the same time, and commits need the processor too
+		// If the file was rewritten to drop old records, pause for as long as that took, up to a limit. All files fill
+		// up at about the same time, and commits need the processor too.
+		if rewritten && !durably {
 			await.Sleep(ctx, min(time.Since(began), flushEvery/10))
 		}
 	}
 	s.Bytes.Store(bytes)
-	if err != nil || !durably || c.Seen == 0 {
+	if err != nil || !durably || c.Seen == 0 { // Seen is 0 if no entry has been recorded yet
 		return err
 	}
 	text, err := json.Marshal(c)
@@ -176,7 +188,7 @@ func (s *Store) flush(ctx context.Context, durably bool) (err error) {
 	return datadir.ReplaceFile(filepath.Join(s.dir, checkpointFile), block(c.Seen, text))
 }
 
-// makeDir doesn't make the data directory again, if somebody has removed that.
+// makeDir creates the history's directory, but not its parent. So it fails if the data directory was deleted.
 func (s *Store) makeDir() error {
 	if err := os.Mkdir(s.dir, 0o700); !errors.Is(err, fs.ErrExist) {
 		return err
@@ -184,14 +196,18 @@ func (s *Store) makeDir() error {
 	return nil
 }
 
+// flushFile writes buffer i to file i, and reports whether the file had to be rewritten. The caller holds filesLock.
 func (s *Store) flushFile(i int) (rewritten bool, err error) {
 	s.mu.Lock()
 	records, through := s.buffers[i], s.seen
 	s.mu.Unlock()
-	if len(records) == 0 && s.files[i].size <= s.share && !s.files[i].lost { // a marker gives the gap an end
+	// There is nothing to do if the buffer is empty, the file is within its share of the disk budget, and it has lost
+	// no records through damage. A file with such a loss is rewritten to store a marker, which fixes where the gap
+	// ends.
+	if len(records) == 0 && s.files[i].size <= s.share && !s.files[i].lost {
 		return false, nil
 	}
-	if !s.hasRoom() {
+	if !s.hasRoom() { // the disk has too little free space
 		return false, errNoRoom
 	}
 	if err := s.makeDir(); err != nil {
@@ -202,7 +218,7 @@ func (s *Store) flushFile(i int) (rewritten bool, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.buffers[i] = append([]byte(nil), s.buffers[i][len(records):]...)
+	s.buffers[i] = append([]byte(nil), s.buffers[i][len(records):]...) // keep what was added during the write
 	s.buffered -= len(records)
 	return rewritten, nil
 }

@@ -11,17 +11,18 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Why says why records are missing.
+// Why is the reason why records are missing from an answer.
 type Why uint8
 
-// These numbers are stored.
+// These numbers are stored on disk.
 const (
-	NotRecorded Why = 1 // by this node; another one may have them
-	Dropped     Why = 2 // for newer ones
-	Limited     Why = 3 // the query asked for fewer
+	NotRecorded Why = 1 // this node did not record them, or has lost them; another node may have them
+	Dropped     Why = 2 // they were dropped to make room for newer ones
+	Limited     Why = 3 // they exceed the query's Limit
 )
 
-// A Gap is a range of entries whose records may be missing. Its times are as in a Record.
+// A Gap is a range of log entries whose records may be missing: those after the index After, up to and including
+// Through. FromMS and UntilMS are the times of these two bounds in Unix milliseconds, or 0 if they are unknown.
 type Gap struct {
 	Why     Why    `json:"why"`
 	After   uint64 `json:"after"`
@@ -30,27 +31,32 @@ type Gap struct {
 	UntilMS int64  `json:"until_ms"`
 }
 
-// A Query asks for the history of a name, or without one for the refusals of all names with a prefix.
+// A Query asks for the tenures and refusals of Name, which names a lease or a key. If Name is empty, it asks for the
+// refusals of all leases and keys that begin with Prefix.
 type Query struct {
 	Name, Prefix string
-	SinceMS      int64 // leaves out what ended before
-	Limit        int   // of tenures, and of refusals
+	SinceMS      int64 // records that ended before this time are left out
+	Limit        int   // the maximum number of tenures, and also of refusals
 }
 
-// A List is records by their last entry, the oldest first, and what may be missing among them.
+// A List holds records, oldest first by their last log entry, and the gaps among them.
 type List struct {
 	Records []Record
 	Gaps    []Gap
 }
 
-// An Answer is what a node knows.
+// An Answer is the result of a Query, as far as this node knows.
 type Answer struct{ Tenures, Refusals List }
 
-// Read answers a query. Its only error is that of ctx, if the disk is busy for too long.
+// Read answers a query. It fails only if ctx is done while it waits for access to the files.
+//
+// It reads the one file that has the lease's tenures, and then all files of refusals. In a Record, Index and AtMS are
+// the entry and the time of the refusal, or of the tenure's end. In a refusal, Lease is the writer's lease ("" if
+// unknown), Key the key that was to be written, and KeyLease the lease that owned that key.
 func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
-	holders := map[uint64]string{} // of the lease, by token
+	holders := map[uint64]string{} // the holder of each known token of the lease q.Name
 	if q.Name != "" {
-		ours := func(r *Record) bool {
+		ours := func(r *Record) bool { // selects the lease's tenures, and fills holders on the way
 			if r.Lease == q.Name && r.kind == kindTenure {
 				holders[r.Token] = r.Holder
 			}
@@ -61,12 +67,15 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 		}
 	}
 	s.mu.Lock()
+	// missed has the gaps that affect all files, and restores the entries that restored a backup.
 	missed, restores := slices.Clone(s.missed), slices.Clone(s.restores)
-	if !s.open {
+	if !s.open { // no history is kept, so everything is missing
 		missed = []Gap{{Why: NotRecorded, Through: math.MaxUint64}}
 	}
 	s.mu.Unlock()
 	unknown := unknownWriters{holderGaps: slices.Concat(a.Tenures.Gaps, missed)}
+	// concerns reports whether a record belongs in the answer. The record is a refusal, or a marker for dropped
+	// refusals, whose Key is the common prefix of their keys.
 	concerns := func(r *Record) bool {
 		if q.Name == "" {
 			// A marker matches if its dropped keys may begin with Prefix. Any record matches if its key or one of its
@@ -74,9 +83,11 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 			return r.isMarker() && strings.HasPrefix(q.Prefix, r.Key) ||
 				strings.HasPrefix(r.Key, q.Prefix) || strings.HasPrefix(r.Lease, q.Prefix) || strings.HasPrefix(r.KeyLease, q.Prefix)
 		}
-		if holder, ok := holders[r.Token]; ok && r.Token < r.Index { // else it had not been issued yet
+		// If the refused token is one of this lease's, fill in the writer. The token must be older than the refusal: a
+		// greater one had not been issued yet, and matches only by chance.
+		if holder, ok := holders[r.Token]; ok && r.Token < r.Index {
 			if cmp.Or(r.Lease, r.KeyLease) != q.Name {
-				r.CurrentHolder, r.CurrentToken = "", 0 // of another lease
+				r.CurrentHolder, r.CurrentToken = "", 0 // they were recorded for another lease
 			}
 			r.Lease, r.Holder = q.Name, holder
 		}
@@ -94,7 +105,7 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 		}
 		return false
 	}
-	for i := tenureFiles; i < allFiles; i++ {
+	for i := tenureFiles; i < allFiles; i++ { // the files of refusals
 		if err := s.scan(ctx, i, q, &a.Refusals, concerns); err != nil {
 			return a, err
 		}
@@ -114,18 +125,20 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 // endedBefore reports whether the record is known to have ended before the time ms.
 func (r *Record) endedBefore(ms int64) bool { return r.AtMS != 0 && r.AtMS < ms }
 
-// unknownWriters turns refusals whose writer is not known into gaps. If such a token falls into a gap
-// among a lease's holders, the refusal may be that lease's, and the answer has to say so.
+// unknownWriters turns refusals whose writer is unknown into gaps. If the refused token falls into a gap among the
+// tenures of the queried lease, the refusal may belong to that lease, and the answer has to say that it may be incomplete.
 type unknownWriters struct {
-	holderGaps []Gap
-	gaps       []Gap // among the refusals, one for each reason
+	holderGaps []Gap // the gaps among the lease's tenures
+	gaps       []Gap // the resulting gaps among the refusals, at most one for each Why
 }
 
+// note adds or widens a gap to cover the refusal r, if r's token falls into one of holderGaps.
 func (u *unknownWriters) note(r *Record) {
 	cause := slices.IndexFunc(u.holderGaps, func(g Gap) bool { return g.Why != Limited && g.After < r.Token && r.Token <= g.Through })
 	if cause < 0 {
 		return
 	}
+	// A gap that covers only r's entry.
 	own := Gap{Why: u.holderGaps[cause].Why, After: r.Index - 1, Through: r.Index, FromMS: r.AtMS, UntilMS: r.AtMS}
 	switch i := slices.IndexFunc(u.gaps, func(g Gap) bool { return g.Why == own.Why }); {
 	case i < 0:
@@ -137,19 +150,23 @@ func (u *unknownWriters) note(r *Record) {
 	}
 }
 
-// endAtRestore gives a tenure that a restore has ended the time of that, or none if it is not known.
+// endAtRestore corrects the end of a tenure that a restore has ended. A restore ends all tenures, but the state machine
+// reports each end only later, with the reason RESTORED. So this applies to tenures with that reason, and to open ones.
 func (r *Record) endAtRestore(restores []restore, missed []Gap) {
 	if !r.isOpen() && r.Reason != fsmpb.Reason_REASON_RESTORED {
 		return
 	}
 	r.AtMS = 0
 	i := slices.IndexFunc(restores, func(x restore) bool { return x.Index > r.Token })
+	// The tenure ends at the first restore after its grant (a token is the index of its grant). But if there is no such
+	// restore, or a gap lies between the grant and the restore, the end time stays unknown.
 	if i >= 0 && !slices.ContainsFunc(missed, func(g Gap) bool { return g.Through > r.Token && g.After < restores[i].Index }) {
 		r.Reason, r.Index, r.AtMS = fsmpb.Reason_REASON_RESTORED, restores[i].Index, restores[i].AtMS
 	}
 }
 
-// scan adds the wanted records of a file to a list.
+// scan adds to l the wanted records of one file and its buffer, and the gaps that the file's markers stand for. It then
+// cuts l to the query's time and limit. The limit drops the oldest records first, but never an open tenure.
 func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted func(*Record) bool) error {
 	select {
 	case s.filesLock <- struct{}{}: // held during decoding too, so that only one query at a time has a file in memory
@@ -164,6 +181,7 @@ func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted fun
 		return nil
 	}
 	data, err := s.files[file].read(time.Now().UnixMilli())
+	// If the file can't be read, everything that was written to it is a gap.
 	if written := s.files[file].through; err != nil && written > 0 {
 		l.Gaps = append(l.Gaps, Gap{Why: NotRecorded, Through: written, UntilMS: seenMS})
 	}
@@ -171,13 +189,13 @@ func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted fun
 	decode(append(data, buffer...), func(r *Record) {
 		gap := Gap{Why: Dropped, Through: r.Index, UntilMS: r.AtMS}
 		switch {
-		case r.kind == kindLost:
+		case r.kind == kindLost: // a marker: records of any lease were lost through damage
 			gap.Why = NotRecorded
 			fallthrough
-		case r.kind == kindEvicted:
+		case r.kind == kindEvicted: // a marker: records of any lease were dropped for lack of space
 			l.Gaps = append(l.Gaps, gap)
-		case !wanted(r):
-		case r.kind == kindTrimmed:
+		case !wanted(r): // skip it
+		case r.kind == kindTrimmed: // a marker: older records of a wanted lease or key were dropped
 			l.Gaps = append(l.Gaps, gap)
 		default:
 			found = append(found, *r)
@@ -186,6 +204,7 @@ func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted fun
 	// merge combines each grant with the end of its tenure, drops duplicates, and sorts the records, oldest first.
 	found = slices.DeleteFunc(merge(found), func(r Record) bool { return r.endedBefore(q.SinceMS) })
 	if extra := len(found) - q.Limit; extra > 0 {
+		// Drop the first extra records, except open tenures. The gap cut reaches to the last one that is dropped.
 		cut := Gap{Why: Limited}
 		found = slices.DeleteFunc(found, func(r Record) bool {
 			extra--
@@ -199,20 +218,24 @@ func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted fun
 			l.Gaps = append(l.Gaps, cut)
 		}
 	}
+	// Copy the records, so that their strings don't keep the whole file in memory.
 	l.Records = nil
-	decode(encode(found), func(r *Record) { l.Records = append(l.Records, *r) }) // a copy, which doesn't keep the file in memory
+	decode(encode(found), func(r *Record) { l.Records = append(l.Records, *r) })
 	return nil
 }
 
-// finish adds the gaps of all files, and leaves out those before the time that was asked for, or within another.
+// finish adds the gaps that affect all files (missed), and sorts the gaps. It drops those that ended before q.SinceMS,
+// or lie within another gap.
 func (l *List) finish(q Query, missed []Gap) {
 	all := append(l.Gaps, missed...)
+	// Sort by start. Among gaps with the same start, the longest comes first, so that the others lie within it.
 	slices.SortFunc(all, func(a, b Gap) int {
 		return cmp.Or(cmp.Compare(a.After, b.After), cmp.Compare(b.Through, a.Through), cmp.Compare(b.Why, a.Why))
 	})
 	l.Gaps = nil
 	for _, g := range all {
 		within := len(l.Gaps) > 0 && g.Through <= l.Gaps[len(l.Gaps)-1].Through
+		// Keep a gap that reaches beyond the previous one, if its end time is unknown or not before q.SinceMS.
 		if !within && (g.UntilMS == 0 || g.UntilMS >= q.SinceMS) {
 			l.Gaps = append(l.Gaps, g)
 		}

@@ -1,11 +1,18 @@
 // Package history keeps on a node's disk who held each lease, and which writes were refused.
 //
-// It decides nothing, so it is not replicated: each node records what it applies. Applying an entry only appends
-// to a buffer. Whatever goes wrong after that becomes a gap, which answers report.
+// The history decides nothing, so it is not replicated: each node records what it applies. Applying an entry only
+// appends to a buffer. Whatever goes wrong after that becomes a gap, which the answers to queries report.
 //
-// Records are spread over a fixed number of files by the lease's name, and appended. A file that outgrows its
-// share of the budget is rewritten with less. So there is no index, in memory or on disk, and a query reads
+// Records are spread over a fixed number of files by the lease's name, and appended. A file that outgrows its share of
+// the disk budget is rewritten with fewer records. So there is no search index, in memory or on disk, and a query reads
 // few files. A B+tree would write and flush a page for each lease, on the disk that commits wait for.
+//
+// Words used in this package:
+//
+//   - A tenure is the time during which one token held a lease. It is open while no end is known.
+//   - A refusal is a refused write. Its writer is the lease and holder whose token it carried.
+//   - A gap is a range of log entries whose records may be missing.
+//   - A marker is a record that stands for missing records. Queries report it as a gap.
 package history
 
 import (
@@ -17,36 +24,39 @@ import (
 
 type kind uint8
 
-// These numbers are stored.
+// These numbers are stored on disk.
 const (
-	kindTenure  kind = 1 // a grant, its end, or both
+	kindTenure  kind = 1 // a grant, the end of that tenure, or both
 	kindRefusal kind = 2
-	// The others say that records are missing, up to and including Index.
-	kindTrimmed kind = 3 // of one group; its Key is what their keys begin with
-	kindEvicted kind = 4 // of the whole file, for lack of room
-	kindLost    kind = 5 // of the whole file, by damage
+	// The remaining kinds are markers. They say that records are missing, up to and including the marker's
+	// Record.Index.
+	kindTrimmed kind = 3 // one group (see type group) lost its oldest records; Key is their keys' common prefix
+	kindEvicted kind = 4 // records of any lease in the file were dropped for lack of space
+	kindLost    kind = 5 // records of any lease in the file were lost through damage
 )
 
-// A Record is a tenure, which is the time that one token held a lease, or a refused write.
-// Times are Unix milliseconds by the leader's clock; 0: unknown.
+// A Record is a tenure, a refusal or a marker. Its times are Unix milliseconds by the leader's wall clock, or 0 if they
+// are unknown.
 type Record struct {
 	kind   kind
-	Reason fsmpb.Reason // of the end, or the refusal
-	Forced bool         // the end was a release by somebody else
-	Token  uint64
-	Index  uint64 // of the entry that ended the tenure, or refused the write; 0: no end is known
-	AtMS   int64  // of that entry
-	Lease  string // that the token is of; "": unknown
+	Reason fsmpb.Reason // why the tenure ended, or why the write was refused
+	Forced bool         // the tenure ended with a forced release
+	Token  uint64       // the token of the tenure, or the one that the refused write carried
+	Index  uint64       // the entry that ended the tenure or refused the write; 0 for an open tenure
+	AtMS   int64        // the time of that entry
+	Lease  string       // the lease of Token; "" if it is unknown
 	Holder string
 
-	GrantedMS int64
+	GrantedMS int64 // when the tenure began
 
-	// Of a refusal.
+	// The remaining fields describe a refusal. Key is the key that was to be written, KeyLease the lease that owned it,
+	// and Watermark its watermark. Principal is who sent the write. CurrentHolder and CurrentToken tell who held the
+	// writer's lease at that time or, if that lease is unknown, who held KeyLease.
 	Key, KeyLease, Principal, CurrentHolder string
 	CurrentToken, Watermark                 uint64
 }
 
-// position is the last entry that the record tells of.
+// position returns the index of the last entry that the record describes. For an open tenure, that is the grant.
 func (r *Record) position() uint64 {
 	if r.isOpen() {
 		return r.Token
@@ -57,23 +67,29 @@ func (r *Record) position() uint64 {
 func (r *Record) isOpen() bool   { return r.kind == kindTenure && r.Index == 0 }
 func (r *Record) isMarker() bool { return r.kind >= kindTrimmed }
 
-// A group is the records that may displace each other. Refusals are grouped by both of their leases, so that
-// neither can displace what others wrote to its keys, or its writes to other keys.
+// A group is a set of records that share a limit on their number when a file grows too large. Within a group, newer
+// records displace older ones.
+//
+// Tenures are grouped by their lease. Refusals are grouped by the pair of the writer's lease and the key's lease. So if
+// lease A floods the keys of lease B with refused writes, that displaces only other refusals of A at B's keys.
 type group struct {
 	lease, keyLease string
-	token           uint64 // only if no lease is known
+	token           uint64 // set only if neither lease is known
 }
 
 func (r *Record) group() group {
-	if r.Lease == "" && r.KeyLease == "" && r.Reason != fsmpb.Reason_REASON_NONE { // else it was never issued
+	// A refusal with no known lease is grouped by its token. But if that token was never issued (REASON_NONE), the
+	// refusal falls through: all such refusals share the group without lease names.
+	if r.Lease == "" && r.KeyLease == "" && r.Reason != fsmpb.Reason_REASON_NONE {
 		return group{token: r.Token}
 	}
 	return group{lease: r.Lease, keyLease: r.KeyLease}
 }
 
-// forcedBit is stored in the byte of the reason.
+// forcedBit stores Record.Forced in the byte of the reason.
 const forcedBit = 0x80
 
+// append appends the record's encoding to b.
 func (r *Record) append(b []byte) []byte {
 	b = append(b, byte(r.kind), byte(r.Reason))
 	if r.Forced {
@@ -132,9 +148,9 @@ func decode(data []byte, visit func(*Record)) {
 
 type decoder struct {
 	data []byte
-	text string // the same bytes
-	at   int
-	bad  bool
+	text string // data as a string, from which the records' strings are sliced
+	at   int    // the offset of the next byte
+	bad  bool   // the data was invalid, or ended too soon
 }
 
 func (d *decoder) number() uint64 {
@@ -157,12 +173,18 @@ func (d *decoder) string() string {
 	return d.text[d.at-int(n) : d.at]
 }
 
-// A file is a sequence of blocks: a checksum of the rest (4 bytes), the length of the records (4), the index up to
-// which the file is complete with this block (8), and the records.
+// A file is a sequence of blocks. Each block has a header of blockHeader bytes, followed by encoded records. The header
+// holds:
+//
+//   - 4 bytes: a checksum of the rest of the block.
+//   - 4 bytes: the length of the records.
+//   - 8 bytes: a log index, called "through". With this block, the file is complete up to that index: none of its
+//     records for the entries up to there remain to be written.
 const blockHeader = 16
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// block returns a block with the encoded records, which makes its file complete up to the index through.
 func block(through uint64, records []byte) []byte {
 	b := append(make([]byte, blockHeader, blockHeader+len(records)), records...)
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(records)))
@@ -171,7 +193,8 @@ func block(through uint64, records []byte) []byte {
 	return b
 }
 
-// unpack returns the records of the blocks before the first damaged one, in the memory of file.
+// unpack returns the encoded records of all blocks before the first damaged one, the log index up to which they are
+// complete, and whether the whole file was intact. It overwrites file, whose memory it reuses for the records.
 func unpack(file []byte) (records []byte, through uint64, whole bool) {
 	records = file[:0]
 	for len(file) >= blockHeader {

@@ -14,78 +14,88 @@ import (
 )
 
 const (
-	// The numbers of files are part of the format. Refusals are apart, so that they can be listed.
+	// The numbers of files are part of the format. Refusals have files of their own, so that a query can list all of
+	// them without reading the tenures.
 	tenureFiles  = 56
 	refusalFiles = 8
 	allFiles     = tenureFiles + refusalFiles
 
-	// MinBytes is the smallest budget: with less, one lease with the longest names could fill a file.
-	// MaxBytes is the largest, since a query reads whole files.
+	// MinBytes is the smallest disk budget: with less, the records of a single lease with very long names could fill a
+	// file. MaxBytes is the largest, since a query reads whole files.
 	MinBytes = 16 << 20
 	MaxBytes = 2 << 30
 
-	// At flushBytes the buffer is written early. At mostBuffered, new records are dropped.
+	// When the buffers together reach flushBytes, they are written early. At maxBuffered, new records are dropped.
 	flushBytes  = 512 << 10
 	maxBuffered = 8 << 20
 	maxGaps     = 32 // limits Store.missed, and also Store.restores
 )
 
-// A Store is the history of one node. It records nothing before Open. All methods may be called from any goroutine,
-// but Record and Skip only from one at a time.
+// A Store is the history of one node. Record puts records into buffers, and a goroutine that the caller of Open runs
+// writes them to the files. The Store records nothing before Open. All methods may be called from any goroutine, but
+// Record and Skip only from one at a time.
 type Store struct {
 	dir     string
-	share   int64       // of the budget, for each file
-	hasRoom func() bool // on the disk
+	share   int64       // each file's share of the disk budget, in bytes; 0 if no history is kept
+	hasRoom func() bool // reports whether the disk has enough free space
 	log     hclog.Logger
-	writers writers
+	writers writers // the leases and holders of recently ended tokens, to name a refusal's writer
 
-	mu       sync.Mutex // guards what follows; it is never held during I/O
-	open     bool
-	buffers  [allFiles][]byte
-	buffered int
-	seen     uint64 // the last entry that was recorded, or is in a gap
-	seenMS   int64
-	missed   []Gap // of all files, in order
-	dropping bool  // the last of them goes on
-	restores []restore
+	mu       sync.Mutex       // guards what follows; it is never held during I/O
+	open     bool             // Open has succeeded
+	buffers  [allFiles][]byte // for each file, the encoded records that are not yet written
+	buffered int              // the total size of the buffers
+	seen     uint64           // the index of the last entry that was recorded, or is in a gap
+	seenMS   int64            // the time of that entry; 0 if it is unknown
+	missed   []Gap            // the gaps that affect all files, oldest first
+	dropping bool             // records are being dropped, so the last gap in missed is still growing
+	restores []restore        // the latest restores, oldest first
 
 	filesLock chan struct{} // a semaphore that guards files
 	files     [allFiles]file
-	full      chan struct{}      // buffer of one: flush early
-	syncs     chan chan struct{} // each is closed after a checkpoint
+	full      chan struct{}      // asks for an early flush; has a buffer of one
+	syncs     chan chan struct{} // requests to make the files durable; each channel is closed after the attempt
 
-	Bytes   atomic.Int64  // on disk
-	Dropped atomic.Uint64 // records that found no room in the buffer
+	Bytes   atomic.Int64  // the size of the files on disk
+	Dropped atomic.Uint64 // how many records were dropped because the buffers were full
 }
 
-// A restore has ended all tenures before it. The state tells that only later, when it frees their names.
+// A restore is the entry that restored a backup, which ended all tenures before it. But the names of those leases stay
+// blocked for a while, and the state machine reports a tenure's end only when it frees the name. So queries use these
+// records to move the end back to the restore.
 type restore struct {
 	Index uint64 `json:"index"`
 	AtMS  int64  `json:"at_ms"`
 }
 
-// New makes a store that keeps at most so many bytes in a directory; 0: none.
+// New returns a Store that keeps at most the given number of bytes in dir. With 0 bytes, it keeps no history.
 func New(dir string, bytes uint64, hasRoom func() bool, log hclog.Logger) *Store {
 	return &Store{
-		dir: dir, share: int64(bytes / (allFiles + 1)), hasRoom: hasRoom, log: log, // one more for the file being rewritten
+		dir: dir, share: int64(bytes / (allFiles + 1)), hasRoom: hasRoom, log: log, // one extra share for a file that is being rewritten
 		filesLock: make(chan struct{}, 1), full: make(chan struct{}, 1), syncs: make(chan chan struct{}, 1),
 	}
 }
 
+// hash returns a checksum of the name. It drops one bit, so that the result is not negative where an int has 32 bits.
 func hash(name string) int {
 	return int(crc32.Checksum([]byte(name), castagnoli) >> 1)
 }
 
 func tenureFile(lease string) int { return hash(lease) % tenureFiles }
 
+// file returns the number of the file that stores the record. The files for refusals come after those for tenures.
 func (r *Record) file() int {
 	if r.kind == kindTenure {
 		return tenureFile(r.Lease)
 	}
+	// A refusal's file is chosen by the writer's lease, or else by the key's lease. If neither is known, 16 bits of the
+	// token spread the refusals instead: group().token is 0 in all other cases, and for tokens that were never issued.
 	return tenureFiles + (hash(cmp.Or(r.Lease, r.KeyLease))^int(r.group().token>>1&0xffff))%refusalFiles
 }
 
-// Record takes an entry that has been applied, after Explain. It never waits for the disk.
+// Record buffers the records for the events of an applied entry. The caller must first complete the events with
+// Explain, which adds the writers of refusals. Record never waits for the disk: if the buffers are full, it drops the
+// records and stores a gap.
 func (s *Store) Record(index uint64, at time.Time, events []fsm.Event) {
 	var ms int64
 	if !at.IsZero() {
@@ -93,14 +103,15 @@ func (s *Store) Record(index uint64, at time.Time, events []fsm.Event) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.open || index <= s.seen { // a replay of the log
+	if !s.open || index <= s.seen { // an entry that was seen before comes from a replay of the log
 		return
 	}
+	// A gap from Skip has no end time yet, and takes the time of this entry.
 	if n := len(s.missed); n > 0 && s.missed[n-1].UntilMS == 0 {
 		s.missed[n-1].UntilMS = ms
 	}
 	room := s.buffered < maxBuffered
-	s.dropping = s.dropping && !room
+	s.dropping = s.dropping && !room // dropping ends when the buffers have room again
 	for i := range events {
 		if events[i].Kind == fsm.EventRestored {
 			s.noteRestore(index, ms)
@@ -126,6 +137,7 @@ func (s *Store) Record(index uint64, at time.Time, events []fsm.Event) {
 	}
 }
 
+// recordOf returns the record for an event at the time ms, or false if the history doesn't keep such events.
 func recordOf(e *fsm.Event, ms int64) (Record, bool) {
 	switch e.Kind {
 	case fsm.EventGranted:
@@ -142,11 +154,13 @@ func recordOf(e *fsm.Event, ms int64) (Record, bool) {
 	return Record{}, false
 }
 
+// noteRestore records a restore, and keeps only the latest maxGaps restores.
 func (s *Store) noteRestore(index uint64, ms int64) {
 	s.restores = append(s.restores[max(0, len(s.restores)+1-maxGaps):], restore{index, ms})
 }
 
-// Skip says that the state is now that of a snapshot at this index. Entries up to it that were not recorded are a gap.
+// Skip tells the store that the node has loaded a Raft snapshot at this index. The entries up to the index that were not
+// recorded become a gap.
 func (s *Store) Skip(index uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,6 +174,7 @@ func (s *Store) Skip(index uint64) {
 // new one continues it. The caller holds mu.
 func (s *Store) addGap(through uint64, ms int64) {
 	n := len(s.missed)
+	// The new gap continues the last one if records are still being dropped, or if no entry was recorded in between.
 	if n > 0 && (s.dropping || s.missed[n-1].Through >= s.seen) {
 		s.missed[n-1].Through, s.missed[n-1].UntilMS = through, ms
 		return
@@ -168,5 +183,6 @@ func (s *Store) addGap(through uint64, ms int64) {
 		s.missed[1].After, s.missed[1].FromMS = s.missed[0].After, s.missed[0].FromMS
 		s.missed = s.missed[1:]
 	}
+	// The gap covers the indexes after After, up to and including Through. FromMS and UntilMS are their times.
 	s.missed = append(s.missed, Gap{Why: NotRecorded, After: s.seen, FromMS: s.seenMS, Through: through, UntilMS: ms})
 }

@@ -10,7 +10,7 @@ import (
 // outlier, and few enough to follow operations that take seconds each. The zero value is empty.
 type Recent struct {
 	last  [3]time.Duration
-	known bool
+	known bool // false until the first Add, which fills all of last
 }
 
 // Add records a duration.
@@ -24,6 +24,6 @@ func (r *Recent) Add(took time.Duration) {
 
 // Median returns the median of the recorded durations, and false if there are none.
 func (r Recent) Median() (time.Duration, bool) {
-	slices.Sort(r.last[:])
+	slices.Sort(r.last[:]) // sorts a copy, because r is passed by value
 	return r.last[1], r.known
 }

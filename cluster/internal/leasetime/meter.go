@@ -1,7 +1,7 @@
 // Package leasetime measures how long leases are waited for and held.
 //
-// A ticket is the index of the entry that queued a request, and a token that of the entry that
-// granted it. So it is enough to know when past entries were applied, and nothing is kept per lease.
+// A ticket is the index of the entry that queued a request, and a token is the index of the entry that granted it.
+// So it is enough to know when past entries were applied, and nothing is kept per lease.
 package leasetime
 
 import (
@@ -11,19 +11,22 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// accuracy ends the help text of both histograms.
+// accuracy is the last part of the help text of both histograms.
 const accuracy = " A time may be 2% too long, and leaves out periods without a leader. Some are missed after a failover or a restart."
 
-// Meter is a Prometheus collector. Record and Forget must not be called concurrently.
+// Meter is a Prometheus collector with histograms of the waiting and holding times of leases. Record and Forget must not
+// be called concurrently.
 type Meter struct {
+	// starts maps the index of an entry that queued or granted a request to the cluster clock at that entry. For older
+	// entries the time is approximate, which bounds the memory.
 	starts timeline
 
 	waited            prometheus.Histogram
 	held              *prometheus.HistogramVec
-	released, expired prometheus.Observer // of held
+	released, expired prometheus.Observer // the two series of held
 }
 
-// New returns a Meter that knows of no entry.
+// New returns an empty Meter.
 func New() *Meter {
 	buckets := []float64{.001, .005, .025, .1, .25, 1, 2.5, 10, 30, 60, 300, 900, 3600, 6 * 3600, 24 * 3600}
 	m := &Meter{
@@ -41,9 +44,9 @@ func New() *Meter {
 	return m
 }
 
-// Record takes the events of an entry, and the cluster clock after it. Every node records every
-// entry, so that a new leader knows when the leases began. Only the node that led in the entry's
-// term counts it, so that no entry is counted twice.
+// Record takes the events of an entry, and the cluster clock after it. Every node records every entry, so that a new
+// leader knows when the leases began. led says whether this node led in the entry's term. Only that node updates the
+// histograms, so that no entry is counted twice.
 func (m *Meter) Record(index, clockMS uint64, events []fsm.Event, led bool) {
 	for i := range events {
 		e := &events[i]
@@ -56,27 +59,32 @@ func (m *Meter) Record(index, clockMS uint64, events []fsm.Event, led bool) {
 	}
 }
 
+// count adds the wait or the holding time that an event ends, if any, to its histogram.
 func (m *Meter) count(e *fsm.Event, clockMS uint64) {
 	switch {
-	case e.Reason == fsmpb.Reason_REASON_RESTORED: // a name is no longer blocked; its lease ended earlier, with the restore
-	case e.Kind == fsm.EventGranted && e.Ticket == 0:
+	// A restore ends all leases, but keeps their names blocked for a while. This event only frees such a name, so it is
+	// not counted.
+	case e.Reason == fsmpb.Reason_REASON_RESTORED:
+	case e.Kind == fsm.EventGranted && e.Ticket == 0: // granted without waiting
 		m.waited.Observe(0)
 	case e.Kind == fsm.EventGranted:
 		m.observeSince(m.waited, e.Ticket, clockMS)
 	case e.Kind == fsm.EventReleased:
-		m.observeSince(m.released, e.PreviousToken, clockMS)
+		m.observeSince(m.released, e.PreviousToken, clockMS) // PreviousToken is the token of the holder that has ended
 	case e.Kind == fsm.EventExpired:
 		m.observeSince(m.expired, e.PreviousToken, clockMS)
 	}
 }
 
+// observeSince adds the seconds from the entry at index until clockMS to the histogram, if that entry's time is known.
 func (m *Meter) observeSince(histogram prometheus.Observer, index, clockMS uint64) {
 	if startMS, known := m.starts.at(index); known {
 		histogram.Observe(float64(clockMS-startMS) / 1000)
 	}
 }
 
-// Forget is for a node that skips entries by loading a snapshot. What began before is not counted.
+// Forget discards all start times. It is for a node that skips entries by loading a Raft snapshot. Waits and leases that
+// began before the snapshot are then not counted.
 func (m *Meter) Forget() { m.starts = nil }
 
 // Describe implements [prometheus.Collector].

@@ -9,12 +9,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Log is what a node has stored. All indexes are Raft's.
+// Log describes what a node has stored. All indexes are Raft's own, without the offset that a restore or recovery adds
+// to the indexes that clients see.
 type Log struct {
-	Term, VotedInTerm           uint64
-	SnapshotIndex, SnapshotTerm uint64 // of the newest; 0: there is none
-	First, Last                 uint64 // entries, both included; 0: there are none
-	Entry                       func(index uint64) (*raft.Log, error)
+	Term, VotedInTerm           uint64 // the current term, and the term of the last vote
+	SnapshotIndex, SnapshotTerm uint64 // where the newest snapshot ends; 0 if there is none
+	First, Last                 uint64 // the indexes of the first and last entry; 0 if there are none
+	// Entry reads the entry at an index.
+	Entry func(index uint64) (*raft.Log, error)
 }
 
 // Check returns an error if a node must not start with this log.
@@ -40,10 +42,13 @@ func (l Log) Check() error {
 	return nil
 }
 
-// laterTermError refuses data of a term that the node has not entered. Raising the node's term would be
-// unsafe for either cause. A lost term may be above all in the log, so the node could vote twice in it.
-// And a deposed leader may have joined its old log to its successor's. Raft compares only the end of
-// a log, so no leader would replace the uncommitted entries before the joint.
+// laterTermError returns the error for a snapshot or entries of a later term than the node's own. That has two possible
+// causes, and simply raising the node's term would be unsafe for both:
+//
+//   - The stored term was lost. The node may already have voted in a term above all those in its log, and could vote
+//     in that term a second time.
+//   - A deposed leader sent a mixture: uncommitted entries of its own, followed by entries of its successor's. Raft
+//     compares only the end of a log, which looks right, so no leader would ever replace the wrong entries before it.
 func (l Log) laterTermError(what string, term uint64) error {
 	return fmt.Errorf("it is in term %d, but has %s of term %d. Either its term and vote were lost, "+
 		"or a former leader of version 0.5.0 or older sent it data that may be wrong", l.Term, what, term)
@@ -57,8 +62,9 @@ func NoGap(snapshotIndex, first uint64) error {
 	return nil
 }
 
-// CheckStores is Check for the log in Raft's stores.
+// CheckStores runs Log.Check on the contents of Raft's stores.
 func CheckStores(logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore) error {
+	// The two names are those under which the Raft library stores these terms.
 	term, termErr := readTerm(stable, "CurrentTerm")
 	votedIn, voteErr := readTerm(stable, "LastVoteTerm")
 	first, firstErr := logs.FirstIndex()
@@ -68,7 +74,7 @@ func CheckStores(logs raft.LogStore, stable raft.StableStore, snapshots raft.Sna
 		return err
 	}
 	l := Log{Term: term, VotedInTerm: votedIn, First: first, Last: last}
-	if len(list) > 0 {
+	if len(list) > 0 { // the newest snapshot comes first
 		l.SnapshotIndex, l.SnapshotTerm = list[0].Index, list[0].Term
 	}
 	l.Entry = func(index uint64) (*raft.Log, error) {
@@ -81,7 +87,8 @@ func CheckStores(logs raft.LogStore, stable raft.StableStore, snapshots raft.Sna
 	return l.Check()
 }
 
-// readTerm returns 0 for a missing key. Stores share no sentinel for that, so Raft, too, compares the text.
+// readTerm returns the term stored under key, or 0 if the key is missing. Stores share no sentinel error for a missing
+// key, so it compares the error's text, as Raft does.
 func readTerm(stable raft.StableStore, key string) (uint64, error) {
 	term, err := stable.GetUint64([]byte(key))
 	if err != nil && err.Error() == "not found" {

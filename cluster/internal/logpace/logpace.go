@@ -21,7 +21,8 @@ import (
 const (
 	// remindEvery is how often a repeating line is logged.
 	remindEvery = 5 * time.Minute
-	// forgetAfter is the pause after which a line counts as new. Raft's longest backoff and timeout together are shorter.
+	// forgetAfter is how long a line must be absent to count as new again. It is longer than the longest time between
+	// two of Raft's retries, so the line of a lasting fault is never forgotten.
 	forgetAfter = time.Minute
 	// maxLines is how many different lines are remembered. Beyond that, all count as new again.
 	maxLines = 1000
@@ -32,9 +33,11 @@ const (
 // message decoder says how far it has read. Its one group captures the second host, which identity keeps.
 var connectionDetails = regexp.MustCompile(`:\d+->(\S+):\d+|\[pos \d+\]`)
 
-// New paces the warnings and errors of a logger, and all but the debug lines of its sub-logger "raft".
-// Any other line at level info reports a change, such as the end of a fault. So it is always logged,
-// and all lines count as new after it. At level debug, nothing is paced.
+// New wraps a logger so that it "paces" warnings and errors: it leaves out their repetitions, as the package's comment
+// describes. For the sub-logger named "raft", it also paces lines at level info.
+//
+// Outside that sub-logger, a line at level info reports a change, such as the end of a fault. So such a line is always
+// logged, and all lines count as new after it. If the logger's level is debug, nothing is paced.
 func New(log hclog.Logger) hclog.Logger {
 	return &logger{Logger: log, seen: &seenLines{lines: map[string]*line{}}}
 }
@@ -42,7 +45,7 @@ func New(log hclog.Logger) hclog.Logger {
 type logger struct {
 	hclog.Logger
 	seen      *seenLines
-	pacesInfo bool
+	pacesInfo bool // true for the sub-logger "raft" and its descendants
 }
 
 func (l *logger) Named(name string) hclog.Logger {
@@ -55,12 +58,12 @@ func (l *logger) Error(message string, args ...any) { l.Log(hclog.Error, message
 
 func (l *logger) Log(level hclog.Level, message string, args ...any) {
 	switch {
-	case level < hclog.Info || l.IsDebug():
+	case level < hclog.Info || l.IsDebug(): // never paced
 		l.Logger.Log(level, message, args...)
-	case level == hclog.Info && !l.pacesInfo:
+	case level == hclog.Info && !l.pacesInfo: // reports a change
 		logCounts(l.seen.forgetAll())
 		l.Logger.Log(level, message, args...)
-	default:
+	default: // paced
 		due, leftOut, ended := l.seen.note(l.identity(message, args), l.Logger, message)
 		logCounts(ended)
 		if leftOut > 0 {
@@ -72,8 +75,8 @@ func (l *logger) Log(level hclog.Level, message string, args ...any) {
 	}
 }
 
-// identity is equal for lines that differ only in what changes with each attempt: durations, and
-// the details of one connection.
+// identity returns the text by which repetitions of a line are recognized. It leaves out what changes with each attempt:
+// durations, and the details of one connection.
 func (l *logger) identity(message string, args []any) string {
 	var text strings.Builder
 	fmt.Fprint(&text, l.Name(), "\x00", message)
@@ -81,7 +84,7 @@ func (l *logger) identity(message string, args []any) string {
 		if _, isDuration := arg.(time.Duration); isDuration {
 			continue
 		}
-		if remote, isAddress := arg.(*net.TCPAddr); isAddress { // of an accepted connection
+		if remote, isAddress := arg.(*net.TCPAddr); isAddress { // the peer of an accepted connection: drop its ephemeral port
 			arg = remote.IP
 		}
 		fmt.Fprint(&text, "\x00", connectionDetails.ReplaceAllString(fmt.Sprint(arg), "->$1"))
@@ -89,7 +92,7 @@ func (l *logger) identity(message string, args []any) string {
 	return text.String()
 }
 
-// logCounts accounts for the last repetitions of lines that have ended.
+// logCounts logs, for each forgotten line, how many repetitions were left out since it was last logged.
 func logCounts(ended []*line) {
 	slices.SortFunc(ended, func(a, b *line) int { return a.seen.Compare(b.seen) })
 	for _, e := range ended {
@@ -99,11 +102,12 @@ func logCounts(ended []*line) {
 	}
 }
 
+// A line is a log line that has occurred recently.
 type line struct {
 	log          hclog.Logger
 	message      string
-	logged, seen time.Time
-	leftOut      int // since it was logged
+	logged, seen time.Time // when it was last logged, and when it last occurred
+	leftOut      int       // the repetitions since it was last logged
 }
 
 // seenLines is shared by a logger and its sub-loggers.
@@ -112,7 +116,9 @@ type seenLines struct {
 	lines map[string]*line // by identity
 }
 
-// note counts a line. If it is due, leftOut is how often it was not. It also returns the lines that it has forgotten.
+// note records an occurrence of a line, and reports whether it is due to be logged. If so, leftOut is the number of
+// repetitions since it was last logged. note also forgets the lines that have stopped occurring, or all lines if there
+// are too many. It returns the forgotten lines as ended.
 func (s *seenLines) note(identity string, log hclog.Logger, message string) (due bool, leftOut int, ended []*line) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

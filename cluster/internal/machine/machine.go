@@ -1,4 +1,4 @@
-// Package machine puts the state machine of package fsm under Raft, and lets others read it meanwhile.
+// Package machine adapts the state machine of package fsm to Raft, and lets other goroutines read the state safely.
 package machine
 
 import (
@@ -19,58 +19,64 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Machine is the state machine as Raft drives it. Apply, Snapshot and Restore
-// are called by Raft's state machine goroutine alone; View by anybody.
+// Machine implements raft.FSM. It applies entries to the state, and passes their events on to watchers, the history and
+// the metrics. Only Raft's state machine goroutine calls Apply, Snapshot and Restore. Any goroutine may call View.
 type Machine struct {
-	mu      sync.RWMutex // guards replica: Apply and Restore write, readers read
-	replica *fsm.Replica
-	decoder fsm.Decoder // only Apply uses it
+	mu      sync.RWMutex // guards replica
+	replica *fsm.Replica // the state, with a check that it has not diverged from the leader's
+	decoder fsm.Decoder  // only Apply uses it
 
-	// committed is called after each entry, with its term and its grant, if that has an idempotency key.
-	// mu is held, so that nobody knows of the entry yet. It must not block, nor use the Machine.
-	// It reports whether this node has led in that term since it started.
+	// committed is called after each entry is applied, with the entry's term. If the entry granted a lease to a request
+	// with an idempotency key, it also gets that grant, and otherwise nil. It reports whether this process has been the
+	// leader of that term.
+	//
+	// mu is held during the call, so no reader knows of the entry yet. committed must not block or use the Machine.
 	committed func(term uint64, grant *Grant) (led bool)
-	// WaitWritten waits until a committed entry is on a majority's disks.
+	// WaitWritten waits until a committed entry is on a majority's disks. Raft may count an entry as committed before
+	// that, because the leader writes its own log in the background. The default, which the node replaces, doesn't
+	// wait.
 	WaitWritten func(index uint64) error
-	// broken ends the node: it could not apply an entry, and would differ from the others.
+	// broken makes the node exit. It is called if an entry or snapshot can't be applied, so the state would diverge.
 	broken func(error)
-	Failed atomic.Bool
+	Failed atomic.Bool // set after such a failure, or one of WaitWritten; no further entry is applied
 
-	// Wake has a buffer of one and says that the next expiry is earlier than
-	// the leader's timer knows, or that the clock has to be kept moving again.
+	// Wake signals the leader's timer, which proposes the entries that expire leases and move the cluster clock. It is
+	// signalled when the next expiry has moved earlier, or when something has a deadline after a time without any. It
+	// has a buffer of one.
 	Wake        chan struct{}
-	nextExpiry  uint64 // as of the last Apply; only Apply uses it
-	hasDeadline bool   // the same
+	nextExpiry  uint64 // as of the last entry, or MaxUint64 if nothing expires; only Apply and Restore use it
+	hasDeadline bool   // whether anything had a deadline then; only Apply and Restore use it
 
-	Entries      atomic.Uint64 // applied since the node started
-	LastSnapshot atomic.Uint64 // bytes of the last snapshot that was taken or restored
+	Entries      atomic.Uint64 // how many entries were applied since the node started
+	LastSnapshot atomic.Uint64 // the size in bytes of the last Raft snapshot that was taken or loaded
 
-	Restored atomic.Uint64 // snapshots, since the node started
+	Restored atomic.Uint64 // how many Raft snapshots were loaded since the node started
 
-	Feed    *feed.Feed // the events, for watchers
-	History *history.Store
-	Times   *leasetime.Meter // of waiting and holding
+	Feed    *feed.Feed       // the events, for watchers
+	History *history.Store   // records on disk who held each lease, and which writes were refused
+	Times   *leasetime.Meter // measures how long leases are waited for and held
 
-	// What every request looks at, readable without the lock.
-	Index atomic.Uint64                 // public, of the last entry applied
+	// Copies of the parts of the state that every request needs, readable without the lock.
+	Index atomic.Uint64                 // the last applied entry's public index (Raft's index plus an offset from restores)
 	Clock atomic.Uint64                 // the cluster clock after it, in milliseconds
 	nodes atomic.Pointer[[]*fsmpb.Node] // the members in name order
 }
 
-// Applied is what Apply answers to the proposer.
+// Applied is the result of Apply, which Raft returns to the goroutine that proposed the entry.
 type Applied struct {
 	Outcome *fsmpb.Outcome
-	Index   uint64         // public, of the entry
-	Decided []fsm.Decision // of requests that had waited
+	Index   uint64         // the entry's public index
+	Decided []fsm.Decision // the outcomes that the entry gave to acquires that had waited in a queue
 }
 
 // A Grant is the lease that an entry has granted.
 type Grant struct {
-	Cancel *fsmpb.Cancel // the command that would end it
+	Cancel *fsmpb.Cancel // the command that would take the grant back
 	Token  uint64
-	Waited bool // it went to the head of a queue
+	Waited bool // the lease went to a waiter from the queue
 }
 
+// New returns a Machine with an empty state. The fields of Machine explain committed and broken.
 func New(committed func(uint64, *Grant) bool, broken func(error), feed *feed.Feed, past *history.Store) *Machine {
 	return &Machine{
 		replica: fsm.NewReplica(fsm.New()), committed: committed, broken: broken, Feed: feed, History: past, Times: leasetime.New(),
@@ -79,12 +85,13 @@ func New(committed func(uint64, *Grant) bool, broken func(error), feed *feed.Fee
 	}
 }
 
+// Apply applies a committed entry and returns an Applied. It returns nil if the entry is no command, or after a failure.
 func (m *Machine) Apply(l *raft.Log) any {
 	if l.Type != raft.LogCommand || m.Failed.Load() {
 		return nil
 	}
 	if m.WaitWritten(l.Index) != nil {
-		m.Failed.Store(true) // the process ends
+		m.Failed.Store(true) // the process is about to exit
 		return nil
 	}
 	a, err := m.apply(l)
@@ -115,7 +122,7 @@ func (m *Machine) apply(l *raft.Log) (Applied, error) {
 	m.noteDeadlines()
 	m.Index.Store(index)
 	m.Clock.Store(m.replica.ClockMS())
-	m.History.Explain(m.replica.State, c, events)
+	m.History.Explain(m.replica.State, c, events) // completes the events, so it must come before their two uses below
 	m.History.Record(index, l.AppendedAt, events)
 	m.Feed.Append(index, l.AppendedAt, events)
 	if c.GetSetNode() != nil || c.GetRemoveNode() != nil {
@@ -124,8 +131,8 @@ func (m *Machine) apply(l *raft.Log) (Applied, error) {
 	return Applied{o, index, decided}, nil
 }
 
-// grantOf returns what the entry at index has granted to a request with an idempotency key, or nil.
-// An entry grants at most one lease (P2). A repeated acquire has the token of an earlier entry.
+// grantOf returns what the entry at index has granted to a request with an idempotency key, or nil. c is the entry's
+// command, and o its outcome. An entry grants at most one lease (P2): to a waiter, or to its own acquire.
 func grantOf(index uint64, c *fsmpb.Command, o *fsmpb.Outcome, decided []fsm.Decision) *Grant {
 	for _, d := range decided {
 		if d.Outcome.Code == fsmpb.Code_CODE_OK {
@@ -133,13 +140,15 @@ func grantOf(index uint64, c *fsmpb.Command, o *fsmpb.Outcome, decided []fsm.Dec
 		}
 	}
 	a := c.GetAcquire()
+	// There is no grant to report if the command is not an acquire with an idempotency key, if it was not granted, or
+	// if it is a retry. A retry succeeds too, but with the token of an earlier entry.
 	if a.GetRequest() == nil || o.Code != fsmpb.Code_CODE_OK || o.Token != index {
 		return nil
 	}
 	return &Grant{Cancel: &fsmpb.Cancel{Name: a.Name, Principal: a.Principal, Request: a.Request}, Token: index}
 }
 
-// decisions are those that events made about requests which had waited.
+// decisions returns the outcomes that the events gave to acquires that had waited in a queue.
 func decisions(events []fsm.Event) (ds []fsm.Decision) {
 	for i := range events {
 		if d := events[i].Decided; d != nil {
@@ -149,7 +158,7 @@ func decisions(events []fsm.Event) (ds []fsm.Decision) {
 	return ds
 }
 
-// Members are the nodes of the cluster as last recorded, in name order.
+// Members returns the member records of the state, in name order.
 func (m *Machine) Members() []*fsmpb.Node {
 	if p := m.nodes.Load(); p != nil {
 		return *p
@@ -157,7 +166,7 @@ func (m *Machine) Members() []*fsmpb.Node {
 	return nil
 }
 
-// Member is the one with this Raft id; nil: none.
+// Member returns the member record with this Raft id, or nil.
 func (m *Machine) Member(id string) *fsmpb.Node {
 	for _, n := range m.Members() {
 		if n.Id == id {
@@ -167,8 +176,8 @@ func (m *Machine) Member(id string) *fsmpb.Node {
 	return nil
 }
 
-// noteDeadlines wakes the leader's timer if a lease now ends earlier than it knows, or if this is
-// the first deadline after a time without any.
+// noteDeadlines wakes the leader's timer if the next expiry has moved earlier, or if there is a deadline after a time
+// without any.
 func (m *Machine) noteDeadlines() {
 	next, ok := m.replica.NextExpiryMS()
 	if !ok {
@@ -195,17 +204,18 @@ func (m *Machine) ViewExclusive(visit func(*fsm.State)) {
 	visit(m.replica.State)
 }
 
-// Tick is an entry that only moves the clock.
+// Tick returns a command that only advances the cluster clock.
 func (m *Machine) Tick() *fsmpb.Command {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.replica.Tick()
 }
 
-// Snapshot is quick: the state is copied on write (see package fsm).
+// Snapshot begins a Raft snapshot. It is quick, because it takes only a copy-on-write view of the state, which Raft
+// writes out later with Persist.
 //
-// It fails once an entry could not be applied. Raft would count that entry as part of the snapshot,
-// and a restart would continue behind it.
+// It fails once an entry could not be applied. Raft would count that entry as part of the snapshot, and a restart would
+// continue after it.
 func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	if m.Failed.Load() {
 		return nil, errors.New("an entry could not be applied")
@@ -215,6 +225,7 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	return pendingSnapshot{m.replica.Snapshot(), &m.LastSnapshot, m.History}, nil
 }
 
+// Restore replaces the state with that of a Raft snapshot.
 func (m *Machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	in := &countingReader{Reader: r}
@@ -235,6 +246,8 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	m.noteDeadlines()
 	m.Index.Store(s.Index())
 	m.Clock.Store(s.ClockMS())
+	// The entries up to the snapshot were skipped, so the watchers, the history and the metrics have missed their
+	// events.
 	m.Feed.Reset(s.Index())
 	m.History.Skip(s.Index())
 	m.Times.Forget()
@@ -258,7 +271,7 @@ func (r *countingReader) Read(b []byte) (int, error) {
 // pendingSnapshot implements raft.FSMSnapshot. It writes a view of the state while further entries are applied.
 type pendingSnapshot struct {
 	snapshot *fsm.Snapshot
-	size     *atomic.Uint64
+	size     *atomic.Uint64 // Persist stores the snapshot's size here; it points to Machine.LastSnapshot
 	history  *history.Store
 }
 
@@ -269,7 +282,9 @@ func (p pendingSnapshot) Persist(sink raft.SnapshotSink) error {
 		return err
 	}
 	p.size.Store(uint64(size))
-	p.history.Sync() // after a restart, entries up to the snapshot are not applied again
+	// Make the history durable first. After a restart, the entries up to the snapshot are not applied again, so history
+	// records that a crash has lost could not be made again.
+	p.history.Sync()
 	return sink.Close()
 }
 

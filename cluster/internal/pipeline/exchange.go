@@ -8,13 +8,13 @@ import (
 
 // An exchange is an append and its answer. It implements raft.AppendFuture.
 type exchange struct {
-	number    uint64
-	start     time.Time
+	number    uint64    // counts the exchanges of a pipeline, from 1
+	start     time.Time // when Raft handed over the append
 	args      raft.AppendEntriesRequest
-	announces bool // it has the commit index
-	overlaps  bool // another was in flight when it began
+	announces bool // it is the one append in flight that carries the leader's commit index
+	overlaps  bool // another append was in flight when it began
 
-	done chan struct{} // closed once what follows is set
+	done chan struct{} // closed once resp and err are final
 	resp *raft.AppendEntriesResponse
 	err  error
 }
@@ -28,7 +28,8 @@ func (x *exchange) Error() error {
 	return x.err
 }
 
-// failure is nil if Raft would go on after this answer.
+// failure returns why the append failed, or nil if it succeeded. That is the error of sending it, or else errRefused if
+// the follower has refused it or is in a later term.
 func (x *exchange) failure() error {
 	if x.err == nil && (!x.resp.Success || x.resp.Term > x.args.Term) {
 		return errRefused

@@ -2,8 +2,9 @@ package pipeline
 
 import "github.com/hashicorp/go-hclog"
 
-// Quiet wraps Raft's logger, so that the start and end of a pipeline appear only at level debug.
-// Both are routine. A lasting fault also fails the single append that follows, which Raft logs.
+// Quiet wraps Raft's logger, so that its lines about the start, the end and the failure of a pipeline appear only at
+// level debug. All three are routine. No lasting fault is hidden: after a pipeline fails, Raft sends a single append,
+// and logs the failure of that one.
 func Quiet(log hclog.Logger) hclog.Logger { return quietLogger{log} }
 
 type quietLogger struct{ hclog.Logger }

@@ -1,9 +1,9 @@
-// Package pipeline keeps several of Raft's appends in flight to one follower.
+// Package pipeline keeps several of Raft's appends (AppendEntries requests) in flight to one follower.
 //
-// Each append is an ordinary exchange on a connection of its own, so it may overtake others. The
-// follower puts them in order, and a success covers all earlier appends.
+// Each append is an ordinary exchange of request and answer on a connection of its own, so it may overtake others. The
+// follower puts the appends in order, so the success of one also acknowledges all earlier ones.
 //
-// The library's pipeline can deadlock after a refused append (hashicorp/raft#612).
+// This package replaces the library's pipeline, which can deadlock after a refused append (hashicorp/raft#612).
 package pipeline
 
 import (
@@ -19,9 +19,10 @@ import (
 const (
 	// Depth is how many appends may be in flight.
 	Depth = 32
-	// MaxBytes limits the entries in flight. Beyond it, the next append waits for an answer.
+	// MaxBytes limits the size of the entries in flight. Beyond it, the next append waits for an answer.
 	MaxBytes = 1 << 20
-	// skipPause follows an empty append that is left out. A leadership transfer asks for those in a loop.
+	// skipPause is the delay after an empty append is skipped as unnecessary (see begin). Without it, a leadership
+	// transfer, which sends empty appends in a loop, would spin.
 	skipPause = time.Millisecond
 )
 
@@ -32,11 +33,12 @@ var (
 
 // A Follower is the other end of a pipeline.
 type Follower interface {
-	// Append sends one append, and waits for its answer. Several run at once.
+	// Append sends one append, and waits for its answer. Several calls run concurrently. overlaps says whether an
+	// earlier append is still in flight.
 	Append(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, overlaps bool) error
-	// Acknowledged gets each success that Raft is about to get.
+	// Acknowledged is called with each successful append, just before Raft gets its answer.
 	Acknowledged(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, took time.Duration, overlapped bool)
-	// Gap is the least time between two appends with new entries. Zero ends the pipeline.
+	// Gap returns the minimum time between two appends with new entries. Zero ends the pipeline.
 	Gap() time.Duration
 }
 
@@ -44,19 +46,20 @@ type Follower interface {
 // goes on with single appends. One goroutine calls AppendEntries and Close.
 type Pipeline struct {
 	follower Follower
-	finished chan *exchange         // has room for all that are in flight
-	answers  chan raft.AppendFuture // unbuffered, so Raft has an answer before the pipeline can end
-	changed  chan struct{}          // buffer of one: an exchange has ended
+	// An exchange is one append with its answer. Exchanges are numbered from 1, in the order of sending.
+	finished chan *exchange         // passes exchanges from send to collect; has room for all in flight
+	answers  chan raft.AppendFuture // read by Raft; unbuffered, so no answer is left in it when the pipeline ends
+	changed  chan struct{}          // signalled when an exchange ends or the pipeline fails; has a buffer of one
 	closed   chan struct{}
 	close    func()
 	wg       sync.WaitGroup
 
 	mu         sync.Mutex // guards what follows
-	err        error
-	sent       uint64 // the number of the latest exchange
+	err        error      // the first error, which ends the pipeline
+	sent       uint64     // the number of the latest exchange
 	inFlight   int
 	announcing bool // an append with a commit index is in flight
-	bytes      int  // of the entries in flight
+	bytes      int  // the size of the entries in flight
 }
 
 // New starts a pipeline. The caller must close it.
@@ -73,47 +76,52 @@ func New(follower Follower) *Pipeline {
 	return p
 }
 
-// Consumer delivers the answers. It leaves out those that the success of later entries has covered.
+// Consumer returns the channel of answers. It leaves out the success of an append if a later append with entries has
+// already succeeded.
 func (p *Pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 
-// AppendEntries sends at once, and then blocks until the next append may follow. Raft reads that
-// one's entries afterwards, so under load the batches stay large.
+// AppendEntries sends an append immediately, and then blocks until the next append may follow. Raft reads the next
+// append's entries only after this call returns, so under load the batches stay large.
 func (p *Pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	x := &exchange{args: *args, resp: resp, start: time.Now(), done: make(chan struct{})}
 	if p.begin(x) {
 		p.wg.Go(func() { p.send(x) })
 		p.pace(len(args.Entries) > 0)
 	} else {
+		// The append is skipped. Pause, but only while other appends are in flight.
 		close(x.done)
 		p.wait(time.After(skipPause), p.isIdleLocked)
 	}
-	p.wait(nil, p.mayReturnLocked)
+	p.wait(nil, p.mayReturnLocked) // nil: without a timeout
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return x, p.err
 }
 
-// pace leaves the follower the time for a flush.
-func (p *Pipeline) pace(flushes bool) {
+// pace waits for the follower's Gap after an append with entries, to leave the follower time for its flush. The wait
+// ends early if all appends are answered. If the Gap is zero, pace ends the pipeline.
+func (p *Pipeline) pace(hasEntries bool) {
 	switch gap := p.follower.Gap(); {
 	case gap == 0:
 		p.fail(errUnsuitable)
-	case flushes:
+	case hasEntries:
 		p.wait(time.After(gap), p.isIdleLocked)
 	}
 }
 
-// begin completes the request of an exchange, and counts it as in flight if it is needed.
+// begin decides whether an append should be sent, and if so counts it as in flight. An append is skipped if the
+// pipeline has failed. An empty append only serves to carry the commit index, so it is also skipped while another
+// append is carrying one.
 //
-// Only one append in flight has a commit index. A follower computes its lag on the assumption that
-// each commit index was sent after the one before it had arrived.
+// Only one append in flight carries a commit index, so begin clears it in the others. A follower works out how far it
+// lags behind on the assumption that each commit index was sent after the previous one had arrived.
 func (p *Pipeline) begin(x *exchange) (needed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.err != nil || p.announcing && len(x.args.Entries) == 0 {
 		return false
 	}
-	x.announces = !p.announcing
+	x.announces = !p.announcing // x carries the commit index unless another append does
 	if !x.announces {
 		x.args.LeaderCommitIndex = 0
 	}
@@ -132,21 +140,22 @@ func (p *Pipeline) send(x *exchange) {
 	p.finished <- x
 }
 
-// collect passes answers to Raft. Raft stops reading at a refusal, so that comes last.
-// It would take an error for an answer, so only AppendEntries returns those.
+// collect passes the answers to Raft, until the pipeline is closed. Raft stops reading at a refusal, so a refusal is
+// passed on last, when no append is in flight. An exchange that ended with an error is never passed on, because Raft
+// would mistake it for an answer. AppendEntries returns the error instead.
 func (p *Pipeline) collect() {
-	var delivered uint64
-	var failure *exchange
+	var delivered uint64  // the number of the latest exchange with entries whose success Raft has got
+	var failure *exchange // the latest exchange that failed or was refused
 	for {
 		select {
 		case <-p.closed:
 			return
 		case x := <-p.finished:
-			switch err := x.failure(); {
+			switch err := x.failure(); { // the error of sending, or errRefused
 			case err != nil:
 				failure = x
 				p.fail(err)
-			case x.number > delivered:
+			case x.number > delivered: // a success that no later success has already covered
 				if len(x.args.Entries) > 0 { // Raft commits nothing for the success of an empty append
 					delivered = x.number
 				}
@@ -154,6 +163,7 @@ func (p *Pipeline) collect() {
 				p.deliver(x)
 			}
 			idle := p.end(x)
+			// Once nothing is in flight, pass on a refusal, which is a failure without an error of sending.
 			if idle && failure != nil && failure.err == nil {
 				p.deliver(failure)
 			}
@@ -168,7 +178,7 @@ func (p *Pipeline) deliver(x *exchange) {
 	}
 }
 
-// end takes an exchange out of those in flight, and reports whether it was the last.
+// end stops counting an exchange as in flight, and reports whether none is left in flight.
 func (p *Pipeline) end(x *exchange) (idle bool) {
 	defer await.Signal(p.changed)
 	p.mu.Lock()
@@ -192,8 +202,9 @@ func (p *Pipeline) fail(err error) {
 
 func (p *Pipeline) isIdleLocked() bool { return p.inFlight == 0 }
 
-// mayReturnLocked holds an error back while appends are in flight. Raft would stop reading their
-// answers, and entries that the follower has stored would wait for another flush.
+// mayReturnLocked reports whether AppendEntries may return to Raft. Normally it may once there is room for another
+// append. After an error, it must wait for all appends in flight, because Raft stops reading answers when it gets the
+// error. Raft would then resend entries that the follower has already stored, and they would wait for another flush.
 func (p *Pipeline) mayReturnLocked() bool {
 	if p.err != nil {
 		return p.isIdleLocked()

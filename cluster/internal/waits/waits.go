@@ -1,4 +1,16 @@
-// Package waits keeps track of the acquisitions that a leader answers, and cancels those whose clients have gone.
+// Package waits keeps track of the acquires that a leader answers, and cancels those whose clients have disconnected.
+// Without that, a lease could go to a client that will never learn of it, and stay held until it expires.
+//
+// Words used in this package:
+//
+//   - An attempt is one sending of an acquire. All attempts with one idempotency key share one Wait. The state machine
+//     numbers them, and a later attempt has a greater number.
+//   - An attempt is attached from Attach to Detach, that is, while the leader is working on its answer.
+//   - The grace is the waiter grace: how long an acquire without an attached attempt is kept for a retry.
+//   - To cancel an acquire is to commit a Cancel command, which removes its waiter from the queue or releases its
+//     grant. The leader's Cancel names an attempt, and does nothing if there has been a later one.
+//   - A grant is delivered if a client may know of it. Only its client can cancel a delivered grant (P7).
+//   - A node that forwarded an acquire claims the grant: it tells the leader that it is about to deliver it.
 package waits
 
 import (
@@ -12,11 +24,11 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// NewLeaderGrace is how long a new leader waits for the clients of the waiters that it finds in the
-// log. They notice the failover by a broken connection, and then have to find the new leader.
+// NewLeaderGrace is how long a new leader waits for the clients of the waiters that it finds in the state. Those
+// clients notice the failover by a broken connection, and then have to find the new leader.
 const NewLeaderGrace = 5 * time.Second
 
-// cancelRetry spaces attempts at a Cancel that failed.
+// cancelRetry is the delay before a failed Cancel is proposed again.
 const cancelRetry = 50 * time.Millisecond
 
 // detachPollEvery is how often Withdraw checks whether all attempts have detached.
@@ -25,47 +37,45 @@ const detachPollEvery = 10 * time.Millisecond
 // maxConcurrentCancels limits how many Cancels cancelAll has in flight.
 const maxConcurrentCancels = 64
 
-// Waits are the acquisitions that this leader answers. A client is attached while it waits for its
-// answer. If no client has been attached to an acquisition for the waiter grace, it is cancelled.
-// Waits belong to one term: the queue itself is replicated, and the next leader begins with new
-// ones.
+// Waits tracks the acquires that this leader answers. If an acquire has had no attached attempt for the grace, it is
+// cancelled, unless its grant was delivered. The contents belong to one term: only the queue itself is replicated, and
+// the next leader starts afresh.
 type Waits struct {
 	grace   time.Duration
-	view    func(func(*fsm.State))
-	propose func(context.Context, *fsmpb.Command) error
+	view    func(func(*fsm.State))                      // calls a function with the replicated state
+	propose func(context.Context, *fsmpb.Command) error // proposes a command, and waits until it is committed
 
-	mu         sync.Mutex // guards what follows
-	byKey      map[string]*Wait
-	byToken    map[uint64]*Wait // those of byKey whose grant this leader has applied
-	departures []departure      // requests that nobody was attached to any more, in order
-	notBefore  time.Time        // nothing is given up before this
+	mu         sync.Mutex       // guards what follows
+	byKey      map[string]*Wait // by waitKey
+	byToken    map[uint64]*Wait // those Waits in byKey whose grant this leader has applied, by token
+	departures []departure      // the scheduled cancellations, earliest first
+	notBefore  time.Time        // no grace ends before this time, so that clients can find a new leader
 	ended      chan struct{}    // closed when the term is over
-	wake       chan struct{}    // buffer of one: there are departures
+	wake       chan struct{}    // tells Tend of a new departure; has a buffer of one
 }
 
-// Wait is one acquisition, with all attempts at it that came to this leader. The mutex of waits
-// guards it.
+// A Wait is one acquire, with all of its attempts that have reached this leader. Waits.mu guards its fields.
 type Wait struct {
 	key       string        // see waitKey
-	cancel    *fsmpb.Cancel // of it
-	attached  int           // attempts that wait here now
-	expiring  bool          // nobody is attached: it will be cancelled
-	until     time.Time     // so long
-	decided   *Decision     // the latest
+	cancel    *fsmpb.Cancel // identifies the acquire in a Cancel; has no attempt number
+	attached  int           // how many attempts are attached
+	expiring  bool          // no attempt is attached, and the grace is running
+	until     time.Time     // when that grace ends
+	decided   *Decision     // the latest outcome that the acquire got while queued; nil if there is none
 	changed   chan struct{} // closed at the next decision
-	abandoned bool          // an attempt ended without an answer, or came to an earlier leader
-	answered  bool          // an attempt was answered with a lease, or the lease was renewed: it is never cancelled
-	token     uint64        // of the grant, if this leader has applied it in its term
+	abandoned bool          // an attempt ended unanswered or went to an earlier leader, so a waiter may be left
+	answered  bool          // an attempt was answered with the lease, or the lease was renewed
+	token     uint64        // the grant's token if this leader has applied it in its term, else 0
 	waited    bool          // the grant came from the queue
-	cancelled uint64        // the latest attempt that a Cancel was proposed for
-	claimed   []uint64      // attempts that other nodes are answering with the lease
+	cancelled uint64        // the latest attempt for which a Cancel was proposed; 0 if there is none
+	claimed   []uint64      // the numbers of the attempts for which a forwarding node has claimed the grant
 }
 
-// delivered says that a client has been answered with the lease, or is being answered.
+// delivered reports whether a client has been answered with the lease, or is being answered.
 func (w *Wait) delivered() bool { return w.answered || len(w.claimed) > 0 }
 
-// departure says when to cancel a request that no client is attached to. It is void if one has come
-// back.
+// A departure schedules the cancellation of an acquire whose last attempt has detached. It no longer applies if an
+// attempt has attached since.
 type departure struct {
 	w     *Wait
 	until time.Time
@@ -74,18 +84,21 @@ type departure struct {
 // Decision is the outcome that a later entry gave to a request in the queue.
 type Decision struct {
 	Outcome *fsmpb.Outcome
-	Index   uint64    // public, of that entry
-	Stamped time.Time // when the entry was
+	Index   uint64    // the index of that entry, as clients see it
+	Stamped time.Time // when the leader stamped that entry with the cluster clock
 }
 
-// New makes Waits that read the state with view, and cancel with propose.
+// New returns an empty Waits, which reads the state with view, and commits Cancels with propose.
 func New(grace time.Duration, view func(func(*fsm.State)), propose func(context.Context, *fsmpb.Command) error) *Waits {
 	return &Waits{grace: grace, view: view, propose: propose, byKey: map[string]*Wait{}, byToken: map[uint64]*Wait{}, ended: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
-// Reset ends a term. Attached clients learn that the outcome is unknown here, and repeat their
-// request at the next leader. An attached attempt may still be proposed and answered in a later
-// term, so its Wait stays, but knows nothing: another leader may deliver the lease meanwhile.
+// Reset is called when this node's term as leader ends. Attached attempts learn that their outcome is unknown, and
+// their clients retry at the next leader.
+//
+// A Wait without an attached attempt is removed. A Wait with one stays, because this node may lead again, and still
+// propose and answer that attempt. But the Wait forgets its grant and its decision, because another leader may deliver
+// the lease meanwhile.
 func (q *Waits) Reset() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -106,21 +119,23 @@ func (q *Waits) Reset() {
 	q.notBefore = time.Now().Add(NewLeaderGrace)
 }
 
-// Begin is called when the leader of a new term is ready. Nothing is cancelled until clients have
-// had the time to find it.
+// Begin is called when this node is ready as the leader of a new term. No grace then ends until clients have had the
+// time to find the new leader.
 func (q *Waits) Begin() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.notBefore = time.Now().Add(NewLeaderGrace)
 }
 
-// waitKey identifies a request as the state machine does: by its key and by what it asks for. The
-// same key with something else is another request, which is refused.
+// waitKey identifies an acquire as the state machine does. RequestKey combines the principal, the path and the
+// idempotency key, and Digest is a hash of the request's contents. An acquire that reuses the idempotency key with
+// other contents is a different request, which the state machine refuses.
 func waitKey(principal string, r *fsmpb.Request) string {
 	return fsm.RequestKey(principal, r) + "\x00" + string(r.Digest)
 }
 
-// Attach begins an attempt, before its entry is proposed. From then on nobody cancels the request.
+// Attach registers an attempt, before its entry is proposed. No cancellation of the acquire begins while the attempt is
+// attached. Attach returns the acquire's Wait, and a channel that is closed when the term ends.
 func (q *Waits) Attach(c *fsmpb.Acquire) (*Wait, <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -144,24 +159,28 @@ func (q *Waits) remove(w *Wait) {
 	delete(q.byToken, w.token)
 }
 
-// Leaving is how an attempt ended.
+// Leaving tells Detach how an attempt ended.
 type Leaving uint8
 
 const (
-	Refused    Leaving = iota // or not accepted: there is nothing to cancel, as far as it knows
-	Answered                  // with a lease
-	Unanswered                // its client has gone, or the outcome is not known
-	PassedOn                  // with a lease, to the node that forwarded it: see Claim
+	Refused    Leaving = iota // it was refused or not accepted, so this attempt left nothing to cancel
+	Answered                  // its client was answered with the lease
+	Unanswered                // its client has disconnected, or the outcome is unknown
+	PassedOn                  // the lease was sent to the node that forwarded the attempt; see Claim
 )
 
-// Detach ends an attempt. The request will be cancelled if its client has gone without an answer
-// and no other attempt is there. unclaimed says that a lease which was passed on will be cancelled
-// unless it is claimed.
+// Detach ends an attempt. If it was the last one attached, the grace begins for an acquire that may still have a waiter
+// or an undelivered grant. Any other acquire is then forgotten.
+//
+// unclaimed is true if the attempt was PassedOn with a grant from the queue that is not yet delivered. That grant will
+// be cancelled unless the forwarding node claims it.
 func (q *Waits) Detach(w *Wait, how Leaving) (unclaimed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w.attached--
 	if how == PassedOn {
+		// A grant from the queue that is not yet delivered counts as unanswered until it is claimed. Any other grant
+		// that was passed on counts as answered.
 		how = Answered
 		if unclaimed = w.waited && !w.delivered(); unclaimed {
 			how = Unanswered
@@ -170,8 +189,8 @@ func (q *Waits) Detach(w *Wait, how Leaving) (unclaimed bool) {
 	w.abandoned = w.abandoned || how == Unanswered
 	w.answered = w.answered || how == Answered
 	switch {
-	case w.attached > 0: // others wait
-	case (w.abandoned || w.token != 0) && !w.delivered():
+	case w.attached > 0: // other attempts are still attached
+	case (w.abandoned || w.token != 0) && !w.delivered(): // a waiter or a grant may be left, and no client has the lease
 		q.startGrace(w)
 	default:
 		q.remove(w)
@@ -179,12 +198,15 @@ func (q *Waits) Detach(w *Wait, how Leaving) (unclaimed bool) {
 	return unclaimed
 }
 
-// Claim counts the lease as answered. It fails if this attempt is being cancelled. The Cancel of an
-// earlier attempt does no harm.
+// Claim counts a grant from the queue as delivered, because the node that forwarded this attempt is about to answer its
+// client. It returns false if this leader knows no such grant, or if this attempt is being cancelled. A Cancel of an
+// earlier attempt is no obstacle, because it will do nothing.
 func (q *Waits) Claim(c *fsmpb.Acquire, attempt uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w := q.byKey[waitKey(c.Principal, c.Request)]
+	// Refuse if the acquire is unknown, has no grant from the queue, or a Cancel was proposed for this or a later
+	// attempt.
 	if w == nil || !w.waited || attempt <= w.cancelled {
 		return false
 	}
@@ -192,7 +214,7 @@ func (q *Waits) Claim(c *fsmpb.Acquire, attempt uint64) bool {
 	return true
 }
 
-// Unclaim takes a claim back, for a client that has gone before it was answered.
+// Unclaim takes a claim back, because the client disconnected before it was answered.
 func (q *Waits) Unclaim(c *fsmpb.Acquire, attempt uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -206,8 +228,9 @@ func (q *Waits) Unclaim(c *fsmpb.Acquire, attempt uint64) {
 	}
 }
 
-// Renewing counts the leases as delivered: a client can also learn its token from a read or a
-// watch. It returns false if one of them is being cancelled, so that its renewal could not be kept.
+// Renewing counts the grants that are about to be renewed as delivered. Their clients evidently know of them, even
+// without an answer: a client can also learn its token from a read or a watch. Renewing returns false if one of the
+// grants is being cancelled, because that Cancel would undo the renewal.
 func (q *Waits) Renewing(renewals []*fsmpb.Renewal) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -224,7 +247,7 @@ func (q *Waits) Renewing(renewals []*fsmpb.Renewal) bool {
 	return true
 }
 
-// startGrace begins the time after which a request without an attached client is cancelled.
+// startGrace schedules the cancellation of an acquire that has no attached attempt. The caller holds mu.
 func (q *Waits) startGrace(w *Wait) {
 	w.expiring, w.until = true, time.Now().Add(q.grace)
 	if w.until.Before(q.notBefore) {
@@ -234,8 +257,8 @@ func (q *Waits) startGrace(w *Wait) {
 	await.Signal(q.wake)
 }
 
-// NoteGrant takes a grant of this leader's term. It is called when the entry is applied, before
-// anybody can know of it. A grant that no client waits for is cancelled after the grace.
+// NoteGrant records a grant of this leader's term. waited says whether it came from the queue. NoteGrant is called while
+// the entry is applied, before any client can know of it. If no attempt is attached, the grace begins.
 func (q *Waits) NoteGrant(c *fsmpb.Cancel, token uint64, waited bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -252,8 +275,9 @@ func (q *Waits) NoteGrant(c *fsmpb.Cancel, token uint64, waited bool) {
 	w.waited = waited
 }
 
-// Deliver gives the decisions of an entry to the clients that wait for them. It may be called later
-// than NoteGrant, and out of order.
+// Deliver gives the decisions of an entry to the attempts that wait for them (see DecisionAfter). Despite its name, it
+// does not make a grant count as delivered, because no client has been answered yet. It may be called later than
+// NoteGrant, and for entries out of order.
 func (q *Waits) Deliver(decided []fsm.Decision, index uint64, stamped time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -269,8 +293,8 @@ func (q *Waits) Deliver(decided []fsm.Decision, index uint64, stamped time.Time)
 	}
 }
 
-// DecisionAfter is the decision of an entry after this index, or nil and what is closed at the next
-// decision.
+// DecisionAfter returns the Wait's decision if that comes from an entry after index. Otherwise it returns nil, and a
+// channel that is closed at the next decision.
 func (q *Waits) DecisionAfter(w *Wait, index uint64) (*Decision, <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -291,7 +315,7 @@ func (q *Waits) expired() (due []*Wait, next time.Duration) {
 			return due, left
 		}
 		q.departures = q.departures[1:]
-		if d.w.expiring && d.w.until.Equal(d.until) {
+		if d.w.expiring && d.w.until.Equal(d.until) { // otherwise an attempt has attached since this departure
 			d.w.expiring = false
 			due = append(due, d.w)
 		}
@@ -299,8 +323,9 @@ func (q *Waits) expired() (due []*Wait, next time.Duration) {
 	return due, NewLeaderGrace // no departure is left, so any delay will do: a new one wakes Tend
 }
 
-// adopt returns a waiter of an earlier leader for cancelling, unless its client has come back. If
-// that client is turned away, the waiter is cancelled later.
+// adopt creates a Wait for a waiter that an earlier leader queued, and returns it to be cancelled. If the waiter already
+// has a Wait, because its client has retried here, adopt returns nil. It then marks that Wait as abandoned, so that the
+// waiter is still cancelled later if the retry is refused.
 func (q *Waits) adopt(c *fsmpb.Acquire) *Wait {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -313,10 +338,15 @@ func (q *Waits) adopt(c *fsmpb.Acquire) *Wait {
 	return w
 }
 
-// mayCancel begins a Cancel if surely nobody was answered with what the request had at this
-// attempt. That is so for a place in the queue, and for a lease whose Wait has existed since this
-// leader applied the grant. Any other lease may have been the answer to an attempt that this leader
-// has forgotten or never saw.
+// mayCancel reports whether a Cancel of this attempt may be proposed, and if so, records that in the Wait. queued says
+// whether the acquire is still in the queue. All of these must hold:
+//
+//   - The Wait is still tracked.
+//   - No attempt is attached.
+//   - No grant of it counts as delivered.
+//   - The acquire is still queued, or this Wait has the token of its grant. With the token, the Wait has existed since
+//     this leader applied the grant, and so knows of every answer. Any other grant may have been the answer to an
+//     attempt that this leader has forgotten, or never saw.
 func (q *Waits) mayCancel(w *Wait, attempt uint64, queued bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -327,7 +357,7 @@ func (q *Waits) mayCancel(w *Wait, attempt uint64, queued bool) bool {
 	return may
 }
 
-// forget removes a request that was cancelled, unless a client has come back.
+// forget removes a Wait after its cancellation, unless an attempt has attached or a new grace has begun.
 func (q *Waits) forget(w *Wait) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -336,9 +366,10 @@ func (q *Waits) forget(w *Wait) {
 	}
 }
 
-// Tend cancels, for a term of leadership, what no client waits for any more.
+// Tend cancels the acquires whose grace has ended, until ctx is done. It runs for one term of leadership. Once, after
+// clients have had the time to find this leader, it also cancels the abandoned waiters of earlier leaders.
 func (q *Waits) Tend(ctx context.Context) {
-	inherited := time.NewTimer(max(NewLeaderGrace, q.grace))
+	inherited := time.NewTimer(max(NewLeaderGrace, q.grace)) // fires once, for the waiters of earlier leaders
 	defer inherited.Stop()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -357,7 +388,7 @@ func (q *Waits) Tend(ctx context.Context) {
 	}
 }
 
-// orphans are the waiters of earlier leaders whose clients have not come back.
+// orphans adopts and returns the waiters of earlier leaders whose clients have not retried here.
 func (q *Waits) orphans() (ws []*Wait) {
 	q.view(func(s *fsm.State) {
 		s.AllWaiters(func(w *fsm.Waiter) bool {
@@ -370,8 +401,8 @@ func (q *Waits) orphans() (ws []*Wait) {
 	return ws
 }
 
-// Withdraw cancels a request without the grace, as soon as no attempt is attached to it. It returns
-// when that is committed, or ctx ends. A lease that was delivered stays.
+// Withdraw cancels an acquire without the grace, as soon as no attempt is attached to it. It returns when the Cancel is
+// committed, or ctx is done. It does not cancel a delivered grant.
 func (q *Waits) Withdraw(ctx context.Context, c *fsmpb.Cancel) {
 	for {
 		q.mu.Lock()
@@ -401,14 +432,16 @@ func (q *Waits) cancelAll(ctx context.Context, due []*Wait) {
 	wg.Wait()
 }
 
-// cancelWaiter cancels what a request has as of its latest attempt. It reads the attempt first, and
-// then whether a client is attached. A later attempt gets a greater number, so the Cancel does
-// nothing to it.
+// cancelWaiter cancels an acquire's waiter or grant, if mayCancel allows it, and retries until the Cancel is committed or
+// ctx is done. The order of its checks matters: it first reads the latest attempt's number, and then checks that no
+// attempt is attached. An attempt that attaches after that gets a greater number, so the Cancel does nothing to it.
 func (q *Waits) cancelWaiter(ctx context.Context, w *Wait) {
 	defer q.forget(w)
 	for {
 		var attempt uint64
 		var queued, ok bool
+		// Read the latest attempt's number. ok is false if the acquire is neither queued nor granted, so that there is
+		// nothing to cancel.
 		q.view(func(s *fsm.State) { attempt, queued, ok = s.Attempt(w.cancel.Principal, w.cancel.Request) })
 		if !ok || !q.mayCancel(w, attempt, queued) {
 			return
@@ -425,17 +458,21 @@ func (q *Waits) cancelWaiter(ctx context.Context, w *Wait) {
 	}
 }
 
-// repeatIfOvertaken begins the grace again if a later attempt has made a Cancel do nothing. That
-// attempt's entry may have been in flight for longer than the grace after its client had left.
+// repeatIfOvertaken restarts the grace if a Cancel did nothing. That happens as follows: a client retries and
+// disconnects, and the grace ends while the retry's entry is still in flight. The Cancel then names the attempt before
+// the retry, but is applied after the retry. cancelled is the attempt that the Cancel named.
 func (q *Waits) repeatIfOvertaken(w *Wait, cancelled uint64) {
 	var latest uint64
 	var remains bool
 	q.view(func(s *fsm.State) { latest, _, remains = s.Attempt(w.cancel.Principal, w.cancel.Request) })
+	// There is nothing to repeat if the acquire is no longer queued or granted, or if the Cancel named its latest
+	// attempt.
 	if !remains || latest == cancelled {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	// The Wait must still be tracked, with no attached attempt, no running grace and no delivered grant.
 	if q.byKey[w.key] == w && w.attached == 0 && !w.expiring && !w.delivered() {
 		q.startGrace(w)
 	}
