@@ -14,14 +14,17 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// authenticator finds out who asks.
+// This file authenticates requests, and defines the permission checks that the routes in operations.go name.
+
+// authenticator determines who sent a request.
 type authenticator struct {
-	access  *access.Source // nil: nobody has to say
-	address string         // of this node
-	tls     *certs.Source  // nil: plain HTTP
+	access  *access.Source // the permissions file; nil if the cluster requires no authentication
+	address string         // the host:port at which other nodes reach this node
+	tls     *certs.Source  // this node's certificates and trusted CAs; nil for plain HTTP
 }
 
-// handshake is what the client of a request has proved by TLS.
+// handshake returns the TLS state of r's connection, together with this node's trusted CAs. With both, the client's
+// certificate can be checked again later, when it may have expired. handshake returns the zero value for plain HTTP.
 func (a authenticator) handshake(r *http.Request) service.Handshake {
 	if a.tls == nil {
 		return service.Handshake{}
@@ -29,64 +32,89 @@ func (a authenticator) handshake(r *http.Request) service.Handshake {
 	return service.Handshake{Trust: a.tls, State: r.TLS}
 }
 
-// identify fills in the caller. Headers that only nodes may set are ignored from everybody else.
-func (a authenticator) identify(r *http.Request, c *service.Caller) error {
+// identify checks the credentials of r, and records in caller who sent it. It accepts another node's signature, an
+// auth token, or a client certificate. It returns a refusal if the Authorization header is not valid. A request
+// without credentials passes with an empty principal, and is left to the route's permission check.
+//
+// Unless a node has signed the request, identify deletes the headers that only nodes may set. In a cluster without a
+// permissions file, it does nothing.
+func (a authenticator) identify(r *http.Request, caller *service.Caller) error {
 	if a.access == nil {
 		return nil
 	}
-	p := a.access.Policy()
-	c.Policy = p
-	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	policy := a.access.Policy()
+	caller.Policy = policy
+	scheme, credentials, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	switch {
-	case scheme == forward.SchemeOfNodes:
+	case scheme == forward.SchemeOfNodes: // from another node, for itself or on behalf of a principal
 		path, query := forward.RawTarget(r)
-		proof := access.Proof{Basic: secret, Extended: r.Header.Get(wire.HeaderSignatures), Client: r.Header.Get(wire.HeaderClient)}
-		proven, err := p.Check(proof, access.Request{
+		// Basic is the one signature that nodes of every version send. Extended has a signature for each node secret,
+		// of which there are several while one is being replaced. It also covers Client, the original client's address.
+		proof := access.Proof{Basic: credentials, Extended: r.Header.Get(wire.HeaderSignatures), Client: r.Header.Get(wire.HeaderClient)}
+		proven, err := policy.Check(proof, access.Request{
 			Method: r.Method, Host: r.Host, Target: path + query, Principal: r.Header.Get(wire.HeaderPrincipal),
 		}, cmp.Or[io.ReadCloser](r.Body, http.NoBody))
 		if err != nil {
-			return c.Deny(err.Error())
+			return caller.Deny(err.Error()) // Deny writes a refusal to the audit log, and returns it
 		}
+		// A request on behalf of a principal must be addressed to this node, if this node knows its own address. The
+		// signature covers the host, so an eavesdropper can't replay such a request at another node.
 		if a.address != "" && r.Host != a.address && r.Header.Get(wire.HeaderPrincipal) != "" {
-			return c.Deny("the request was sent to another node")
+			return caller.Deny("the request was sent to another node")
 		}
 		if r.ContentLength != 0 {
-			r.Body = proven.Body
+			r.Body = proven.Body // fails at its end unless it is the body that was signed
 		}
 		if proven.Client != "" {
-			c.From, c.Via = proven.Client, c.From
+			// For the audit log: the request came from the client, via the node that forwarded it.
+			caller.From, caller.Via = proven.Client, caller.From
 		}
-		c.Node, c.NodeSecret, c.Principal = true, proven.Secret, r.Header.Get(wire.HeaderPrincipal)
+		// The caller is a node. Keep the secret that it signed with, to notice later if that is no longer accepted.
+		caller.Node, caller.NodeSecret, caller.Principal = true, proven.Secret, r.Header.Get(wire.HeaderPrincipal)
 		return nil
 	case strings.EqualFold(scheme, "Bearer"), strings.EqualFold(scheme, "Basic"):
-		c.Bearer = strings.TrimSpace(secret)
-		if _, password, ok := r.BasicAuth(); ok { // all that some programs can send, such as Terraform
-			c.Bearer = password
-			if p.Token(password).Principal == "" { // base64 carries a file's line end along
-				c.Bearer = strings.TrimSpace(password)
+		caller.Bearer = strings.TrimSpace(credentials)
+		// Some programs, such as Terraform, can only send basic authentication. The password is then the auth token.
+		if _, password, ok := r.BasicAuth(); ok {
+			caller.Bearer = password
+			// If the password is no known auth token, try it without white space: a password that was read from a
+			// file may still have its line ending.
+			if policy.Token(password).Principal == "" {
+				caller.Bearer = strings.TrimSpace(password)
 			}
 		}
-		if c.Token = p.Token(c.Bearer); access.Expired(c.Token.Expires) {
-			return c.Deny("the token of " + c.Token.Principal + " expired at " + c.Token.Expires.Format(time.RFC3339))
+		// Bearer is the auth token itself. Token is what the policy knows about it, and is zero if it is unknown.
+		if caller.Token = policy.Token(caller.Bearer); access.Expired(caller.Token.Expires) {
+			return caller.Deny("the token of " + caller.Token.Principal + " expired at " + caller.Token.Expires.Format(time.RFC3339))
 		}
-		c.Principal = c.Token.Principal
-		c.AuditOldToken()
-	case scheme == "" && r.TLS != nil && len(r.TLS.PeerCertificates) > 0:
-		c.Certificate = r.TLS.PeerCertificates[0].Subject.CommonName
-		c.Principal = p.ByCertificate(c.Certificate)
+		caller.Principal = caller.Token.Principal
+		caller.AuditOldToken() // logs the use of an auth token that is being replaced by a new one
+	case scheme == "" && r.TLS != nil && len(r.TLS.PeerCertificates) > 0: // a client certificate
+		caller.Certificate = r.TLS.PeerCertificates[0].Subject.CommonName
+		caller.Principal = policy.ByCertificate(caller.Certificate)
 	}
+	// No node has signed this request, so delete the headers that only nodes may set.
 	for _, name := range [...]string{wire.HeaderForwarded, wire.HeaderRelay, wire.HeaderClaim, wire.HeaderUnclaim, wire.HeaderPrincipal, wire.HeaderClient, wire.HeaderSignatures} {
 		delete(r.Header, name)
 	}
-	if scheme != "" && c.Principal == "" {
-		return c.Deny("the token in the Authorization header is not valid")
+	if scheme != "" && caller.Principal == "" {
+		return caller.Deny("the token in the Authorization header is not valid")
 	}
 	return nil
 }
 
-// A permission is what a route asks of its caller, for the name in the path or the prefix in the
-// query. It is checked before the body is received; package service checks again.
+// A permission checks that a caller may use a route. name is the name in the request's path, or else the prefix in
+// its query. The check runs before the body is read; package service checks again.
 type permission func(c *service.Caller, name string) error
+
+// The permissions that follow let in these callers:
+//
+//	everybody  anyone, even without credentials
+//	known      any authenticated caller
+//	admin      admins
+//	backingUp  admins, and principals that may take backups
+//	nodes      admins, and other nodes that ask on their own behalf
+//	releasing  admins, and principals that may acquire the named lease
 
 func everybody(*service.Caller, string) error        { return nil }
 func known(c *service.Caller, _ string) error        { return c.Known() }
@@ -95,11 +123,15 @@ func backingUp(c *service.Caller, _ string) error    { return c.MayBackUp() }
 func nodes(c *service.Caller, _ string) error        { return c.NodeOrAdmin() }
 func releasing(c *service.Caller, name string) error { return c.MayRelease(name) }
 
+// lookingBack is the permission for reading the history of leases and refused writes. The caller must be allowed to
+// read or to watch the name.
 func lookingBack(c *service.Caller, name string) error { return c.MayLookBack(name) }
 
-// each is for calls with many names, which are in the body.
+// each is the permission for a route with many names, which come in the body or on a stream. It only requires an
+// authenticated caller, because package service checks the permission for each name later.
 func each(c *service.Caller, _ string) error { return c.Known() }
 
+// may returns the permission that requires action a on the name.
 func may(a access.Action) permission {
 	return func(c *service.Caller, name string) error { return c.May(a, name) }
 }

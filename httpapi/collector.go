@@ -9,11 +9,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// collector tells the figures of the state as this node has applied it, at the
-// time of the scrape. No name, key or holder ever becomes a label.
+// collector is a prometheus.Collector for the node's status and the state machine's counts, which it reads from this
+// node at each scrape. Names of leases, keys and holders never become labels.
 type collector struct{ node Node }
 
-// Describe names no metric, since some may be missing from a scrape.
+// Describe announces no metrics. Prometheus's library then doesn't check what Collect sends against a fixed list.
+// Collect omits some metrics when it can't read the state.
 func (collector) Describe(chan<- *prometheus.Desc) {}
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
@@ -21,22 +22,26 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc("fencepost_"+name, help, nil, labels), kind, float64(v))
 	}
 	gauge := func(name, help string, v uint64) { send(prometheus.GaugeValue, name, help, v, nil) }
-	status, flag := c.node.Status(), map[bool]uint64{true: 1}
-	gauge("has_leader", "1 if this node knows a leader.", flag[status.IsLeader || status.LeaderURL != ""])
-	gauge("is_leader", "1 if this node leads.", flag[status.IsLeader])
+	// oneIf[b] is 1 if b is true, and otherwise 0.
+	status, oneIf := c.node.Status(), map[bool]uint64{true: 1}
+	gauge("has_leader", "1 if this node knows a leader.", oneIf[status.IsLeader || status.LeaderURL != ""])
+	gauge("is_leader", "1 if this node leads.", oneIf[status.IsLeader])
 	gauge("watchers", "Watches served by this node.", uint64(status.Watchers))
 
 	var counts fsm.Counts
 	var totals fsm.Totals
 	var floor, index, backupMS uint64
+	// The argument true asks for a stale read, so that each node reports what it has applied itself.
 	_, err := c.node.Read(context.Background(), true, func(s *fsm.State) {
 		counts, totals, floor, index, backupMS = s.Counts(), s.Totals(), s.Floor(), s.Index(), s.BackupSavedUnixMS()
 	})
 	if err != nil {
-		return // the rest is missing from the scrape rather than wrong
+		return // better to omit the other metrics than to report wrong values
 	}
 	gauge("index", "Index of the last entry applied here.", index)
 	gauge("floor", "Tokens at or below it are refused on every key.", floor)
+	// After a restore or recovery, the leases from before it have ended, but block their names for a while.
+	// counts.Held includes those, so subtract them.
 	gauge("leases_held", "Leases that are held.", uint64(counts.Held-counts.Blocked))
 	gauge("leases_blocked", "Leases from before a restore or recovery that block their names until their time is up.", uint64(counts.Blocked))
 	gauge("waiters", "Requests queued for a lease.", uint64(counts.Waiters))

@@ -1,41 +1,62 @@
 // Package httpapi serves fencepost's HTTP API for one node.
 //
-// New makes an http.Handler of a Node, which package cluster provides; NewServer
-// makes the http.Server to run it in. The contract is /v1/openapi.json, the JSON
-// documents are those of package wire.
+// New creates the http.Handler for a Node, which package cluster provides, and NewServer creates the http.Server to
+// run it in. The API's contract is /v1/openapi.json. Package wire defines its JSON bodies.
+//
+// This package and those below it are internal to the server, and may change in any release. The exceptions are the
+// types and constants of wire that package client re-exports.
 //
 // # What it decides
 //
-// It checks the form of requests, so that what is malformed or too large costs
-// the cluster nothing (P15), turns outcomes into answers, and sees to it that
-// they are honest (P10): a refusal means that nothing was changed, 503 that
-// surely nothing was accepted, and everything that is not sure is 504. What is
-// granted or refused is decided by the state machine, never here.
+// The package validates requests, so that a malformed or oversized one costs the cluster nothing (P15). It turns the
+// state machine's outcomes into answers, and keeps those honest (P10): a refusal means that nothing was changed, 503
+// that the request was definitely not accepted, and 504 that the outcome is unknown. Only the state machine decides
+// whether a lease is granted or a write is applied. P1 to P16 are the promises in docs/reference/promises.md.
 //
 // # Paths
 //
-// Names are taken from the request line as they are, and never cleaned. So two different
-// names are always two different records, and every name is possible.
-// Behind a name, a POST has a verb. Other methods have none: there, all of it is the name.
+// The names of leases and keys are taken from the request line without path cleaning, so two different names never
+// refer to the same record, and routing rules out no name. In a POST, the name is followed by a verb, as in
+// /v1/leases/{name}/acquire. With other methods, the whole rest of the path is the name.
 //
 // # Where a request is answered
 //
-// The leader answers mutations and linearizable reads. A follower forwards them
-// to it, once, or redirects if it is asked to. One that is cut off from the
-// leader finds a way through its peers. Stale reads, watches,
-// health and metrics are answered where they arrive.
+// The leader answers mutations and linearizable reads. A follower forwards them to the leader, once, or redirects the
+// client if it asks for that. A follower that is cut off from the leader forwards through a peer. Stale reads,
+// watches, health checks and metrics are answered by the node that receives them.
 //
-// # Parts
+// # The path of a request
 //
-// This package has the routes (operations.go), authentication, decoding and rendering. Handler.admit
-// does what comes before every operation, and Handler.refuse answers every error. The rest is under internal:
+// Handler.ServeHTTP wraps each request in an exchange (exchange.go; always named x), and finds its route in the table
+// in operations.go. Handler.admit authenticates the caller and reads the body. The route's handler then decodes the
+// body, calls package service, and writes the answer. If it returns an error instead, Handler.refuse writes the
+// answer, or, for a *service.NotLeaderError, ServeHTTP forwards the request.
+//
+// Most handlers pass two arguments to package service: x.caller, which says who sent the request, and x.attempt(),
+// which has its time of arrival, its idempotency key, and whether this node leads. They get back a result with a Value
+// and a Meta. Meta is what goes into the answer's headers, such as the log index; x.applyMeta puts it there. respond
+// does that, too, and then sends the Value as JSON, or returns the operation's error.
+//
+// # Words
+//
+// A "document" is a JSON body, and a "problem" is the document of an error (wire.Problem). A "plain request" is an
+// ordinary HTTP request, as opposed to an operation on a stream.
+//
+// Admission control bounds how many requests run at once. Each running request has an "admission slot", and a large
+// body or answer also needs a share of a "memory budget". A request's admission.Ticket (x.ticket) tracks both. It has
+// nothing to do with a waiter's ticket in the queue for a lease. Long work calls Step or Item of an admission.LowTurn
+// (x.w.low), which yields the processor, so that Raft's heartbeats are not delayed.
+//
+// # Packages under internal
 //
 //	service     the operations, with validation, permissions, retries and outcomes
 //	terraform   Terraform's protocol, on top of service
-//	admission   who runs when, and how many bytes each may take
-//	forward     passing a request to the leader
+//	past        queries of the history of leases and of refused writes
+//	admission   admission control: slots, memory budgets and rate limits
+//	forward     forwarding a request to the leader
 //	multiplex   many operations on one connection, for stream.go
 //	document    reading and writing JSON
-//	problem     refusals as errors
-//	connection  how many connections are kept
+//	problem     problems as Go errors
+//	connection  a request's connection, and the limit on open connections
+//	apidocs     the texts and the generator of the API's documentation
 package httpapi

@@ -17,10 +17,11 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// keys has the handlers of /v1/kv, /v1/txn and /v1/delete-prefix.
+// keys has the handlers of /v1/kv, /v1/txn and /v1/delete-prefix. In them, x.name is the key in the path, and x.fence
+// holds the fencing token and the conditions from the headers of a write.
 type keys struct {
 	service *service.Service
-	arrays  json.Options // to decode requests that have arrays
+	arrays  json.Options // decoding options that limit the length of arrays
 }
 
 func (ks keys) put(x *exchange) error {
@@ -67,7 +68,8 @@ func (ks keys) deletePrefix(x *exchange) error {
 	return respond(x, r, err)
 }
 
-// get answers with the bare value, or a document about it.
+// get answers with a key's raw value or, if the client asks for JSON, with a wire.Key. The key's version is its ETag,
+// so a read can be conditional, by If-Match or If-None-Match.
 func (ks keys) get(x *exchange) error {
 	r, err := ks.service.GetKey(x.r.Context(), &x.caller, service.Read{Attempt: x.attempt(), Name: x.name, Stale: x.query.stale})
 	x.applyMeta(r.Meta)
@@ -85,8 +87,10 @@ func (ks keys) get(x *exchange) error {
 	}
 	tag := entityTag(key.Version)
 	header["Etag"] = []string{tag}
-	header[wire.HeaderFencingToken] = []string{strconv.FormatUint(key.Token, 10)}        // the token that wrote the value
-	if match := x.r.Header["If-Match"]; len(match) > 0 && !listsTag(match, tag, false) { // RFC 9110, 13.2.2
+	header[wire.HeaderFencingToken] = []string{strconv.FormatUint(key.Token, 10)} // the token that wrote the value
+	// As RFC 9110, 13.2.2 requires, If-Match comes first. It accepts no weak tags (false), while If-None-Match does
+	// (true).
+	if match := x.r.Header["If-Match"]; len(match) > 0 && !listsTag(match, tag, false) {
 		return &problem.Error{
 			Code: wire.CodeVersionMismatch, Version: new(key.Version),
 			Detail: "the key has version " + strconv.FormatUint(key.Version, 10) + ": If-Match must list " + tag + ", with the quotes and without W/",
@@ -111,8 +115,8 @@ func (ks keys) get(x *exchange) error {
 
 func entityTag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
 
-// listsTag says whether the lines of a header are *, or a list of entity tags that has this one.
-// With weak, W/ before a tag is ignored. A line is read up to its first syntax error.
+// listsTag reports whether the lines of an If-Match or If-None-Match header contain tag, or are "*". If weak is true,
+// a listed tag with the prefix W/ matches, too. Each line is read up to its first syntax error.
 func listsTag(lines []string, tag string, weak bool) bool {
 	for _, line := range lines {
 		if line == "*" {
@@ -134,8 +138,8 @@ func listsTag(lines []string, tag string, weak bool) bool {
 	return false
 }
 
-// acceptsJSON says whether the client names JSON among what it accepts. "*/*"
-// does not: the value itself is the answer that needs no asking.
+// acceptsJSON reports whether the Accept header explicitly lists JSON. "*/*" doesn't count, because the raw value is
+// the default answer.
 func acceptsJSON(r *http.Request) bool {
 	for _, accept := range r.Header["Accept"] {
 		for part := range strings.SplitSeq(accept, ",") {
@@ -152,7 +156,9 @@ func acceptsJSON(r *http.Request) bool {
 	return false
 }
 
-// list ends a page early when its values get large, so that no answer takes up half a gigabyte.
+// list answers with a page of keys. With their values, a full page could take half a gigabyte. So if the client asks
+// for values, the page ends before the key with which they would exceed limits.PageBytes. The first key is always
+// included.
 func (ks keys) list(x *exchange) error {
 	r, err := ks.service.ListKeys(x.r.Context(), &x.caller, x.query.list(x.attempt()))
 	x.applyMeta(r.Meta)
@@ -176,10 +182,10 @@ func (ks keys) list(x *exchange) error {
 	}
 	answer := &wire.Keys{Keys: make([]wire.Key, len(page))}
 	for i, k := range page {
-		x.w.low.Item(i)
+		x.w.low.Item(i) // yields the processor now and then
 		answer.Keys[i] = *keyDocument(k, x.query.values)
 		if x.query.values && len(k.Value) >= admission.StepBytes {
-			x.w.low.Step()
+			x.w.low.Step() // also yield after encoding a large value
 		}
 	}
 	if more {

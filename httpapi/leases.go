@@ -15,10 +15,17 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file has the handlers for leases, and the leader's side of claims.
+//
+// The leader can't see whether the client of a forwarded acquire is still connected. So it may ask the forwarding
+// node to "claim" the grant: just before answering its client, that node repeats the acquire with wire.HeaderClaim.
+// The leader cancels a grant that nobody claims. If the client disconnects after the claim, the node "unclaims" the
+// grant, by repeating the acquire with wire.HeaderUnclaim.
+
 // leases has the handlers of /v1/leases and /v1/renew.
 type leases struct {
 	service   *service.Service
-	arrays    json.Options // to decode requests that have arrays
+	arrays    json.Options // decoding options that limit the length of arrays
 	forwarder *forward.Forwarder
 }
 
@@ -43,7 +50,8 @@ func (l leases) acquire(x *exchange) error {
 	return respond(x, r, err)
 }
 
-// disconnectCheck lets an acquire look at the request's connection just before it answers with a lease.
+// disconnectCheck returns a function that reports whether r's client has disconnected. An acquire calls it just
+// before it answers with a grant.
 func disconnectCheck(r *http.Request) func() bool {
 	return func() bool { return connection.Gone(r.Context()) }
 }
@@ -64,6 +72,7 @@ func isUnclaim(x *exchange) bool {
 // are revoked meanwhile, it aborts the request, and withdraws the waiter at the leader. This node has to do that:
 // only it knows the caller's credentials, and the leader may not have loaded the changed permissions yet.
 func forwardWait(f *forward.Forwarder, x *exchange, request *forward.Request, name string) error {
+	// From Begin to End, wait monitors the caller's access. If that is revoked, it cancels wait.Context.
 	wait := x.caller.Waiting(x.r.Context(), name)
 	wait.Begin()
 	request.Request = x.r.WithContext(wait.Context)
@@ -75,7 +84,7 @@ func forwardWait(f *forward.Forwarder, x *exchange, request *forward.Request, na
 		if refusal := wait.Refusal(); refusal != nil && f.Withdraw(request) {
 			return refusal
 		}
-		err = wait.Explain(err)
+		err = wait.Explain(err) // says so if the cause is a client certificate that is no longer valid
 	}
 	return err
 }
@@ -84,6 +93,7 @@ func forwardWait(f *forward.Forwarder, x *exchange, request *forward.Request, na
 // grant. An unclaim with the number 0 withdraws a waiter whose access was revoked.
 func (l leases) claim(x *exchange, request service.Acquire) error {
 	unclaim := x.r.Header.Get(wire.HeaderUnclaim)
+	// Only one of the two headers is set, so concatenating them yields its value.
 	attempt, err := strconv.ParseUint(x.r.Header.Get(wire.HeaderClaim)+unclaim, 10, 64)
 	if err != nil {
 		return problem.Invalid(wire.HeaderClaim, "must be the number of an attempt")
@@ -101,10 +111,14 @@ func (l leases) cancel(x *exchange) error {
 	return respond(x, r, err)
 }
 
+// renewOptions returns the options of a renewal. Queued frees its admission slot once it is queued for a log entry.
+// CanWait is true if the client lets it wait briefly, to share that entry with other renewals.
 func renewOptions(x *exchange) cluster.RenewOptions {
 	return cluster.RenewOptions{Queued: x.ticket.Leave, CanWait: forward.CanWait(x.r.Header)}
 }
 
+// renew renews one lease. Like renewMany, it adds a digest of the cluster's members to the answer, by which the client
+// notices when they change.
 func (l leases) renew(x *exchange) error {
 	request := service.Renew{Attempt: x.attempt(), Name: x.name}
 	if err := document.Decode(x.body, &request.Renew); err != nil {
@@ -128,7 +142,7 @@ func (l leases) renewMany(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	return x.ok(r.Value, 96*len(r.Value.Results))
+	return x.ok(r.Value, 96*len(r.Value.Results)) // the second argument estimates the answer's size in bytes
 }
 
 func (l leases) release(x *exchange) error {
@@ -154,15 +168,17 @@ func (l leases) list(x *exchange) error {
 	page := r.Value.Items
 	answer := &wire.Leases{Leases: make([]wire.Lease, len(page))}
 	for i, lease := range page {
-		x.w.low.Item(i)
+		x.w.low.Item(i) // yields the processor now and then
 		answer.Leases[i] = *lease.Document()
 	}
 	if r.Value.More {
 		answer.Next = page[len(page)-1].Name
 	}
-	return x.ok(answer, 384*len(page)+64)
+	return x.ok(answer, 384*len(page)+64) // the second argument estimates the answer's size in bytes
 }
 
+// unblock answers POST /v1/unblock. After a restore or recovery, the names of the earlier leases are blocked for a
+// while, because their holders may still be at work. With this request, an admin ends that wait early.
 func (l leases) unblock(x *exchange) error {
 	var request wire.UnblockRequest
 	if err := document.Decode(x.body, &request); err != nil {

@@ -11,12 +11,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// metrics are what this layer measures itself, in a registry of its own.
+// metrics holds the Prometheus metrics of the HTTP API, in a registry of their own.
 type metrics struct {
 	registry *prometheus.Registry
-	seconds  *prometheus.HistogramVec
-	unknown  prometheus.Counter
-	streamed prometheus.Counter
+	seconds  *prometheus.HistogramVec // request durations, by route, method and status
+	unknown  prometheus.Counter       // mutations that were answered with an unknown outcome (504)
+	streamed prometheus.Counter       // operations that arrived on streams
 }
 
 func newMetrics(version string) *metrics {
@@ -41,20 +41,23 @@ func newMetrics(version string) *metrics {
 	return m
 }
 
-// observe notes how long a request took. Looking up an observer by its labels
-// costs more than the rest of a small request, so each is looked up once.
+// observe records the duration of a request on this route. Looking up a histogram by its labels costs more than the
+// rest of a small request, so r.observers, a sync.Map, caches the histogram for each method and status code.
+// r.seconds is metrics.seconds.
 func (r *route) observe(method string, code int, took time.Duration) {
 	methods := [...]string{"other", http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodHead}
-	m := max(0, slices.Index(methods[:], method)) // a client's word is never a label
-	key := code*len(methods) + m
-	o, ok := r.observers.Load(key)
+	// A method that is not listed gets index 0, "other", so that clients can't create labels.
+	methodIndex := max(0, slices.Index(methods[:], method))
+	cacheKey := code*len(methods) + methodIndex // a different number for each pair of status code and method
+	observer, ok := r.observers.Load(cacheKey)
 	if !ok {
-		o, _ = r.observers.LoadOrStore(key, r.seconds.WithLabelValues(r.path, methods[m], strconv.Itoa(code)))
+		observer, _ = r.observers.LoadOrStore(cacheKey, r.seconds.WithLabelValues(r.path, methods[methodIndex], strconv.Itoa(code)))
 	}
-	o.(prometheus.Observer).Observe(took.Seconds())
+	observer.(prometheus.Observer).Observe(took.Seconds())
 }
 
-// newScrape serves the own metrics, those of the state, and others'.
+// newScrape returns the handler of /metrics. It serves three sets of metrics: those of the API (m), those of the
+// node's status and state (collector), and any further ones (others, which may be nil).
 func newScrape(m *metrics, node Node, others prometheus.Gatherer, log hclog.Logger) http.Handler {
 	m.registry.MustRegister(collector{node})
 	all := prometheus.Gatherers{m.registry}

@@ -9,46 +9,81 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// operation is a call of the API: where it is, and what answers it. Package apidocs has what
-// openapi.json says of it.
+// An operation is one method and path of the API, with all that is needed to admit and answer its requests. Package
+// apidocs has its description for openapi.json.
 type operation struct {
 	method string
-	path   string // may have a {name} or {key}, and behind it the verb of a POST
-	query  string // names of its parameters, with a space around each
-	need   permission
-	class  admission.Class
-	body   func(*exchange) error // receives it; nil only for a GET
-	run    func(*exchange) error
-	stream string // its name on a stream; "": it is not offered there
+	path   string                // may contain a {name} or {key}, which in a POST may be followed by a verb
+	query  string                // the names of the allowed query parameters, with a space before and after each
+	need   permission            // checks the caller's permission: see authenticate.go
+	class  admission.Class       // which admission slots its requests compete for
+	body   func(*exchange) error // reads the request's body: see body.go. Only a GET may leave it nil
+	run    func(*exchange) error // the handler
+	stream string                // the operation's name on a stream; empty if streams don't offer it
 
 	changesLeader bool // it may change the leader, so a forwarding node must not abort it when that happens
 	streamsBody   bool // its body is not read in advance, but consumed or forwarded as it arrives
 	uploadsState  bool // its body is a Terraform state
 }
 
-// Parameters of more than one call.
+// Query parameters that several operations share.
 const (
 	readQuery = " consistency "
 	listQuery = " prefix limit after consistency "
-	// Terraform sends the parameters of its configuration with each call.
+	// Terraform sends the parameters in its configured address with every request, so all its operations accept them.
 	terraformQuery = " ttl ID "
 )
 
-// handlers decode a request, call an operation, and encode its result.
+// handlers groups the HTTP handlers by topic. A handler decodes a request, calls the service, and encodes the result.
 type handlers struct {
 	leases     leases
 	keys       keys
-	states     states
+	states     states // Terraform states
 	members    members
 	watches    watches
 	histories  histories
 	backups    backups
 	health     health
-	pages      pages
+	pages      pages // the built-in web page
 	openStream func(*exchange) error
 }
 
-// operations is every call of the API.
+// operations returns the table of all operations of the API. The generator in internal/apidocs reads its source.
+//
+// The values of need say who may call an operation:
+//
+//	may(action)  a principal that is allowed this action on the name or prefix
+//	releasing    an admin, or a principal that may acquire the lease
+//	lookingBack  a principal that may read or watch the name or prefix
+//	each         any authenticated caller; each name in the body or on the stream is checked later
+//	known        any authenticated caller
+//	admin        an admin
+//	backingUp    an admin, or a principal that may take backups
+//	nodes        an admin, or another node
+//	everybody    anyone, even without credentials
+//
+// The values of class select the admission slots:
+//
+//	Common    for ordinary requests
+//	Keys      for reads and writes of keys
+//	Heavy     for requests that cover many names or metrics
+//	History   for queries of the history
+//	Renewal   for single renewals, which have priority
+//	Batch     for batches of renewals, which have priority
+//	Ending    for releases and cancels, which have priority
+//	Unqueued  none: the operation has limits of its own, or serves to monitor and manage the cluster
+//	Probe     none, and no rate limit either: for health checks
+//
+// The values of body say what a request carries:
+//
+//	jsonBody, batchBody  JSON; batchBody allows more bytes
+//	valueBody            fencing headers and a key's value
+//	fenceOnly            fencing headers, and no body
+//	noBody               nothing
+//	stateBody, lockBody  a Terraform state, or the description of its lock
+//	backupBody           a backup
+//
+// terraformPath is "/tf/". Its operations are Terraform's HTTP backend, which also has the methods LOCK and UNLOCK.
 func operations(h handlers) []operation {
 	return []operation{
 		{method: http.MethodPost, path: "/v1/leases/{name}/acquire", need: may(access.Acquire), class: admission.Common, body: jsonBody, run: h.leases.acquire, stream: wire.StreamOpAcquire},

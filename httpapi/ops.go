@@ -11,8 +11,10 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// openAPIDocument describes the API; 'make docs' makes it, and the tests hold
-// every answer against it. (Embedding needs a variable; nothing writes to it.)
+// This file has the routes for operators and tools: the OpenAPI document, health checks and metrics.
+
+// openAPIDocument describes the API. 'make docs' generates it, and the tests validate every answer against it.
+// It is never modified, and is a variable only because embedding needs one.
 //
 //go:embed openapi.json
 var openAPIDocument []byte
@@ -25,7 +27,7 @@ type health struct {
 	metrics http.Handler
 }
 
-// live says whether this process should be left running.
+// live answers /livez. It fails if this process should be restarted.
 func (h health) live(x *exchange) error {
 	if err := h.node.Live(); err != nil {
 		return problem.New(wire.CodeNotLive, err.Error())
@@ -33,7 +35,7 @@ func (h health) live(x *exchange) error {
 	return x.send(http.StatusOK, contentTypeText, []byte("ok\n"))
 }
 
-// ready says whether requests may be sent here. A follower that forwards is ready.
+// ready answers /readyz. It succeeds if this node can serve requests, which includes a follower that forwards them.
 func (h health) ready(x *exchange) error {
 	switch err := h.node.Ready(); {
 	case errors.Is(err, cluster.ErrShuttingDown):
@@ -44,7 +46,8 @@ func (h health) ready(x *exchange) error {
 	return x.send(http.StatusOK, contentTypeText, []byte("ok\n"))
 }
 
-// scrape answers with the metrics, once all are there.
+// scrape answers /metrics. It collects the whole answer in memory, and passes it to x.send like any other answer. That
+// frees the admission slot before the client reads.
 func (h health) scrape(x *exchange) error {
 	response := &bufferedResponse{header: x.w.Header(), status: http.StatusOK}
 	h.metrics.ServeHTTP(response, x.r)

@@ -8,17 +8,19 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// pages has the handlers of the web page.
+// pages has the handlers of the built-in web page, whose files are in package ui. Its field origins lists the URLs of
+// the cluster's members.
 type pages struct{ origins *origins }
 
-// home sends people who type the node's address to the web page. All of the page's URLs are
-// relative, since a proxy may serve it under a sub-path.
+// home redirects from the node's bare address to the web page. The redirect is relative, like all of the page's URLs,
+// because a proxy may serve the page under a sub-path.
 func (pages) home(x *exchange) error {
 	x.w.Header()["Location"] = []string{"ui/"}
 	x.w.WriteHeader(http.StatusTemporaryRedirect)
 	return nil
 }
 
+// index serves the page's HTML. Its security policy lets the page connect to all members of the cluster.
 func (p pages) index(x *exchange) error {
 	h := x.w.Header()
 	h["Content-Security-Policy"] = []string{ui.Policy(p.origins.ofMembers(x.r))}
@@ -30,6 +32,7 @@ func (p pages) index(x *exchange) error {
 // staticFile answers /ui/static/{file}. x.name is the {file} of the path.
 func (pages) staticFile(x *exchange) error { return webFile(x, "static/"+x.name) }
 
+// webFile answers with the named file of package ui, or with 404 if there is none.
 func webFile(x *exchange, name string) error {
 	content, mediaType := ui.File(name)
 	if mediaType == "" {

@@ -15,26 +15,28 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// query is what the query of a request says.
+// query holds the parsed query parameters of a request. Each route accepts only some of them: see operations.go.
 type query struct {
-	stale  bool
-	prefix string
-	after  string
-	limit  int
-	values bool
-	since  time.Time
-	watch  watchQuery
-	force  bool
-	above  uint64
+	stale  bool       // consistency=stale: this node may answer alone, with data that may be old
+	prefix string     // lists, watches and refused writes: only names that begin with this
+	after  string     // lists: the page begins after this name
+	limit  int        // the most items to return
+	values bool       // lists of keys: include the values
+	since  time.Time  // watches and history: the time to begin at; zero if not given
+	watch  watchQuery // the parameters that only watches have: kind, from, renewals and follow
+	force  bool       // remove a member, or restore a backup, in spite of a safety check
+	above  uint64     // restore: all later tokens must be greater than this
 
+	// A restore makes the fencing tokens jump above all earlier ones. confirmJump lets it go ahead even if that jump
+	// is so large that more than half of all possible tokens are used up afterwards.
 	confirmJump bool
 
-	// of Terraform
-	ttlMS   uint64
-	lock    string
-	back    int
-	all     bool // delete all states
-	earlier bool
+	// Parameters of the Terraform backend. For each name, it keeps the last Terraform state of each recent run.
+	ttlMS   uint64 // the TTL of the lock
+	lock    string // the parameter ID, which identifies the lock that the client holds
+	back    int    // which state to read: 0 is the newest, 1 that of the run before, and so on
+	all     bool   // delete all states
+	earlier bool   // delete all states but the newest
 }
 
 // parse sets q's defaults, and then parses the raw query string into q. allowed lists the route's parameters, with a
@@ -80,13 +82,14 @@ func (q *query) parse(raw, allowed string, limits *service.Limits) error {
 // set validates the value of one parameter, and stores it in q.
 func (q *query) set(name, value string, limits *service.Limits) error {
 	const mustBeIndex = "must be a whole number from 0 to 2^53-1"
+	// must returns nil if ok is true, and otherwise a refusal of this parameter.
 	must := func(ok bool, detail string) error {
 		if ok {
 			return nil
 		}
 		return problem.Invalid(name, detail)
 	}
-	n, isNumber := document.WholeNumber(value)
+	n, isNumber := document.WholeNumber(value) // accepts 0 to 2^53-1
 	switch name {
 	case "consistency":
 		q.stale = value == "stale"
@@ -104,16 +107,17 @@ func (q *query) set(name, value string, limits *service.Limits) error {
 		q.above = n
 		return must(isNumber, mustBeIndex)
 	case "from":
-		q.watch.from = max(n, 1) // there is no entry 0
+		q.watch.from = max(n, 1) // the log index at which to begin; the first is 1, and 0 would mean "not given"
 		return must(isNumber, mustBeIndex)
 	case "since":
 		var err error
 		q.since, err = wire.ParseSince(value, time.Now().UTC())
-		q.since = time.UnixMilli(max(q.since.UnixMilli(), 0)) // the zero time would mean that none was given
+		// Raise the time to at least 1970, because the zero time would mean "not given".
+		q.since = time.UnixMilli(max(q.since.UnixMilli(), 0))
 		return must(err == nil, "must be a duration such as 12h, or a time such as 2026-12-24T22:00:00Z")
-	case "kind":
+	case "kind": // a comma-separated list of the categories of events to watch
 		for part := range strings.SplitSeq(strings.ReplaceAll(value, ", ", ","), ",") {
-			kind := eventKindsOf(part)
+			kind := eventKindsOf(part) // the category's bit, or 0 if it is unknown
 			q.watch.kinds |= kind
 			if kind == 0 {
 				return problem.Invalid(name, `must be "lease", "kv" or "refused"`)
@@ -129,6 +133,7 @@ func (q *query) set(name, value string, limits *service.Limits) error {
 		return nil
 	case "back":
 		q.back = int(n)
+		// StateRuns is how many states are kept for a name.
 		return must(isNumber && n < terraform.StateRuns, "must be a whole number from 0 to "+strconv.Itoa(terraform.StateRuns-1))
 	}
 	// All remaining parameters are booleans.
@@ -140,7 +145,7 @@ func (q *query) set(name, value string, limits *service.Limits) error {
 	return must(false, "is not a parameter of this call")
 }
 
-// list is what a list asks for.
+// list returns the service's request for a page of leases or keys.
 func (q *query) list(a service.Attempt) service.List {
 	return service.List{Attempt: a, Prefix: q.prefix, After: q.after, Limit: q.limit, Stale: q.stale}
 }

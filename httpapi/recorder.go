@@ -8,15 +8,16 @@ import (
 	"fencepost/httpapi/internal/admission"
 )
 
-// recorder remembers the status of the answer, and gives its reader a deadline that moves
-// with each piece.
+// recorder wraps a request's http.ResponseWriter. It records the status code, and writes the body in pieces, each
+// with a new write deadline. So a client that stops reading is disconnected, while a slow one gets as long as it
+// needs.
 type recorder struct {
 	http.ResponseWriter
-	code         int           // 0: nothing answered yet
-	pieceTimeout time.Duration // the timeout for writing one piece; 0 means defaultPieceTimeout
-	deadline     time.Time     // the write deadline that is currently set
-	began        time.Time     // start of a streamed response; otherwise zero
-	low          admission.LowTurn
+	code         int               // the status code; 0 until the header has been written
+	pieceTimeout time.Duration     // the timeout for writing one piece; 0 means defaultPieceTimeout
+	deadline     time.Time         // the write deadline that is currently set
+	began        time.Time         // when a long-lived answer, such as a watch, began; otherwise zero
+	low          admission.LowTurn // yields the processor during long work
 
 	// dropRetryAfter removes the Retry-After header, also from an answer that another node has produced. It is set
 	// for Terraform. Given that header, Terraform would retry every second instead of backing off exponentially, and
@@ -25,8 +26,7 @@ type recorder struct {
 }
 
 const (
-	// pieceBytes is how much of an answer is written at a time, and pieceBound how long the
-	// reader may take to make room for it. A slow reader gets as long as it needs.
+	// pieceBytes is how much of a body is written at a time, and defaultPieceTimeout how long that write may block.
 	pieceBytes          = 16 << 10
 	defaultPieceTimeout = time.Minute
 	// deadlineSlack is how much later than requested a deadline may be. Setting a deadline takes time, and with this
@@ -51,6 +51,7 @@ func (w *recorder) Write(b []byte) (n int, err error) {
 		var wrote int
 		w.extendDeadline()
 		wrote, err = w.ResponseWriter.Write(b[n:min(len(b), n+pieceBytes)])
+		// Each time another 64 KiB (admission.StepBytes) have been written, and more is to come, yield the processor.
 		if n += wrote; n%admission.StepBytes == 0 && n < len(b) {
 			w.low.Step()
 		}
@@ -65,11 +66,13 @@ func (w *recorder) extendDeadline() {
 	}
 }
 
-// moveDeadline sets a deadline to a time or a little later, unless it is there already.
+// moveDeadline moves a connection's deadline to the time `to`, or up to deadlineSlack later. *deadline is the current
+// deadline. If it is in that range already, nothing happens. Otherwise moveDeadline updates it, and calls set with the
+// new value.
 func moveDeadline(deadline *time.Time, to time.Time, set func(time.Time) error) {
 	if late := deadline.Sub(to); late < 0 || late > deadlineSlack {
 		*deadline = to.Add(deadlineSlack)
-		_ = set(*deadline) // errors are of writers without deadlines, in tests
+		_ = set(*deadline) // only fails for the ResponseWriters of tests, which have no deadlines
 	}
 }
 

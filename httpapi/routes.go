@@ -16,36 +16,41 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// noSuchPath must keep its first three words: by them, Python clients tell a wrong path from a missing key.
+// This file finds the route for a request, among the operations of operations.go. A path consists of a fixed prefix,
+// often a name, and in a POST a verb after the name: /v1/leases/ + jobs/nightly + /acquire. Names may contain
+// slashes.
+
+// noSuchPath is the error text for an unknown path. It must keep its first three words: the Python client uses them to
+// tell a wrong path from a missing key.
 const noSuchPath = "no such path; the calls, such as POST /v1/leases/{name}/acquire, are described at /v1/openapi.json"
 
-// route is an operation, with its metrics.
+// A route is an operation that has been registered with the router, and its metrics.
 type route struct {
-	operation
-	group     *pathGroup // the routes with the same path prefix; nil in router.unrouted
-	seconds   *prometheus.HistogramVec
-	observers sync.Map // of prometheus.Observer, by method and status
+	operation                          // a method and a path, with its handler and what admits its requests
+	group     *pathGroup               // the routes with the same path prefix; nil in router.unrouted
+	seconds   *prometheus.HistogramVec // the durations of requests, shared by all routes
+	observers sync.Map                 // caches this route's part of that histogram, for each method and status
 }
 
-// router finds the route of a request. It only calls Match of mux, whose ServeHTTP would clean paths
-// and redirect: names must stay as they came.
+// router finds the route of a request. It uses only Match of mux.Router, because mux's ServeHTTP would clean the path
+// and redirect, and names must stay as the client sent them.
 type router struct {
 	mux      *mux.Router
-	streamed map[string]*route // by the name on a stream
-	unrouted *route
+	streamed map[string]*route // the routes that streams offer, by their operation's name on a stream
+	unrouted *route            // the placeholder for requests that match no route
 }
 
 // A pathGroup holds the routes that share a path, or the prefix of a path up to its name.
 type pathGroup struct {
-	prefix string
-	field  string            // what the name behind the prefix is called in problems
-	routes map[string]*route // by method, and "POST/acquire" for a verb behind the name
+	prefix string            // such as "/v1/leases/"; the whole path if it contains no name
+	field  string            // what error messages call the name, such as "key"; empty if the path has none
+	routes map[string]*route // by method, or by method and verb, such as "POST/acquire"
 }
 
 // ServeHTTP is never called. It exists because mux can only return an http.Handler as a match.
 func (g *pathGroup) ServeHTTP(http.ResponseWriter, *http.Request) {}
 
-// newRouter registers every path. It panics if an operation lacks a part, so that no node starts with it.
+// newRouter registers all operations. It panics if one is incomplete, so that no node starts with such a mistake.
 func newRouter(m *metrics, all []operation) *router {
 	r, groups, streamed := mux.NewRouter(), map[string]*pathGroup{}, map[string]*route{}
 	for _, o := range all {
@@ -57,22 +62,25 @@ func newRouter(m *metrics, all []operation) *router {
 		field, verb, _ := strings.Cut(rest, "}")
 		if groups[path] == nil {
 			groups[path] = &pathGroup{prefix: path, field: field, routes: map[string]*route{}}
-			r.MatcherFunc(func(r *http.Request, _ *mux.RouteMatch) bool { // Path and PathPrefix would run a regular expression
+			// Match by hand, because mux's Path and PathPrefix would run a regular expression.
+			r.MatcherFunc(func(r *http.Request, _ *mux.RouteMatch) bool {
 				requested, _ := forward.RawTarget(r) // the path exactly as the client sent it
 				return requested == path || hasName && strings.HasPrefix(requested, path)
 			}).Handler(groups[path])
 		}
 		groups[path].routes[o.method+verb] = &route{operation: o, group: groups[path], seconds: m.seconds}
-		if o.stream != "" {
+		if o.stream != "" { // streams offer the operation, under this name
 			streamed[o.stream] = groups[path].routes[o.method+verb]
 		}
 	}
+	// The last field is the placeholder, unrouted. Its path, "none", labels such requests in the metrics.
 	return &router{r, streamed, &route{operation: operation{path: "none"}, seconds: m.seconds}}
 }
 
 // allowed returns the value of the Allow header for the group.
 func (g *pathGroup) allowed() string {
 	var all []string
+	// List each method that any route of the group has. LOCK and UNLOCK are methods of Terraform's protocol.
 	for _, method := range [...]string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete, methodLock, methodUnlock} {
 		for route := range g.routes {
 			if !strings.HasPrefix(route, method) {
@@ -98,8 +106,8 @@ func (g *pathGroup) calls() string {
 	return strings.Join(all, ", ")
 }
 
-// verbHint is for a refused read of a name that ends in a verb, such as h/acquire: a POST may have been meant.
-// It is empty for other names.
+// verbHint returns a hint to append to the refusal of a GET whose name ends in a verb, such as "job/acquire": the
+// client probably meant to send a POST. For other names it returns "".
 func (r *route) verbHint(name string) string {
 	i := strings.LastIndexByte(name, '/')
 	if r.group == nil || i < 0 {
@@ -124,7 +132,8 @@ func (rt *router) find(r *http.Request, answerHeader http.Header, limits *servic
 	path, _ := forward.RawTarget(r)
 	name = path[len(group.prefix):]
 	if group.prefix == terraformPath { // "/tf/", the backend in which Terraform stores its state files
-		name = path[1:]
+		name = path[1:] // the name of a Terraform state includes the "tf/"
+		// Refuse a method that a misconfigured Terraform sends, such as a DELETE that is meant to unlock.
 		if err := checkTerraformMethod(r); err != nil {
 			answerHeader["Allow"] = []string{group.allowed()}
 			return rt.unrouted, "", err
@@ -135,7 +144,8 @@ func (rt *router) find(r *http.Request, answerHeader http.Header, limits *servic
 	case routeKey == http.MethodHead:
 		routeKey = http.MethodGet
 	case routeKey == http.MethodPost && group.field != "" && group.routes[routeKey] == nil:
-		// The last segment is the verb. So a lease may have any name, also that of a verb.
+		// The path has a name, and the group has no POST without a verb, so the path must end in a verb. Only the last
+		// segment is the verb. So a lease may have any name, even that of a verb.
 		i := strings.LastIndexByte(name, '/')
 		name, routeKey = name[:max(i, 0)], routeKey+"/"+name[i+1:]
 	}

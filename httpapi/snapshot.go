@@ -22,7 +22,7 @@ import (
 // restoreTimeout is how long a node that forwards a restore waits for the leader's answer.
 const restoreTimeout = time.Hour
 
-// backups has the handlers of /v1/snapshot.
+// backups has the handlers of /v1/snapshot, which take and restore backups. These are not Raft snapshots.
 type backups struct {
 	node      Node
 	service   *service.Service
@@ -30,8 +30,8 @@ type backups struct {
 	log       hclog.Logger
 }
 
-// take answers with what this node has applied. Unless a stale backup is asked for, that includes
-// every write that was acknowledged before.
+// take answers with a backup of the state that this node has applied. Unless the client accepts a stale backup, the
+// node first catches up with the leader, so that the backup has every write that was acknowledged before the request.
 func (bs backups) take(x *exchange) error {
 	request := x.forwarding()
 	if !x.query.stale {
@@ -63,19 +63,22 @@ func (bs backups) take(x *exchange) error {
 	h["Content-Type"] = []string{wire.ContentTypeBackup}
 	h["Content-Disposition"] = []string{fmt.Sprintf(`attachment; filename="fencepost-%d.backup"`, b.Index())}
 	x.w.WriteHeader(http.StatusOK)
-	x.w.began = time.Now()
+	x.w.began = time.Now() // the metrics time the request up to here, without the download
 	if x.r.Method == http.MethodHead {
 		return nil
 	}
 	if _, err := b.WriteTo(&x.w); err != nil {
 		bs.log.Debug("a backup was cut off", "request_id", x.id, "error", err)
-		panic(http.ErrAbortHandler) // so that half a backup does not look whole
+		panic(http.ErrAbortHandler) // so that a partial backup doesn't look complete
 	}
 	return nil
 }
 
-// checkReady refuses a backup of a node that may be behind, unless a stale one will do. After a restart, a node
-// without a snapshot applies nothing until it hears a leader. Its backup would be empty, and look whole.
+// checkReady decides whether this node may give a backup. A node that is ready may. A node that is not ready may be far
+// behind, so the client must accept a stale backup, and the node must have applied at least one entry.
+//
+// The last rule matters after a restart. A node without a Raft snapshot then applies nothing until it hears from a
+// leader, and its backup would be empty but look complete.
 func (bs backups) checkReady(stale bool) error {
 	err := bs.node.Ready()
 	switch {
@@ -91,6 +94,7 @@ func (bs backups) checkReady(stale bool) error {
 	return nil
 }
 
+// saved records a client's report that it has stored a backup.
 func (bs backups) saved(x *exchange) error {
 	var q wire.BackupSavedRequest
 	if err := document.Decode(x.body, &q); err != nil {
@@ -100,7 +104,8 @@ func (bs backups) saved(x *exchange) error {
 	return respond(x, r, err)
 }
 
-// restore verifies the body whole, on disk, before anything else happens.
+// restore replaces the cluster's keys with those of the uploaded backup. Before it changes anything, it spools the
+// upload (copies it to a temporary file) and verifies all of it.
 func (bs backups) restore(x *exchange) error {
 	// key is the request's idempotency key, which is generated here if the client sent none. On a follower,
 	// KeyAtLeader returns the error that makes ServeHTTP forward the request.
@@ -109,6 +114,8 @@ func (bs backups) restore(x *exchange) error {
 		return err
 	}
 	x.generatedKey = key.String()
+	// The digest is a hash of the request, by which the cluster tells a retry from a different request with the same
+	// idempotency key. digest.Request combines it with that key. So far, it covers only the method and the path.
 	upload, digest := &uploadReader{r: x.r.Body}, service.NewDigest("POST "+x.r.URL.Path)
 	spool, err := bs.node.Spool(upload, digest.Request(key))
 	if err != nil {
@@ -119,13 +126,16 @@ func (bs backups) restore(x *exchange) error {
 			bs.log.Warn("remove an uploaded backup", "error", err)
 		}
 	}()
-	if err := x.caller.Recheck(); err != nil { // the upload may have taken hours
+	// The upload may have taken hours, so check the credentials and the permission again.
+	if err := x.caller.Recheck(); err != nil {
 		return err
 	}
 	if err := x.caller.Admin(); err != nil {
 		return err
 	}
-	digest = digest.Number(spool.Backup.Checksum).Number(spool.Backup.Header.Index).Number(x.query.above) // tokens afterwards are above the index (P1)
+	// Add the backup's checksum to the digest. Also add the backup's index and the query parameter "above", because
+	// all tokens after the restore must be greater than those two numbers (P1).
+	digest = digest.Number(spool.Backup.Checksum).Number(spool.Backup.Header.Index).Number(x.query.above)
 	// Force accepts a backup of another cluster. ConfirmJump allows the restore to raise the tokens so far that more
 	// than half of all possible ones are used up.
 	restored, err := bs.node.Restore(x.r.Context(), spool, cluster.RestoreOptions{
@@ -134,6 +144,7 @@ func (bs backups) restore(x *exchange) error {
 	if err != nil {
 		return restoreError(x, err, key)
 	}
+	// An old backup may have keys whose names are no longer valid. Its Migration lists how they were renamed.
 	var renamed uint64
 	if m := spool.Backup.Migration; m != nil {
 		renamed = uint64(len(m.Renamed))
@@ -143,10 +154,10 @@ func (bs backups) restore(x *exchange) error {
 		Restored: true, Index: restored.Index, ClusterID: restored.ClusterID, BackupIndex: restored.BackupIndex,
 		Taken: time.UnixMilli(restored.TakenUnixMS).UTC().Format(time.RFC3339Nano), Keys: restored.Keys, DataBytes: restored.DataBytes,
 		RenamedKeys: renamed,
-	}, 384)
+	}, 384) // 384 is an estimate of the answer's size in bytes
 }
 
-// uploadReader remembers what an upload broke off with.
+// uploadReader records the error that interrupted an upload, to tell it from the other errors of Spool.
 type uploadReader struct {
 	r   io.Reader
 	err error
@@ -166,7 +177,7 @@ func (u *uploadReader) Read(p []byte) (int, error) {
 func spoolError(x *exchange, err, readErr error) error {
 	var large *backup.TooLargeError
 	switch {
-	case errors.Is(err, cluster.ErrOutcomeUnknown): // another attempt's
+	case errors.Is(err, cluster.ErrOutcomeUnknown): // another attempt with this idempotency key may have restored
 		return closeIfRefused(x, err)
 	case errors.As(err, &large):
 		p := problem.TooLarge("body", x.r.ContentLength, large.Limit)
@@ -176,6 +187,8 @@ func spoolError(x *exchange, err, readErr error) error {
 		}
 		return closeIfRefused(x, p)
 	case errors.Is(err, backup.ErrDiskFull):
+		// The disk space that the restore needs, rounded up to MiB. If the upload's length is unknown (-1), this is only
+		// the fixed reserve.
 		need := fmt.Sprintf("%d MiB", backup.DiskNeeded(uint64(max(x.r.ContentLength, 0)))>>20+1)
 		if x.r.ContentLength < 0 {
 			need += " plus twice the size of the backup"
@@ -183,10 +196,10 @@ func spoolError(x *exchange, err, readErr error) error {
 		return closeIfRefused(x, problem.New(wire.CodeQuotaReached, fmt.Sprintf("%v: nothing was changed. Node %s needs %s free on the disk of its --data-dir", err, x.status.Name, need)))
 	case readErr != nil:
 		return closeIfRefused(x, brokenBody(readErr))
-	case errors.Is(err, fsm.ErrBadSnapshot):
+	case errors.Is(err, fsm.ErrBadSnapshot): // the upload is damaged, or is no backup
 		return problem.Invalid("body", "is not a whole backup, and nothing was changed: "+err.Error())
 	}
-	return problem.Of(err, false)
+	return problem.Of(err, false) // false: translate it as the error of a request that has changed nothing
 }
 
 // restoreError converts an error of Node.Restore to the error for the client. After cluster.ErrOutcomeUnknown, the
@@ -198,26 +211,26 @@ func restoreError(x *exchange, err error, key service.IdempotencyKey) error {
 	switch {
 	case errors.Is(err, cluster.ErrOutcomeUnknown):
 		return err
-	case errors.Is(err, cluster.ErrForeignBackup):
+	case errors.Is(err, cluster.ErrForeignBackup): // it is from another cluster; Excerpt shortens an overlong text
 		return problem.New(wire.CodeOtherCluster, problem.Excerpt(err.Error(), problem.MaxEcho)+"; force=true restores it nevertheless")
 	case errors.Is(err, cluster.ErrKeyReused):
 		return problem.New(wire.CodeKeyReused, err.Error()+": make a new one for this request")
 	case errors.Is(err, cluster.ErrKeyExpired):
-		return key.Expired()
-	case errors.Is(err, fsm.ErrClockWrong):
+		return key.Expired() // the refusal for an expired idempotency key
+	case errors.Is(err, fsm.ErrClockWrong): // the jump depends on the wall clock, which is too far ahead
 		return &problem.Error{
 			Code: wire.CodeInvalidRequest, Field: "clock",
 			Detail: "on node " + x.status.Name + ", which leads, " + err.Error() + ". Set it and restore again: nothing was changed",
 		}
 	case errors.Is(err, fsm.ErrJumpUnconfirmed):
 		return &problem.Error{Code: wire.CodeInvalidRequest, Field: wire.FieldConfirmJump, Detail: err.Error()}
-	case errors.Is(err, fsm.ErrJumpTooFar) && x.query.above > 0:
+	case errors.Is(err, fsm.ErrJumpTooFar) && x.query.above > 0: // too few tokens would be left; blame the parameter
 		return problem.Invalid("above", "leaves no room: "+err.Error())
 	case errors.Is(err, fsm.ErrJumpTooFar):
 		return problem.Invalid("body", "cannot be restored: "+err.Error())
 	case errors.Is(err, cluster.ErrRestoreRunning):
 		return problem.New(wire.CodeTooManyRequests, err.Error())
-	case errors.Is(err, cluster.ErrBrokenOff):
+	case errors.Is(err, cluster.ErrBrokenOff): // the restore was interrupted, and changed nothing
 		code := wire.CodeNoLeader
 		if errors.Is(err, cluster.ErrShuttingDown) {
 			code = wire.CodeShuttingDown

@@ -24,14 +24,17 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// streams is what all streams of operations share.
+// This file serves streams: connections that a client has upgraded from HTTP, to send many operations as lines of
+// JSON (docs/reference/stream.md). Package multiplex reads and writes the lines, and streamop.go runs each operation.
+
+// streams holds what all streams of a node share.
 type streams struct {
 	*multiplex.Server
-	arrays   json.Options  // to decode requests that have arrays
-	warnings *rate.Limiter // so that clients can't fill the log
+	arrays   json.Options  // decoding options that limit the length of arrays
+	warnings *rate.Limiter // limits log warnings, so that clients can't fill the log
 }
 
-// openStream turns a request's connection into a stream of operations, and serves it to its end.
+// openStream upgrades the request's connection to a stream, and serves the stream until it is closed.
 func (h *Handler) openStream(x *exchange) error {
 	switch {
 	case !strings.EqualFold(x.r.Header.Get("Upgrade"), wire.StreamProtocol) || x.r.Method != http.MethodGet || !x.r.ProtoAtLeast(1, 1):
@@ -43,20 +46,24 @@ func (h *Handler) openStream(x *exchange) error {
 	case !x.status.IsLeader:
 		return problem.New(wire.CodeNoLeader, "only the leader serves streams")
 	}
-	stays := admission.Ticket{Control: h.admission, Client: x.ticket.Client}
-	if err := stays.StayAsStream(h.limits.ClientOpen); err != nil {
+	// Count the stream against the client's limit of open streams, from StayAsStream until End. That takes a second
+	// admission ticket, in addition to that of the request.
+	streamTicket := admission.Ticket{Control: h.admission, Client: x.ticket.Client}
+	if err := streamTicket.StayAsStream(h.limits.ClientOpen); err != nil {
 		return err
 	}
-	defer stays.End()
+	defer streamTicket.End()
 	s := &operationStream{h: h, r: x.r, id: x.id, caller: x.caller, client: x.ticket.Client}
 	socket, buffered, err := http.NewResponseController(&x.w).Hijack()
 	if err != nil {
 		return problem.Invalid("Upgrade", "needs HTTP/1.1")
 	}
-	x.ticket.Leave()
+	x.ticket.Leave() // the stream needs no admission slot: each of its operations gets one
+	// The answer is written by hand below, so record its status and time for the metrics here.
 	x.w.code, x.w.began = http.StatusSwitchingProtocols, time.Now()
 	header := x.w.Header()
 	header["Connection"], header["Upgrade"] = []string{"Upgrade"}, []string{wire.StreamProtocol}
+	// The client needs the cluster clock to generate idempotency keys that expire.
 	header[wire.HeaderClock] = []string{strconv.FormatUint(x.status.ClockMS, 10)}
 	// Write errors are ignored: the first read then fails, too.
 	_ = socket.SetWriteDeadline(time.Now().Add(multiplex.WriteBound))
@@ -64,56 +71,66 @@ func (h *Handler) openStream(x *exchange) error {
 	_ = header.Write(buffered)
 	_, _ = buffered.WriteString("\r\n")
 	_ = buffered.Flush()
-	early, _ := buffered.Peek(buffered.Reader.Buffered())
-	why := h.streams.Serve(socket, io.MultiReader(bytes.NewReader(early), socket), wire.MaxStreamLine, s)
+	// net/http may already have buffered the client's first lines.
+	firstBytes, _ := buffered.Peek(buffered.Reader.Buffered())
+	// Serve blocks until the stream is closed, and returns the reason.
+	why := h.streams.Serve(socket, io.MultiReader(bytes.NewReader(firstBytes), socket), wire.MaxStreamLine, s)
 	level := hclog.Debug
 	if errors.Is(why, multiplex.ErrPanic) {
 		level = hclog.Error
-	} else if errors.Is(why, multiplex.ErrNotReading) && h.streams.warnings.Allow() { // the peer can't be told, so the log is
+	} else if errors.Is(why, multiplex.ErrNotReading) && h.streams.warnings.Allow() {
+		// A client that doesn't read can't be told why its stream was closed, so warn in the log.
 		level = hclog.Warn
 	}
 	h.log.Log(level, "a stream has ended", "request_id", x.id, "client", s.client, "why", why)
 	return nil
 }
 
-// operationStream is the multiplex.Protocol of one stream.
+// operationStream is the server's side of one stream. Package multiplex calls its Ready and then its Accept for each
+// line that it has read, and Farewell before it closes the connection.
 type operationStream struct {
 	h      *Handler
-	r      *http.Request // that has opened it
-	id     string
-	client string
+	r      *http.Request // the request that opened the stream
+	id     string        // that request's id, for logs
+	client string        // whom the limits apply to: the principal, or else the client's address
 	caller service.Caller
-	pause  admission.ReadPause
+	pause  admission.ReadPause // stops reading while refusals on this stream are being delayed
 }
 
-// Ready waits for the refusals of this stream that are held up.
+// Ready blocks while a refusal on this stream is being delayed, so that no further line is accepted. A node delays
+// the refusals of a client that gets very many, so that the client can't keep it busy.
 func (s *operationStream) Ready(ctx context.Context) { s.pause.Wait(ctx) }
 
-// Accept ends the stream if the line is malformed, the caller's credentials have been revoked, or
-// this node no longer leads.
+// Accept decodes a line, and returns the function that runs its operation. It returns an error, which closes the
+// stream, if the line is malformed, the caller's credentials are no longer valid, or this node is no longer the
+// leader.
 func (s *operationStream) Accept(line []byte) (multiplex.Operation, error) {
 	o := &streamedOperation{stream: s, caller: s.caller, received: time.Now()}
 	if err := document.DecodeLine(line, &o.StreamRequest); err != nil {
 		return nil, err
 	}
+	// The client's certificate, if it has one, must still be valid.
 	if err := s.h.auth.handshake(s.r).Check(); err != nil {
 		return nil, err
 	}
+	// source is the permissions file, or nil if there is none. If it has been reloaded, or the auth token has expired,
+	// authenticate the request that opened the stream again. That must succeed, and yield the same principal.
 	if source := s.h.auth.access; source != nil && (source.Policy() != s.caller.Policy || access.Expired(s.caller.Token.Expires)) {
-		now := s.caller
-		if now.Principal = ""; s.h.auth.identify(s.r, &now) != nil || now.Principal != s.caller.Principal {
+		rechecked := s.caller
+		if rechecked.Principal = ""; s.h.auth.identify(s.r, &rechecked) != nil || rechecked.Principal != s.caller.Principal {
 			return nil, problem.New(wire.CodeUnauthenticated, "the credentials of this stream are no longer valid")
 		}
-		s.caller = now // its token may expire at another time
+		s.caller = rechecked // the new permissions may give the auth token another expiry
 	}
 	status := s.h.node.Status()
 	if !status.IsLeader {
 		return nil, problem.New(wire.CodeNoLeader, "only the leader serves streams")
 	}
-	o.index = status.Index
+	o.index = status.Index // the index for the answer, unless the operation reports its own
 	return o.answer, nil
 }
 
+// Farewell returns the last line of the stream: an answer with id 0, whose problem says why the stream is closed.
 func (s *operationStream) Farewell(ctx context.Context, why error) []byte {
 	switch {
 	case errors.Is(why, multiplex.ErrLineTooLong):
@@ -123,7 +140,10 @@ func (s *operationStream) Farewell(ctx context.Context, why error) []byte {
 	case errors.Is(why, multiplex.ErrClosed):
 		why = cluster.ErrShuttingDown
 	}
+	// The two false arguments say that this is not about a mutation, and that this node was not removed from the cluster.
 	p := s.h.problemOf(why, false, false, s.id, wire.StreamPath)
+	// If a client could provoke this refusal in a fast loop, and is getting very many, delay it. The argument nil says
+	// that there is no reading to pause meanwhile.
 	if needsPacing(p) {
 		ticket := admission.Ticket{Control: s.h.admission, Client: s.client}
 		ticket.PaceRefusal(ctx, nil)
@@ -131,7 +151,8 @@ func (s *operationStream) Farewell(ctx context.Context, why error) []byte {
 	return s.appendAnswer(nil, 0, s.h.node.Status().Index, `,"problem":`, p)
 }
 
-// appendAnswer writes a wire.StreamAnswer.
+// appendAnswer appends a line with a wire.StreamAnswer to b. field is the JSON text that precedes value: either
+// `,"result":` or `,"problem":`.
 func (s *operationStream) appendAnswer(b []byte, id, index uint64, field string, value any) []byte {
 	b = strconv.AppendUint(append(b, `{"id":`...), id, 10)
 	b = strconv.AppendUint(append(b, `,"index":`...), index, 10)

@@ -14,32 +14,39 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// streamedOperation is one line of a stream on its way to its answer. It has the admission class, limits
-// and metrics of the plain request.
+// A streamedOperation is one request that arrived as a line on a stream (see stream.go). It has the same permission
+// check, admission class, limits and metrics as the equivalent plain HTTP request.
 type streamedOperation struct {
 	wire.StreamRequest
 	stream   *operationStream
 	caller   service.Caller
 	received time.Time
-	index    uint64 // that the answer reflects
+	index    uint64 // the log index that the answer reflects
 }
 
+// answer runs the operation, and appends the line with its result or its problem to b.
 func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 	s, h := o.stream, o.stream.h
+	// An unknown operation gets the placeholder route, unrouted, and is refused by checkFields.
 	route := cmp.Or(h.router.streamed[o.Op], h.router.unrouted)
 	ticket := admission.Ticket{Control: h.admission, Client: s.client}
 	defer ticket.End()
 	status, read := http.StatusOK, route.method == http.MethodGet
 	result, err := o.run(ctx, route, &ticket)
 	if err == nil {
+		// If the answer to a read is too large for a stream, discard it, and send a refusal instead.
 		if b = s.appendAnswer(b, o.ID, o.index, `,"result":`, result); read && len(b) > wire.MaxStreamRead {
 			err = problem.TooLarge("result", int64(len(b)), wire.MaxStreamRead)
 			b = b[:0]
 		}
 	}
 	if err != nil {
+		// !read says that the operation is a mutation, and false that this node was not removed from the cluster.
 		p := h.problemOf(err, !read, false, s.id, route.path)
 		status = p.Status
+		// As for a plain request, delay the refusal so that retries can't keep the node busy. A cheap refusal, such
+		// as of an invalid request, is delayed if the client gets very many; s.pause stops the reading of the stream
+		// meanwhile. A 503 is delayed if other requests are waiting for an admission slot.
 		if needsPacing(p) {
 			ticket.PaceRefusal(ctx, &s.pause)
 		} else if status == http.StatusServiceUnavailable {
@@ -48,35 +55,40 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 		b = s.appendAnswer(b, o.ID, o.index, `,"problem":`, p)
 	}
 	h.metrics.streamed.Inc()
-	route.observe(route.method, status, time.Since(o.received))
+	route.observe(route.method, status, time.Since(o.received)) // records the duration in the metrics
 	return b
 }
 
-// run admits the operation, and calls it.
+// run admits the operation like a plain request, and then executes it. Admitting means checking the rate limit, the
+// fields and the permission (route.need), and waiting for an admission slot.
 func (o *streamedOperation) run(ctx context.Context, route *route, ticket *admission.Ticket) (result any, err error) {
 	h := o.stream.h
 	if err := cmp.Or(ticket.WithinRate(route.class, h.limits.ClientRate), o.checkFields(route)); err != nil {
 		return nil, err
 	}
-	o.caller.Method, o.caller.Path = o.Op, o.Name
+	o.caller.Method, o.caller.Path = o.Op, o.Name // for the audit log
 	if err := route.need(&o.caller, o.Name); err != nil {
 		return nil, err
 	}
-	a := service.Attempt{Received: o.received, AtLeader: true}
+	a := service.Attempt{Received: o.received, AtLeader: true} // Accept has checked that this node leads
 	if route.method != http.MethodGet {
 		if a.Key, err = service.ParseIdempotencyKey(o.IdempotencyKey); err != nil {
 			return nil, err
 		}
 	}
+	// Wait for an admission slot. The argument nil stands for a function that ranks waiting renewals, which streams
+	// don't carry. If the operation gets no slot, Enter delays the refusal. Before that it calls its last argument,
+	// which frees the operation's data.
 	if err := ticket.Enter(ctx, route.class, len(o.Body)+len(o.Value), nil, func() { o.Body, o.Value = nil, nil }); err != nil {
 		return nil, err
 	}
 	return o.call(ctx, h, a)
 }
 
-// checkFields refuses a field that the operation would ignore: it may ask for a check.
+// checkFields refuses an unknown operation, and any field that doesn't apply to the operation. Ignoring such a field
+// would be unsafe: the client may rely on it as a condition, as with if_version.
 func (o *streamedOperation) checkFields(route *route) error {
-	if route.stream == "" {
+	if route.stream == "" { // only the placeholder route has no name on a stream
 		return problem.Invalid("op", "is not an operation of a stream: send a plain request")
 	}
 	put := o.Op == wire.StreamOpPut
@@ -97,6 +109,7 @@ func (o *streamedOperation) checkFields(route *route) error {
 	return nil
 }
 
+// call decodes the operation's body, calls the service, and returns the value to send as the result.
 func (o *streamedOperation) call(ctx context.Context, h *Handler, a service.Attempt) (any, error) {
 	switch o.Op {
 	case wire.StreamOpAcquire:
@@ -107,6 +120,7 @@ func (o *streamedOperation) call(ctx context.Context, h *Handler, a service.Atte
 		if q.WaitMS > 0 {
 			return nil, problem.Invalid("wait_ms", "must be 0 on a stream: wait with a plain request")
 		}
+		// The acquire uses this to check that the client is still connected, just before it answers with a grant.
 		q.Options.Disconnected = disconnectCheck(o.stream.r)
 		r, err := h.service.Acquire(ctx, &o.caller, q)
 		return o.result(r.Meta, r.Value, err)
@@ -135,11 +149,12 @@ func (o *streamedOperation) call(ctx context.Context, h *Handler, a service.Atte
 		if err != nil {
 			return o.result(r.Meta, nil, err)
 		}
-		return o.result(r.Meta, keyDocument(r.Value, true), nil)
+		return o.result(r.Meta, keyDocument(r.Value, true), nil) // true includes the key's value
 	}
 	return o.write(ctx, h, a)
 }
 
+// write executes a put, a delete or a fence.
 func (o *streamedOperation) write(ctx context.Context, h *Handler, a service.Attempt) (any, error) {
 	fence, err := h.limits.ParseFence(o.fenceHeaders())
 	if err != nil {
@@ -158,7 +173,8 @@ func (o *streamedOperation) write(ctx context.Context, h *Handler, a service.Att
 	return o.result(r.Meta, r.Value, err)
 }
 
-// fenceHeaders are those of the same write as a plain request, so that a retry is recognized either way.
+// fenceHeaders returns the headers that the same write would have as a plain request. So a retry is recognized even
+// if one attempt uses a stream and the other doesn't.
 func (o *streamedOperation) fenceHeaders() (h service.FenceHeaders) {
 	if o.Token != 0 {
 		h.Token = []string{strconv.FormatUint(o.Token, 10)}
@@ -172,7 +188,7 @@ func (o *streamedOperation) fenceHeaders() (h service.FenceHeaders) {
 	if o.Open {
 		h.Open = []string{"true"}
 	}
-	if o.IfVersion != nil && *o.IfVersion == 0 {
+	if o.IfVersion != nil && *o.IfVersion == 0 { // version 0 requires that the key has no value
 		h.IfNoneMatch = []string{"*"}
 	} else if o.IfVersion != nil {
 		h.IfMatch = []string{entityTag(*o.IfVersion)}
@@ -180,6 +196,8 @@ func (o *streamedOperation) fenceHeaders() (h service.FenceHeaders) {
 	return h
 }
 
+// result takes the parts of a service call's result. It stores m.Index as the answer's index, unless that is 0, and
+// returns value and err unchanged.
 func (o *streamedOperation) result(m service.Meta, value any, err error) (any, error) {
 	o.index = cmp.Or(m.Index, o.index)
 	return value, err

@@ -17,8 +17,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file serves the HTTP backend of Terraform and OpenTofu, which store and lock their state files through it.
+// "State" here always means such a Terraform state. Package terraform keeps each state in keys, and its lock in a
+// lease.
+
 const (
-	// terraformPath is where Terraform's backend is. The names of leases and keys begin like the path.
+	// terraformPath is the prefix of the backend's paths. The names of its leases and keys begin with "tf/", too.
 	terraformPath            = "/tf/"
 	methodLock, methodUnlock = "LOCK", "UNLOCK"
 )
@@ -34,6 +38,8 @@ func terraformRequest(x *exchange) terraform.Request {
 	return terraform.Request{Attempt: x.attempt(), Name: x.name}
 }
 
+// get sends a state: the newest, or with the parameter back=n, that of n runs earlier. If the state is stored
+// compressed and the client accepts gzip, it is sent as stored.
 func (s states) get(x *exchange) error {
 	r, err := s.backend.Get(x.r.Context(), &x.caller, terraformRequest(x), x.query.back)
 	x.applyMeta(r.Meta)
@@ -42,6 +48,8 @@ func (s states) get(x *exchange) error {
 	}
 	state, size, header := r.Value, r.Value.Size, x.w.Header()
 	reserve := func(bytes int) error { return x.ticket.Reserve(x.r.Context(), bytes) }
+	// The state is in the cluster's memory already, so reserve only the buffers for sending (SendBytes). If the state
+	// is deleted during the download, only backend.Send keeps it in memory, and then calls reserve for it.
 	if err := reserve(min(size, terraform.SendBytes)); err != nil {
 		return err
 	}
@@ -51,52 +59,58 @@ func (s states) get(x *exchange) error {
 	}
 	header["Etag"], header["Content-Type"], header["Content-Length"] = []string{entityTag(state.Version())}, []string{contentTypeJSON}, []string{strconv.Itoa(size)}
 	x.w.WriteHeader(http.StatusOK)
-	x.ticket.Leave() // a reader that is slow takes no place
+	x.ticket.Leave() // frees the admission slot, so that a slow reader doesn't occupy it
 	if x.r.Method != http.MethodHead && s.backend.Send(x.r.Context(), &x.w, state, asStored, reserve) != nil {
-		panic(http.ErrAbortHandler) // half a state must not look whole
+		panic(http.ErrAbortHandler) // so that a partial state doesn't look complete
 	}
 	return nil
 }
 
-// acceptsGzip ignores weights: a client that gives gzip one gets the state as it was uploaded.
+// acceptsGzip reports whether Accept-Encoding lists gzip without a weight. Weights are not parsed: a client that
+// sends "gzip;q=0.5" gets the state uncompressed, as it was uploaded.
 func acceptsGzip(h http.Header) bool {
 	return slices.Contains(strings.Split(strings.ReplaceAll(strings.Join(h["Accept-Encoding"], ","), " ", ""), ","), "gzip")
 }
 
+// put saves the uploaded state. x.query.lock is the ID of the lock that the client holds.
 func (s states) put(x *exchange) error {
-	x.status = s.node.Status() // the upload may have outlasted a leader
+	x.status = s.node.Status() // the leader may have changed during the upload
 	r, err := s.backend.Put(x.r.Context(), &x.caller, terraformRequest(x), x.query.lock, x.body)
 	return respond(x, r, err)
 }
 
-// The rest of a refused state is read and thrown away within these bounds, drainStep bytes at a time.
+// These bound the draining of a refused upload, which reads and discards the rest of its body.
 const (
-	drainBound = 30 * time.Second
-	drainBytes = 256 << 20
-	drainStep  = 16 << 10
+	drainBound = 30 * time.Second // the longest time to drain
+	drainBytes = 256 << 20        // the most bytes to drain
+	drainStep  = 16 << 10         // the bytes to drain at a time
 )
 
-// refuseUnreadState answers at once, and then lets the client finish sending. If the connection broke
-// first, Terraform would retry, and report that in place of the status.
+// refuseUnreadState refuses a request whose body has not been read to its end. It sends the refusal immediately, and
+// then discards the rest of the body. If the connection were closed while Terraform was still sending, Terraform
+// would retry, and then report the broken connection instead of the status.
 func (h *Handler) refuseUnreadState(x *exchange, err error) {
-	if p, ok := errors.AsType[*problem.Error](err); ok && p.Code == wire.CodeTooLarge { // Terraform shows only the status
+	// Terraform shows its user only the status, so log the details.
+	if p, ok := errors.AsType[*problem.Error](err); ok && p.Code == wire.CodeTooLarge {
 		h.log.Warn("a Terraform state is too large", "name", x.name, "content_length", x.r.ContentLength, "limit", p.LimitBytes)
 	}
-	x.ticket.DropState()
+	x.ticket.DropState() // frees the memory that was reserved for the state
 	control := http.NewResponseController(&x.w)
 	duplexErr := control.EnableFullDuplex() // allows reading the body after the answer has been written
 	h.refuse(x, closeIfRefused(x, err))     // sends the refusal, with "Connection: close"
 	if duplexErr == nil && control.Flush() == nil {
-		x.w.began = time.Now()
+		x.w.began = time.Now() // the metrics time the request up to here, without the draining
 		for read := 0; read < drainBytes && time.Since(x.w.began) < drainBound; read += drainStep {
 			if _, err := io.CopyN(io.Discard, x.r.Body, drainStep); err != nil {
 				return
 			}
-			h.admission.Refused.Step()
+			h.admission.Refused.Step() // yields the processor
 		}
 	}
 }
 
+// remove deletes the states of a name: all of them with all=true, or all but the newest with earlier=true. The router
+// has already refused a request with neither.
 func (s states) remove(x *exchange) error {
 	if x.query.all && x.query.earlier {
 		return problem.Invalid("all", "does not go with earlier: give one of them")
@@ -105,7 +119,8 @@ func (s states) remove(x *exchange) error {
 	return respond(x, r, err)
 }
 
-// lock answers 200, since Terraform takes nothing else for success, or 423.
+// lock acquires a state's lock. It answers 200, the only status that Terraform takes for success, or 423 with a
+// description of the existing lock.
 func (s states) lock(x *exchange) error {
 	lock, err := decodeLock(x.body)
 	if err != nil {
@@ -130,7 +145,8 @@ func (s states) unlock(x *exchange) error {
 	return respond(x, r, err)
 }
 
-// decodeLock reads what Terraform says of a lock. Later versions may say more.
+// decodeLock decodes the body of a LOCK or UNLOCK. It ignores unknown fields, which later versions of Terraform may
+// add. An empty body, which 'terraform force-unlock' sends, gives an empty lock.
 func decodeLock(body []byte) (*wire.TerraformLock, error) {
 	lock := &wire.TerraformLock{}
 	switch {

@@ -23,29 +23,35 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file serves watches, as server-sent events. A watch's "position" is the log index up to which it has sent all
+// events. It is sent in "id:" lines, and a client that reconnects passes the last one back as Last-Event-ID.
+//
+// Events come from the node's "feed", a ring buffer of recent ones, through a feed.Watcher. The watcher's Reached is
+// the index up to which it has read. If the feed has dropped events that the watcher has yet to read, the watcher
+// returns a CompactedError.
+
 const (
-	// watchBeat is how often a quiet stream carries its position.
+	// watchBeat is how often a watch without events sends its position, as a heartbeat.
 	watchBeat = 10 * time.Second
-	// watchWriteBound is how long a reader may take to make room for one chunk. A
-	// reader that has stopped is cut then.
+	// watchWriteBound is how long writing one chunk may block. After that, the client is disconnected.
 	watchWriteBound = 10 * time.Second
 	// watchChunk is about how many bytes are written at a time.
 	watchChunk = 8 << 10
-	// watchIdleBytes is the most of its buffer that a quiet stream keeps.
+	// watchIdleBytes is the largest buffer that a watch keeps while it waits for events.
 	watchIdleBytes = 1 << 10
-	// watchSendBuffer is what the kernel may buffer for one reader, in bytes. Left
-	// alone it takes megabytes for each that has stopped.
+	// watchSendBuffer is the size of the kernel's send buffer for a watch, in bytes. By default, the kernel would
+	// buffer megabytes for each client that has stopped reading.
 	watchSendBuffer = 128 << 10
-	// watchRetry tells browsers how soon to come back.
+	// watchRetry tells browsers to reconnect after 1000 ms.
 	watchRetry = "retry: 1000\n"
 )
 
-// watchQuery is what a watch asks for.
+// watchQuery holds the query parameters that only watches have.
 type watchQuery struct {
-	kinds    eventKinds
-	from     uint64 // inclusive; 0: not given
-	renewals bool
-	follow   bool // do not end with what there is now
+	kinds    eventKinds // the categories of events to send; 0 means all
+	from     uint64     // the first index to send; 0 if not given
+	renewals bool       // whether to include renewals
+	follow   bool       // whether to wait for new events; if false, the watch ends after the past ones
 }
 
 // watches has the handler of /v1/watch.
@@ -55,13 +61,15 @@ type watches struct {
 	log       hclog.Logger
 }
 
-// watch answers by this node's own events wherever the leader is (P13). Only a node that gets no
-// events forwards it.
+// watch sends the events that this node has applied, whether or not it is the leader (P13). Only a node that is cut
+// off from the leader, and so gets no events, forwards the watch.
 func (ws watches) watch(x *exchange) error {
 	params := &x.query.watch
-	if given := x.r.Header["Last-Event-Id"]; len(given) > 0 { // it goes first: a browser that resumes repeats the URL that it had
+	// Last-Event-ID overrides the parameter from, because a browser that reconnects repeats its original URL.
+	if given := x.r.Header["Last-Event-Id"]; len(given) > 0 {
 		n, ok := document.WholeNumber(given[0])
 		params.from = n + 1
+		// The header must be a number, occur once, and be below the greatest possible index, after which none follows.
 		if !ok || len(given) > 1 || n == fsm.MaxToken {
 			return problem.Invalid(wire.HeaderLastEventID, "must be one index")
 		}
@@ -116,13 +124,15 @@ func (ws watches) watch(x *exchange) error {
 		// A watch of past events that has failed must not look complete, so abort its connection. That is not needed
 		// after a CompactedError, because the last event has told the client that events are missing.
 		if _, compacted := errors.AsType[*feed.CompactedError](err); !params.follow && !compacted {
-			panic(http.ErrAbortHandler) // so that a part of the past does not look like all of it
+			panic(http.ErrAbortHandler)
 		}
 	}
 	return nil
 }
 
-// seek turns the time that a watch asks for into its first index. gap is the event that says what is gone; nil: nothing.
+// seek converts the time in the query parameter "since" to an index, and stores it in x.query.watch.from, unless that
+// is set already. If events after that time may have been dropped, it returns a gap event that tells the client so,
+// and otherwise nil.
 func (ws watches) seek(x *exchange, renewals bool) (gap *wire.Event, err error) {
 	if x.query.since.IsZero() || x.query.watch.from != 0 {
 		return nil, nil
@@ -140,26 +150,28 @@ func (ws watches) seek(x *exchange, renewals bool) (gap *wire.Event, err error) 
 	return gap, nil
 }
 
-// beginWatch writes the header of a stream of events.
+// beginWatch writes the header of a watch's answer, and prepares the connection to stay open.
 func beginWatch(x *exchange) {
 	h := x.w.Header()
 	h["Content-Type"] = []string{wire.ContentTypeEvents}
-	h["X-Accel-Buffering"] = []string{"no"} // proxies that know it pass each event on at once
-	h["Connection"] = []string{"close"}     // its buffers are not those of an ordinary one
+	h["X-Accel-Buffering"] = []string{"no"} // asks proxies to pass on each event immediately
+	h["Connection"] = []string{"close"}     // don't reuse the connection: its send buffer is changed below
 	x.w.WriteHeader(http.StatusOK)
-	x.w.began = time.Now()
-	// Else the kernel buffers megabytes for a reader that has stopped: it would be noticed late, and thousands would be costly.
+	x.w.began = time.Now() // the metrics time the request up to here
+	// With the default buffer, a client that has stopped reading would be noticed late, and thousands of them would
+	// cost much memory.
 	if c, ok := x.ticket.Conn.(interface{ SetWriteBuffer(bytes int) error }); ok {
-		_ = c.SetWriteBuffer(watchSendBuffer) // it works without
+		_ = c.SetWriteBuffer(watchSendBuffer) // the watch works even if this fails
 	}
-	x.ticket.Leave()
+	x.ticket.Leave()                   // an open watch needs no admission slot
 	x.w.pieceTimeout = watchWriteBound // the timeout of each write from now on
 }
 
 var errWatchRevoked = errors.New("the permission was taken away")
 
-// forwardedWatch passes another node's events on at once. Only this node knows the caller's token,
-// and so whether that was replaced.
+// forwardedWatch is the writer for a watch that this node has forwarded. It flushes the other node's events to the
+// client immediately. Before each write it checks that the caller may still watch: only this node knows the caller's
+// auth token, and so whether it has been replaced.
 type forwardedWatch struct{ x *exchange }
 
 func (f forwardedWatch) Write(b []byte) (int, error) {
@@ -178,7 +190,7 @@ type watchStream struct {
 	x         *exchange
 	watcher   *feed.Watcher
 	buf       []byte     // output that has not been written yet
-	event     wire.Event // that is being written
+	event     wire.Event // the event that is being encoded
 	lastWrite time.Time  // when buf was last written to the client
 }
 
@@ -215,6 +227,7 @@ func (s *watchStream) run(ctx context.Context) error {
 				return err
 			}
 		}
+		// A watch of past events is complete once it has reached the index that the node had applied at its start.
 		if !s.x.query.watch.follow && s.watcher.Reached() >= s.x.status.Index {
 			s.buf = appendPosition(s.buf, s.watcher.Reached())
 			return s.flush()
@@ -228,6 +241,7 @@ func (s *watchStream) run(ctx context.Context) error {
 // appendEntry appends the events of one log entry that the watch shows, and writes out each full chunk.
 func (s *watchStream) appendEntry(e *feed.Entry) error {
 	events := e.Events
+	// Find the last event that will be sent, because it carries the position.
 	last := len(events) - 1
 	for last >= 0 && !s.shows(&events[last]) {
 		last--
@@ -255,6 +269,8 @@ func (s *watchStream) shows(e *fsm.Event) bool {
 	if !s.x.query.selects(e) {
 		return false
 	}
+	// The caller may watch the prefix. But the keys that store a Terraform state need a permission for that state's
+	// name, so their events may still be hidden.
 	switch kindsOf(e.Kind) {
 	case keyEvents:
 		return !s.x.caller.KeyHidden(access.Watch, e.Name)
@@ -265,6 +281,9 @@ func (s *watchStream) shows(e *fsm.Event) bool {
 	return true
 }
 
+// selects reports whether an event matches the watch's prefix and kinds. An event that concerns everything, such as a
+// restore, always matches. A refused write matches the prefix by its key, by the key's owner, or by the writer's
+// lease.
 func (q *query) selects(e *fsm.Event) bool {
 	kinds := kindsOf(e.Kind)
 	all := leaseEvents | keyEvents | refusals
@@ -310,7 +329,7 @@ func (s *watchStream) write() error {
 	return err
 }
 
-// eventKinds is a set of what a watch may be narrowed to; 0: everything.
+// eventKinds is a bit set of the categories of events that a watch can select. In a query, 0 selects all of them.
 type eventKinds uint8
 
 const (
@@ -319,13 +338,13 @@ const (
 	refusals
 )
 
-// eventKindsOf is 0 for a name that is none.
+// eventKindsOf returns the category for a value of the parameter kind, or 0 if the value is unknown.
 func eventKindsOf(name string) eventKinds {
 	return map[string]eventKinds{wire.WatchLease: leaseEvents, wire.WatchKV: keyEvents, wire.WatchRefused: refusals}[name]
 }
 
-// kindsOf an event is the set that it is in. What concerns everything, such as
-// a restore, is in all.
+// kindsOf returns the category of a kind of event. An event that concerns everything, such as a restore, is in all
+// categories.
 func kindsOf(k fsm.EventKind) eventKinds {
 	switch k {
 	case fsm.EventGranted, fsm.EventRenewed, fsm.EventQueued, fsm.EventDequeued, fsm.EventReleased, fsm.EventExpired:
@@ -344,7 +363,7 @@ func (s *watchStream) appendEvent(e *fsm.Event, timestamp string, lastOfEntry bo
 	s.event = eventDocument(e)
 	s.event.Time = timestamp
 	if e.Kind == fsm.EventRefused {
-		s.x.caller.Redact(&s.event)
+		s.x.caller.Redact(&s.event) // clears the fields about names that the caller may not see
 	}
 	s.appendMessage(string(e.Kind), &s.event)
 	if lastOfEntry {
@@ -359,12 +378,12 @@ func (s *watchStream) appendMessage(kind string, document any) {
 	s.buf = append(s.x.encoder.Append(s.buf, document), '\n')
 }
 
-// appendPosition writes a line that moves the reader on without an event.
+// appendPosition appends a message that advances the client's position without an event.
 func appendPosition(b []byte, index uint64) []byte {
 	return append(strconv.AppendUint(append(b, "id: "...), index, 10), "\n\n"...)
 }
 
-// eventDocument is an event as watchers are told of it.
+// eventDocument converts an event of the state machine to its JSON form.
 func eventDocument(e *fsm.Event) wire.Event {
 	doc := wire.Event{
 		Index: e.Index, Kind: string(e.Kind), Holder: e.Holder, Token: e.Token, PreviousHolder: e.PreviousHolder, PreviousToken: e.PreviousToken,
@@ -379,11 +398,11 @@ func eventDocument(e *fsm.Event) wire.Event {
 	case refusals:
 		// The refusal of a token that was never issued has no reason, so its error code stands in.
 		doc.Key, doc.Reason = e.Name, cmp.Or(doc.Reason, string(wire.CodeTokenNotIssued))
-		if w := e.Writer; w != nil {
+		if w := e.Writer; w != nil { // what is known about the lease of the client whose write was refused
 			doc.WriterLease, doc.CurrentHolder, doc.CurrentToken = w.Lease, w.CurrentHolder, w.CurrentToken
 		}
 	}
-	if e.Kind == fsm.EventPut { // by definition
+	if e.Kind == fsm.EventPut { // a value's version is the index of the entry that wrote it
 		doc.Version = e.Index
 	}
 	return doc

@@ -9,16 +9,21 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// A fileText is a policy file as it was typed. It gives errors and warnings their lines.
-// A nil fileText is that of a policy that was not read from a file.
+// This file produces the error messages for a permissions file. They name the line and the field, but never quote a
+// field's value, which may be a secret.
+
+// A fileText is the source of a permissions file with its YAML syntax tree, in which errors and warnings look up
+// their line numbers. A Policy that was not read from a file has a nil *fileText.
 type fileText struct {
-	text          string
-	top           *yaml.Node
-	principals    map[string]*yaml.Node // by name, a mapping with only that entry: there may be thousands
-	moreDocuments bool                  // whether further YAML documents follow, which are ignored
+	text string
+	top  *yaml.Node // the root of the first YAML document
+	// principals finds a principal by its name, without a search through what may be thousands. Each value is a YAML
+	// mapping with a single entry, that principal's, so that find can treat it like any other mapping.
+	principals    map[string]*yaml.Node
+	moreDocuments bool // whether further YAML documents follow, which are ignored
 }
 
-// parseText returns nil if the text is empty, or no YAML.
+// parseText parses the source of a permissions file. It returns nil if text is empty, or is not valid YAML.
 func parseText(text string) *fileText {
 	d := newDecoder(text)
 	var first, second yaml.Node
@@ -38,18 +43,20 @@ func parseText(text string) *fileText {
 	return f
 }
 
-// isEmpty reports whether a text that is YAML has nothing but comments and document markers.
+// isEmpty reports whether the file has nothing but comments and document markers. Call it only for valid YAML.
 func (f *fileText) isEmpty() bool {
 	// Either there is no document at all, or the only document is an empty value.
 	return f == nil || f.top.Kind == yaml.ScalarNode && f.top.Value == "" && !f.moreDocuments
 }
 
-// find follows a path of keys. The line is that of the last key that exists, and the value is nil unless all do.
+// find looks up a nested field, such as "principals", "payroll", "read". It returns the line of the deepest field of
+// path that exists, or 0 if none does. value is nil unless the whole path exists.
 func (f *fileText) find(path ...string) (line int, value *yaml.Node) {
 	if f == nil {
 		return 0, nil
 	}
 	value = f.top
+	// A shortcut for a path into a principal: begin at its entry in f.principals.
 	if len(path) > 1 && path[0] == "principals" && f.principals[path[1]] != nil {
 		value, path = f.principals[path[1]], path[1:]
 	}
@@ -63,6 +70,7 @@ func (f *fileText) find(path ...string) (line int, value *yaml.Node) {
 	return line, value
 }
 
+// lookUp returns the entry called name in a YAML mapping, with an alias resolved, or two nils if there is none.
 func lookUp(mapping *yaml.Node, name string) (key, value *yaml.Node) {
 	for i := 0; mapping.Kind == yaml.MappingNode && i+1 < len(mapping.Content); i += 2 {
 		if mapping.Content[i].Value == name {
@@ -72,6 +80,7 @@ func lookUp(mapping *yaml.Node, name string) (key, value *yaml.Node) {
 	return nil, nil
 }
 
+// resolved returns the node that n refers to if n is a YAML alias, and otherwise n.
 func resolved(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias
@@ -95,9 +104,10 @@ func (f *fileText) principalError(principal, field, format string, args ...any) 
 // explain replaces an error of the YAML decoder, which names Go types instead of the field, with one error for each
 // invalid field. It quotes no value, because that may be a secret.
 func (f *fileText) explain(decodeErr error) error {
-	if f == nil {
+	if f == nil { // the file is not valid YAML, so it has no fields to check
 		return withoutValues(decodeErr) // the same error, without any text that it quotes from the file
 	}
+	// Check the top-level fields, and then those of each principal.
 	errs := checkFields(f.top, "", checkTopField)
 	_, principals := f.find("principals")
 	for i := 0; principals != nil && principals.Kind == yaml.MappingNode && i+1 < len(principals.Content); i += 2 {
@@ -105,7 +115,7 @@ func (f *fileText) explain(decodeErr error) error {
 			errs = append(errs, checkFields(resolved(principals.Content[i+1]), fmt.Sprintf("principal %q: ", withoutSecret(name.Value)), checkPrincipalField)...)
 		}
 	}
-	if len(errs) == 0 { // such as a key that stands twice
+	if len(errs) == 0 { // the fault is of another kind, such as a duplicate field
 		return withoutValues(decodeErr)
 	}
 	return errors.Join(errs...)
@@ -126,12 +136,14 @@ func checkFields(mapping *yaml.Node, errPrefix string, check func(field string, 
 	return errs
 }
 
-// withoutSecret cuts off the value that is part of a key if the space after the colon is missing.
+// withoutSecret truncates a field's name after its first colon, equals sign or space: "node_secret:abc" becomes
+// "node_secret:…". Where the space after the colon is missing like this, YAML takes the secret for a part of the name,
+// and an error must not show it.
 func withoutSecret(key string) string {
 	return regexp.MustCompile(`(?s)([:=\s]).+`).ReplaceAllString(key, "$1…")
 }
 
-// checkTopField and checkPrincipalField say what is wrong with a field; "": nothing.
+// checkTopField returns what is wrong with a top-level field, or "" if it is valid.
 func checkTopField(field string, value *yaml.Node) string {
 	switch field {
 	case "node_secret", "old_node_secret":
@@ -145,6 +157,7 @@ func checkTopField(field string, value *yaml.Node) string {
 	return "is an unknown field: the top level has node_secret, old_node_secret and principals"
 }
 
+// checkPrincipalField returns what is wrong with a field of a principal, or "" if it is valid.
 func checkPrincipalField(field string, value *yaml.Node) string {
 	switch field {
 	case "token_sha256", "old_token_sha256", "certificate":

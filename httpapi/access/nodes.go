@@ -22,27 +22,28 @@ import (
 // eavesdropper can replay a signed request.
 const maxClockSkew = time.Hour
 
-// A Request is what a node signs of a request to another node. Whoever overhears it can't send
-// another one, nor this one to another node.
+// A Request holds the parts of an HTTP request that a node signs, in addition to the body and the time. So an
+// eavesdropper can't use the signature for another request, or at another node.
 type Request struct {
-	Method, Host, Target string // Target: path and query
-	Principal            string // in whose name; "": the node's own
+	Method, Host, Target string // Target is the path with the query
+	Principal            string // on whose behalf the node sends the request; empty if on its own
 }
 
-// A Proof shows that a node sends a request: the secret itself is never sent.
+// A Proof shows that a node has sent a request, without revealing the node secret. Its fields travel in HTTP headers.
 type Proof struct {
-	// Basic is made with the oldest secret, and is all that nodes of 0.1.0 send and check.
+	// Basic is "time.bodyHash.signature", signed with the oldest secret. Nodes of version 0.1.0 send and check only
+	// this field.
 	Basic string
-	// Extended has a signature by each secret, which also covers Client.
+	// Extended has one signature for each secret, separated by dots. These signatures also cover Client.
 	Extended string
-	// Client is the address from which the principal has sent the request; "": unknown.
+	// Client is the address from which the principal sent the request, or empty if that is unknown.
 	Client string
 }
 
-// Sign is the basic proof that a node sends a request with this body.
+// Sign returns only the Basic part of the proof for a request.
 func (p *Policy) Sign(r Request, body []byte) string { return p.Prove(r, "", body).Basic }
 
-// Prove signs a request with this body, which came from the address client.
+// Prove signs a request and its body. client is the address from which a forwarded request came, or empty.
 func (p *Policy) Prove(r Request, client string, body []byte) Proof {
 	signedAt := strconv.FormatInt(time.Now().UnixMilli(), 10)
 	sum := sha256.Sum256(body)
@@ -56,6 +57,8 @@ func (p *Policy) Prove(r Request, client string, body []byte) Proof {
 	return Proof{signedAt + "." + bodyHash + "." + r.mac(secrets[0], signedAt, bodyHash), strings.Join(signatures, "."), client}
 }
 
+// mac returns the HMAC of r's fields and of more. Each part is prefixed with its length, so that different lists of
+// parts never yield the same input.
 func (r Request) mac(secret string, more ...string) string {
 	mac := hmac.New(sha256.New, []byte(secret))
 	for _, part := range append([]string{r.Method, r.Host, r.Target, r.Principal}, more...) {
@@ -64,19 +67,21 @@ func (r Request) mac(secret string, more ...string) string {
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// Proven is what a valid Proof shows.
+// Proven is the result of checking a valid Proof.
 type Proven struct {
-	Secret string        // the newest that both nodes have
-	Client string        // "": it was not signed
-	Body   io.ReadCloser // fails at its end if it is not the one that was signed
+	Secret string        // the newest secret that this node accepts and the sender has signed with
+	Client string        // Proof.Client; empty unless a valid signature covers it
+	Body   io.ReadCloser // the request's body; reading fails at the end if it is not the body that was signed
 }
 
 var errNoNode = errors.New("the request is not from a node of this cluster")
 
-// Check checks a proof. An extended part that is not valid is ignored: nodes of 0.1.0 pass on
-// whatever their client has sent in its place.
+// Check verifies the proof of a request. The body is only verified as the caller reads Proven.Body to its end.
+//
+// If proof.Extended is not valid, Check falls back to proof.Basic instead of failing. The sender may be a node of
+// version 0.1.0, which doesn't know the header that carries Extended, and forwards whatever its client has put there.
 func (p *Policy) Check(proof Proof, r Request, body io.ReadCloser) (Proven, error) {
-	parts := strings.SplitN(proof.Basic, ".", 4)
+	parts := strings.SplitN(proof.Basic, ".", 4) // time, body hash and signature; a fourth part is an error
 	if len(parts) != 3 {
 		return Proven{}, errNoNode
 	}
@@ -110,9 +115,10 @@ func (p *Policy) signingSecret(signatures []string, r Request, more ...string) s
 	return ""
 }
 
+// signedBody hashes a body as it is read, and returns an error instead of io.EOF if the hash is not the signed one.
 type signedBody struct {
 	io.ReadCloser
-	want string
+	want string // the signed SHA-256, in hex
 	sum  hash.Hash
 }
 

@@ -16,32 +16,33 @@ import (
 // An Action is something that a permission allows.
 type Action string
 
-// The actions. All but Admin and Backup are allowed for names that begin with a prefix.
+// The actions. Admin and Backup apply to the whole cluster. The others are allowed for the names with given prefixes.
 const (
-	Read    Action = "read"    // leases and keys
-	Acquire Action = "acquire" // leases: also renew and release
-	Write   Action = "write"   // keys
-	Watch   Action = "watch"   // the events of leases and keys
-	Admin   Action = "admin"   // members, backups, and whatever else concerns the whole cluster
-	Backup  Action = "backup"  // taking one, which admins may, too
+	Read    Action = "read"    // read and list leases and keys
+	Acquire Action = "acquire" // acquire, renew and release leases
+	Write   Action = "write"   // change keys
+	Watch   Action = "watch"   // watch the events of leases and keys
+	Admin   Action = "admin"   // manage members, backups, and whatever else concerns the whole cluster
+	Backup  Action = "backup"  // take a backup, which Admin allows, too
 )
 
-// Actions are all of them.
+// Actions returns all actions.
 func Actions() []Action { return []Action{Read, Acquire, Write, Watch, Admin, Backup} }
 
 // A Principal is a person or a program that uses the cluster.
 type Principal struct {
-	// TokenHash is the SHA-256 of the bearer token, in hex.
+	// TokenHash is the SHA-256 of the auth token, in hex.
 	TokenHash string `yaml:"token_sha256,omitempty"`
-	// TokenExpires is when the token stops working; zero: never.
+	// TokenExpires is when the auth token stops working. Zero means never.
 	TokenExpires time.Time `yaml:"token_expires,omitempty"`
-	// OldTokenHash is a second token, which works until a rotation is finished, or until OldTokenExpires.
+	// OldTokenHash is the hash of the previous auth token during a rotation. That token works until the rotation is
+	// finished, or until OldTokenExpires.
 	OldTokenHash    string    `yaml:"old_token_sha256,omitempty"`
 	OldTokenExpires time.Time `yaml:"old_token_expires,omitempty"`
 	// Certificate is the common name of the client certificate.
 	Certificate string `yaml:"certificate,omitempty"`
 
-	// Prefixes of names; "" is all of them.
+	// For each action, the prefixes of the names on which it is allowed. The prefix "" matches all names.
 	Read    []string `yaml:"read,omitempty,flow"`
 	Acquire []string `yaml:"acquire,omitempty,flow"`
 	Write   []string `yaml:"write,omitempty,flow"`
@@ -50,7 +51,7 @@ type Principal struct {
 	Backup  bool     `yaml:"backup,omitempty"`
 }
 
-// prefixes are the names for which the principal may do something.
+// prefixes returns the prefixes of the names on which the principal is allowed action a.
 func (p *Principal) prefixes(a Action) []string {
 	switch a {
 	case Read:
@@ -65,7 +66,8 @@ func (p *Principal) prefixes(a Action) []string {
 	return nil
 }
 
-// A tokenField is one of a principal's two tokens. The names of its fields in the file begin with name.
+// A tokenField describes a principal's current or old auth token. name is "token" or "old_token": in the file, its
+// fields are called name+"_sha256" and name+"_expires".
 type tokenField struct {
 	name, hash string
 	expires    time.Time
@@ -75,25 +77,31 @@ func (p *Principal) tokenFields() []tokenField {
 	return []tokenField{{"token", p.TokenHash, p.TokenExpires}, {"old_token", p.OldTokenHash, p.OldTokenExpires}}
 }
 
-// Policy is what the file says. It is not changed once it is in use.
+// Policy is the content of a permissions file. It must not be modified once it is in use.
 type Policy struct {
-	// NodeSecret is what nodes prove to each other that they belong together with.
+	// NodeSecret is the secret with which the cluster's nodes sign their requests to each other.
 	NodeSecret string `yaml:"node_secret"`
-	// OldNodeSecret is accepted, too, until a rotation is finished.
+	// OldNodeSecret is the previous secret during a rotation. It is accepted until the rotation is finished.
 	OldNodeSecret string                `yaml:"old_node_secret,omitempty"`
 	Principals    map[string]*Principal `yaml:"principals"`
 
-	// Whose they are, by the hash of the token and by the common name. validate sets them.
+	// These map the hash of an auth token, and the common name of a certificate, to the principal's name. validate
+	// builds them.
 	tokens, certificates map[string]string
-	secrets              []string  // that a running node accepts; a Source sets them
-	file                 *fileText // that it was read from; nil: none
+	// secrets are the node secrets that a running node accepts, oldest first. A Source sets them. If the secret was
+	// replaced without a rotation, they include earlier ones that are no longer in the file.
+	secrets []string
+	// file is the source text. Its methods withLine and principalError add a field's line number to an error. It is
+	// nil if the policy was not read from a file; they then add none.
+	file *fileText
 }
 
 const (
-	minSecret = 32  // characters of the secret of nodes
-	maxName   = 128 // bytes of a principal's name
+	minSecret = 32  // the least length of a node secret, in characters
+	maxName   = 128 // the greatest length of a principal's name, in bytes
 )
 
+// validate returns all errors in the policy, joined. It also builds p.tokens and p.certificates.
 func (p *Policy) validate() error {
 	var errs []error
 	if len(p.NodeSecret) < minSecret {
@@ -117,6 +125,7 @@ func (p *Policy) validate() error {
 		}
 		for _, t := range principal.tokenFields() {
 			hashField, expiresField := t.name+"_sha256", t.name+"_expires"
+			// A hash that is given must be a SHA-256 in hex.
 			if b, err := hex.DecodeString(t.hash); t.hash != "" && (err != nil || len(b) != sha256.Size) {
 				report(hashField, "%s must be 64 hexadecimal digits", hashField)
 			}
@@ -146,7 +155,7 @@ func register(owners map[string]string, credential, name string) (other string) 
 	return other
 }
 
-// checkName takes what can stand in a header and in a line of the log.
+// checkName accepts only names of principals that are safe in an HTTP header and in a log line.
 func checkName(name string) error {
 	if name == "" || len(name) > maxName || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return fmt.Errorf("its name must have 1 to %d printable ASCII characters, without spaces", maxName)
@@ -154,8 +163,9 @@ func checkName(name string) error {
 	return nil
 }
 
-// Allows says whether a principal may do something with a name, or with all names that begin
-// with it.
+// Allows reports whether a principal is allowed action a on name. An action that is allowed on "jobs/" is also allowed
+// on "jobs/nightly", so a caller can pass a prefix to ask about all names under it. For Admin and Backup, name is
+// ignored.
 func (p *Policy) Allows(principal string, a Action, name string) bool {
 	entry := p.Principals[principal]
 	if entry == nil {
@@ -167,17 +177,17 @@ func (p *Policy) Allows(principal string, a Action, name string) bool {
 	return slices.ContainsFunc(entry.prefixes(a), func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// Digest is short, and differs between files that say different things. It gives nothing away: the
-// secret of the nodes is part of what it was made of.
+// Digest returns a short hash of the policy, which shows whether two nodes have the same permissions. It reveals
+// nothing about them, because the node secret is among the hashed data.
 func (p *Policy) Digest() string {
-	text, err := yaml.Marshal(p) // in the order of names
+	text, err := yaml.Marshal(p) // sorts the principals by name, so equal policies give equal text
 	if err != nil {
-		panic(err) // it has only text, times and lists
+		panic(err) // can't happen: a Policy has only types that YAML can encode
 	}
 	return Hash(string(text))[:8]
 }
 
-// ByCertificate is whose certificate has this common name; "": nobody's.
+// ByCertificate returns the principal whose client certificate has this common name, or "" if there is none.
 func (p *Policy) ByCertificate(commonName string) (principal string) {
 	return p.certificates[commonName]
 }

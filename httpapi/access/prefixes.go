@@ -8,22 +8,28 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// UnmarshalYAML reads a principal in which one prefix may stand for a list: "read: a/". It has this
-// older signature because only then does the decoder go on refusing unknown fields.
+// This file decodes a principal and its lists of prefixes, accepting the ways in which people and YAML libraries
+// write them. It also finds likely mistakes in prefixes and names.
+
+// UnmarshalYAML decodes a principal, and accepts a single prefix in place of a list, as in "read: a/".
+//
+// The YAML library also offers a signature that takes a *yaml.Node. This method uses the older one, which takes a
+// function, because the newer one would let unknown fields pass.
 func (p *Principal) UnmarshalYAML(decode func(any) error) error {
-	var typed principal
-	if err := decode(&typed); err != nil {
+	var raw principal
+	if err := decode(&raw); err != nil {
 		return err
 	}
 	*p = Principal{
-		TokenHash: strings.TrimSpace(typed.TokenHash), Certificate: strings.TrimRight(typed.Certificate, "\r\n"),
-		Read: typed.Read, Acquire: typed.Acquire, Write: typed.Write, Watch: typed.Watch, Admin: typed.Admin, Backup: typed.Backup,
-		TokenExpires: typed.TokenExpires.at.UTC(), OldTokenHash: strings.TrimSpace(typed.OldTokenHash), OldTokenExpires: typed.OldTokenExpires.at.UTC(),
+		TokenHash: strings.TrimSpace(raw.TokenHash), Certificate: strings.TrimRight(raw.Certificate, "\r\n"),
+		Read: raw.Read, Acquire: raw.Acquire, Write: raw.Write, Watch: raw.Watch, Admin: raw.Admin, Backup: raw.Backup,
+		TokenExpires: raw.TokenExpires.at.UTC(), OldTokenHash: strings.TrimSpace(raw.OldTokenHash), OldTokenExpires: raw.OldTokenExpires.at.UTC(),
 	}
 	return nil
 }
 
-// principal is a Principal as people write it.
+// principal mirrors Principal, with field types that accept more spellings. An expiry decodes any YAML timestamp into
+// its field at.
 type principal struct {
 	TokenHash                   string `yaml:"token_sha256"`
 	TokenExpires                expiry `yaml:"token_expires"`
@@ -34,7 +40,7 @@ type principal struct {
 	Admin, Backup               bool
 }
 
-// prefixList is a list of prefixes, or a single one. The decoder takes null for no prefix.
+// prefixList is written as a list of prefixes, or as a single prefix. The decoder turns null into an empty list.
 type prefixList []string
 
 func (l *prefixList) UnmarshalYAML(n *yaml.Node) error {
@@ -42,19 +48,23 @@ func (l *prefixList) UnmarshalYAML(n *yaml.Node) error {
 		return setAsList(n).Decode((*[]string)(l))
 	}
 	prefix := strings.TrimRight(n.Value, "\r\n")
-	if prefix == "" || n.Tag == "!!bool" { // could mean all names, or none
+	// Refuse `read: ""`, which could mean all names or none, and a boolean such as `read: true`.
+	if prefix == "" || n.Tag == "!!bool" {
 		return fmt.Errorf(`line %d: %q is no prefix: write [""] for all names, or [] for none`, n.Line, n.Value)
 	}
 	*l = prefixList{prefix}
 	return nil
 }
 
-// setAsList turns a YAML set into a list, and so it does with {}, which is PHP's empty array. It returns other nodes unchanged.
+// setAsList converts a YAML set to a list. It also converts {}, which is how PHP writes an empty array. It returns
+// any other node unchanged.
 func setAsList(n *yaml.Node) *yaml.Node {
+	// Leave n alone if it is no mapping, or if it is an ordinary mapping (not a set) that has entries.
 	if n.Kind != yaml.MappingNode || n.Tag != "!!set" && len(n.Content) > 0 {
 		return n
 	}
 	list := &yaml.Node{Kind: yaml.SequenceNode}
+	// A set is a mapping whose values are all null. Content alternates between keys and values.
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if n.Content[i+1].Tag != "!!null" {
 			return n
@@ -64,8 +74,8 @@ func setAsList(n *yaml.Node) *yaml.Node {
 	return list
 }
 
-// ReviewPrefix says why a prefix of names probably does not mean what its author thinks; nil if
-// there is no reason.
+// ReviewPrefix returns a warning if a prefix of names probably doesn't mean what its author intended, and otherwise
+// nil.
 func ReviewPrefix(prefix string) error {
 	switch before, _, star := strings.Cut(prefix, "*"); {
 	case star:
@@ -82,10 +92,10 @@ func ReviewPrefix(prefix string) error {
 	return ReviewName(prefix)
 }
 
-// ReviewName warns about a name that is not in Unicode NFC; nil if it is. Names are compared byte
-// for byte, so two names that look alike would be two leases.
+// ReviewName returns a warning if name is not in Unicode normalization form NFC, and otherwise nil. Names are
+// compared byte for byte, so two spellings that look alike would be two different leases.
 func ReviewName(name string) error {
-	if norm.NFC.QuickSpanString(name) == len(name) || norm.NFC.IsNormalString(name) { // the first does not allocate
+	if norm.NFC.QuickSpanString(name) == len(name) || norm.NFC.IsNormalString(name) { // the first test doesn't allocate
 		return nil
 	}
 	return fmt.Errorf("%+q is not in Unicode NFC: it is another name than %+q, which looks the same", name, norm.NFC.String(name))

@@ -9,21 +9,25 @@ import (
 	"fencepost/cluster/datadir"
 )
 
-// Save replaces a policy file atomically. Its owner, group, mode and comments stay, and so
-// do symbolic links to it. A new file is readable for its owner alone.
+// Save validates p, and atomically replaces the permissions file at path with it. The file keeps its owner, group,
+// mode and comments, and symbolic links to it stay valid. A new file, or one whose mode Load would refuse, becomes
+// accessible only to its owner.
 func Save(path string, p *Policy) error {
 	if err := p.validate(); err != nil {
 		return err
 	}
+	// f is a temporary file. Commit renames it to path, and Discard removes it unless it was committed.
 	f, err := datadir.NewReplacement(path)
 	if err != nil {
 		return err
 	}
 	defer f.Discard()
+	// Give f the owner, group and mode of the file that it replaces.
 	if err := f.KeepAccess(); err != nil {
 		return fmt.Errorf("%w; nothing was changed: run the command as root", err)
 	}
-	if info, err := f.Stat(); err == nil && info.Mode().Perm()&0o027 != 0 { // Load would refuse it
+	// Load refuses a file that its group can write, or that other users can access at all.
+	if info, err := f.Stat(); err == nil && info.Mode().Perm()&0o027 != 0 {
 		if err := f.Chmod(0o600); err != nil {
 			return err
 		}
@@ -32,7 +36,7 @@ func Save(path string, p *Policy) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	text, err := rewrite(string(old), p)
+	text, err := rewrite(string(old), p) // the new text, with the comments and layout of the old one
 	if err != nil {
 		return err
 	}
@@ -42,9 +46,10 @@ func Save(path string, p *Policy) error {
 	return f.Commit()
 }
 
-// Edit changes a policy file as Save does, or makes a new one. Others that edit it wait.
+// Edit loads the permissions file at path, applies change to its policy, and saves the result. If there is no file,
+// it begins with a new policy. It locks the file, so concurrent calls of Edit wait for each other.
 func Edit(path string, change func(*Policy) error) error {
-	path, err := datadir.RegularFile(path)
+	path, err := datadir.RegularFile(path) // resolves symbolic links
 	if err != nil {
 		return err
 	}
@@ -62,17 +67,18 @@ func Edit(path string, change func(*Policy) error) error {
 	case p.Principals == nil:
 		p.Principals = map[string]*Principal{}
 	}
-	p.file = nil // its lines are of the file before the change
+	p.file = nil // drop the source text: errors would otherwise cite line numbers from before the change
 	if err := change(p); err != nil {
 		return err
 	}
 	return Save(path, p)
 }
 
-// lockPolicy locks the file itself, or its directory while there is no file. A separate
-// lock file made by root would shut out the owner of the policy.
+// lockPolicy takes an exclusive lock on the file at path, or on its directory if there is no such file. Closing the
+// result unlocks it. It uses no separate lock file: if root had created that, the owner of the permissions file
+// could not open it.
 func lockPolicy(path string) (*os.File, error) {
-	for { // each further round means that another editor has finished
+	for { // repeats only if another editor has replaced or created the file meanwhile
 		f, err := os.OpenFile(path, os.O_RDWR, 0) // NFS locks need write access
 		if errors.Is(err, os.ErrPermission) {
 			f, err = os.Open(path)
@@ -89,7 +95,9 @@ func lockPolicy(path string) (*os.File, error) {
 			f.Close()
 			return nil, err
 		}
-		if now, err := os.Stat(path); missing && err != nil || err == nil && os.SameFile(locked, now) {
+		// While this call waited for the lock, another editor may have created or replaced the file. The lock counts
+		// only if the file was missing and still is, or if path still names the file that was locked.
+		if current, err := os.Stat(path); missing && err != nil || err == nil && os.SameFile(locked, current) {
 			return f, nil
 		}
 		f.Close()

@@ -8,28 +8,28 @@ import (
 	"time"
 )
 
-// A Token is what a policy says of a bearer token.
+// A Token is what a policy knows about an auth token.
 type Token struct {
-	Principal string    // "": it is nobody's
-	Expires   time.Time // zero: never
-	Old       bool      // a rotation is replacing it
+	Principal string    // whose auth token it is; empty if it is unknown
+	Expires   time.Time // zero means never
+	Old       bool      // whether it is the old auth token of a rotation
 }
 
-// Token looks a bearer token up. It may have expired.
+// Token looks up an auth token, and returns the zero Token if it is unknown. It does not check the expiry.
 func (p *Policy) Token(token string) Token {
 	hash := Hash(token)
-	name := p.tokens[hash]
-	switch one := p.Principals[name]; {
-	case one == nil:
+	name := p.tokens[hash] // p.tokens maps the hashes of current and old auth tokens to their principals' names
+	switch principal := p.Principals[name]; {
+	case principal == nil:
 		return Token{}
-	case strings.EqualFold(hash, one.OldTokenHash):
-		return Token{name, one.OldTokenExpires, true}
+	case strings.EqualFold(hash, principal.OldTokenHash):
+		return Token{name, principal.OldTokenExpires, true}
 	default:
-		return Token{name, one.TokenExpires, false}
+		return Token{name, principal.TokenExpires, false}
 	}
 }
 
-// ByToken is whose bearer token this is; "": nobody's, or it has expired.
+// ByToken returns the principal of an auth token, or "" if the token is unknown or has expired.
 func (p *Policy) ByToken(token string) (principal string) {
 	if t := p.Token(token); !Expired(t.Expires) {
 		return t.Principal
@@ -37,13 +37,13 @@ func (p *Policy) ByToken(token string) (principal string) {
 	return ""
 }
 
-// Expired says whether this machine's wall clock has reached a token's expiry. Zero is never.
+// Expired reports whether this machine's wall clock has reached expires. The zero time never expires.
 func Expired(expires time.Time) bool { return !expires.IsZero() && !time.Now().Before(expires) }
 
-// NewToken makes a bearer token.
+// NewToken returns a random auth token.
 func NewToken() string { return "fp_" + rand.Text() }
 
-// Hash is how a token is stored.
+// Hash returns the SHA-256 of an auth token in hex, which is how the permissions file stores it.
 func Hash(token string) string {
 	sum := sha256.Sum256([]byte(token))
 	return hex.EncodeToString(sum[:])

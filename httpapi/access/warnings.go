@@ -23,7 +23,8 @@ func (p *Policy) Warnings() (warnings []error) {
 	if p.file != nil {
 		warnings = yamlindent.Warnings([]byte(p.file.text)) // about invisible characters
 	}
-	if strings.TrimSpace(p.NodeSecret) != p.NodeSecret { // trimming it would lock out nodes of older releases
+	// The secret can't simply be trimmed: that would lock out nodes of older releases, which don't trim it.
+	if strings.TrimSpace(p.NodeSecret) != p.NodeSecret {
 		warnings = append(warnings, p.file.withLine(errors.New("node_secret begins or ends with white space, which is part of the secret: all nodes need the same"), "node_secret"))
 	}
 	if p.file != nil && p.file.moreDocuments {
@@ -69,14 +70,15 @@ func (p *Policy) prefixWarnings(name string, a Action) (warnings []error) {
 	for _, prefix := range p.Principals[name].prefixes(a) {
 		if yamlValue != nil && p.file.spansLines(yamlValue, prefix) {
 			warnings = append(warnings, p.file.principalError(name, field, `%s %q is one prefix, though it is written on several lines: begin each line with "- ", or write [a/, b/]`, a, prefix))
-		} else if err := ReviewPrefix(prefix); err != nil {
+		} else if err := ReviewPrefix(prefix); err != nil { // such as a * that is meant as a wildcard
 			warnings = append(warnings, p.file.principalError(name, field, "%s %v", a, err))
 		}
 	}
 	return warnings
 }
 
-// spansLines says whether a prefix in a list was typed on several lines. YAML joins those with spaces.
+// spansLines reports whether prefix, an item of list, was written on several lines. Its author probably meant one
+// prefix on each line, but YAML joins the lines into one string, usually with spaces.
 func (f *fileText) spansLines(list *yaml.Node, prefix string) bool {
 	prefix = strings.TrimSpace(prefix)
 	if strings.Contains(prefix, "\n") {
@@ -85,7 +87,9 @@ func (f *fileText) spansLines(list *yaml.Node, prefix string) bool {
 	if !strings.Contains(prefix, " ") || strings.Contains(f.text, prefix) {
 		return false
 	}
-	// In quotes, escapes can also make a prefix differ from its text.
+	// The prefix has a space, but doesn't occur literally in the file. In a quoted string, an escape could explain
+	// that. An unquoted one must have been joined from several lines. So look for an unquoted node with this value,
+	// among the items, and in list itself, which may be a single prefix.
 	return slices.ContainsFunc(append([]*yaml.Node{list}, list.Content...), func(n *yaml.Node) bool {
 		return strings.TrimSpace(n.Value) == prefix && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) == 0
 	})

@@ -4,9 +4,13 @@
 //	static/app.js        the frame's contents: navigation, connection, signing in
 //	static/api.js        requests, and the stream of events
 //	static/store.js      leases, keys and refusals, as lists and events tell them
+//	static/connection.js keeps the store up to date, and goes on with another node
+//	static/known.js      what a view reads for itself, and how well that is known
+//	static/actions.js    buttons that change something, and their dialog
+//	static/focus.js      the keyboard's focus
 //	static/parts.js      what the views share
 //	static/leases.js     the views: leases and one of them, with its history (lease.js),
-//	static/keys.js       keys, refusals (refusals.js) and nodes (nodes.js)
+//	static/keys.js       keys (value.js), refusals (refusals.js) and nodes (nodes.js)
 //	static/preact/       Preact and HTM, as their authors publish them, and their licences
 package ui
 

@@ -2,27 +2,27 @@ package wire
 
 import "net/http"
 
-// Code is the contract of a problem: what programs branch on.
+// Code identifies the kind of a Problem. It is part of the API's contract, so programs can branch on it.
 type Code string
 
 // The comment behind each code is its entry in the API reference.
 const (
 	CodeInvalidRequest  Code = "invalid_request"    // a field, header or parameter is wrong; `field` names it
-	CodeUnauthenticated Code = "unauthenticated"    // the bearer token or client certificate is missing or unknown
+	CodeUnauthenticated Code = "unauthenticated"    // the auth token or client certificate is missing or unknown
 	CodeForbidden       Code = "forbidden"          // the caller lacks the permission, or the fencing token is another principal's
 	CodeNotFound        Code = "not_found"          // no such lease, key, member or path
 	CodeMethod          Code = "method_not_allowed" // the path does not have this method; see the `Allow` header
-	CodeLeaseHeld       Code = "lease_held"         // somebody else holds the lease, or it is in its grace period; wait with `wait_ms`. The `token` in this answer is somebody else's: never write with it
+	CodeLeaseHeld       Code = "lease_held"         // somebody else holds the lease, or it is in its grace period; wait with `wait_ms`
 	CodeLeaseLost       Code = "lease_lost"         // the token no longer holds the lease, and `reason` says why; stop working
 	CodeCancelled       Code = "cancelled"          // the acquire was cancelled; acquire again with a new Idempotency-Key
-	CodeSlotsDiffer     Code = "slots_differ"       // the lease is held with another number of slots
-	CodeQueueFull       Code = "queue_full"         // too many are waiting (`--max-queue`, `--max-waiters`); retry later
+	CodeSlotsDiffer     Code = "slots_differ"       // the lease is held with a different number of slots
+	CodeQueueFull       Code = "queue_full"         // too many clients are waiting (`--max-queue`, `--max-waiters`); retry later
 	CodeNameInUse       Code = "name_in_use"        // a healthy member has the joining node's name or Raft address
-	CodeOtherCluster    Code = "other_cluster"      // the backup is another cluster's; restore it with `force`
+	CodeOtherCluster    Code = "other_cluster"      // the backup is from another cluster; restore it with `force`
 	CodeUnproven        Code = "unproven_address"   // the member does not answer at its new addresses
 	CodeRemoved         Code = "removed"            // the node was removed; it can join again with an empty data directory
 	CodeWrongCluster    Code = "wrong_cluster"      // the joining node's data belongs to another cluster
-	CodeLosesQuorum     Code = "would_lose_quorum"  // without this member, the healthy voters would be no majority
+	CodeLosesQuorum     Code = "would_lose_quorum"  // without this member, the healthy voters would not be a majority
 	CodeNotEligible     Code = "not_eligible"       // the node cannot lead now; choose a healthy voter
 	CodeStaleToken      Code = "stale_token"        // the token can no longer write, and `reason` says why; acquire again, and read before you write
 	CodeWrongLease      Code = "wrong_lease"        // the key or the token belongs to another lease, named in `lease`
@@ -33,7 +33,7 @@ const (
 	CodeKeyExpired      Code = "key_expired"        // the Idempotency-Key that a node or client generated has expired; this attempt changed nothing, but an earlier one may have, so read before you retry with a new key
 	CodeTokenRequired   Code = "token_required"     // the write has no fencing token
 	CodeQuotaReached    Code = "quota_reached"      // the cluster is at the limit that `detail` names
-	CodeTooManyRequests Code = "too_many_requests"  // this client sends or keeps open too much (`--max-client-rate`, `--max-client-open`), or the node has too many watches (`--max-watchers`), backups or uploads
+	CodeTooManyRequests Code = "too_many_requests"  // this client sends too many requests or keeps too many open (`--max-client-rate`, `--max-client-open`), or the node has too many watches (`--max-watchers`), backups or uploads
 	CodeCompacted       Code = "compacted"          // the events are no longer kept; list again, or watch from `oldest`
 	CodeInternal        Code = "internal"           // an unexpected failure, with details in the server log; the outcome is unknown
 	CodeNoLeader        Code = "no_leader"          // no leader can be reached; retry, at any node
@@ -46,23 +46,24 @@ const (
 
 // Reasons why a token was refused, or why a waiter left the queue.
 const (
-	ReasonExpired    = "expired"     // the time of the lease was up
-	ReasonReleased   = "released"    // it was released
+	ReasonExpired    = "expired"     // the lease has expired
+	ReasonReleased   = "released"    // the lease was released
 	ReasonSuperseded = "superseded"  // the lease has a newer token
-	ReasonRestored   = "restored"    // a backup was restored since
+	ReasonRestored   = "restored"    // a backup was restored in the meantime
 	ReasonEnded      = "ended"       // the token is no longer on record
-	ReasonWrongLease = "wrong_lease" // the token is another lease's
+	ReasonWrongLease = "wrong_lease" // the token belongs to another lease
 
-	ReasonBelowWatermark = "below_watermark" // a newer token has touched the key
+	ReasonBelowWatermark = "below_watermark" // a newer token has raised the key's watermark
 	ReasonNewerIssued    = "newer_issued"    // the lease has a newer token
 	ReasonNotOnRecord    = "not_on_record"   // the lease ended too long ago, or there never was such a token
 	ReasonNotHeld        = "not_held"        // the write needs a lease that is still held
 
-	ReasonTimeout   = "timeout"   // the wait was over
-	ReasonCancelled = "cancelled" // the acquire was cancelled, or its client was revoked or gone for too long
+	ReasonTimeout   = "timeout"   // the wait timed out
+	ReasonCancelled = "cancelled" // the acquire was cancelled, or its client lost its access or was disconnected for too long
 )
 
-// OfOperation says that the problem is one operation's, which a transaction names.
+// OfOperation reports whether the code can be caused by a single operation of a transaction. The problem then
+// identifies that operation in OpIndex.
 func (c Code) OfOperation() bool {
 	switch c {
 	case CodeStaleToken, CodeTokenNotIssued, CodeWrongLease, CodeVersionMismatch, CodeNotFound:
@@ -71,9 +72,8 @@ func (c Code) OfOperation() bool {
 	return false
 }
 
-// HTTP is the one table from code to status and title. The 503s and the 429 say
-// that nothing was accepted, 504 that it may have been (P10). A code that it
-// does not know is an internal error.
+// HTTP returns the status and the title for a code. This is the only such table. 429 and 503 mean that the request
+// was not accepted, and 504 that it may have been applied (P10). An unknown code is an internal error.
 func (c Code) HTTP() (status int, title string) {
 	switch c {
 	case CodeInvalidRequest:

@@ -15,36 +15,39 @@ func ParseDuration(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(rest); err == nil {
 		return d, nil
 	}
+	// Add up pairs of a number and a unit.
 	var sum time.Duration
 	for {
 		var number, word string
 		number, rest = cutWhile(rest, func(r rune) bool { return r == '.' || '0' <= r && r <= '9' })
 		word, rest = cutWhile(rest, unicode.IsLetter)
-		unit, times := durationUnit(word)
+		unit, factor := durationUnit(word)
 		d, err := time.ParseDuration(number + unit)
-		if err != nil || times == 0 || d > (math.MaxInt64-sum)/times {
+		// Fail if the number or the unit is invalid, or if sum + d*factor would overflow.
+		if err != nil || factor == 0 || d > (math.MaxInt64-sum)/factor {
 			return 0, fmt.Errorf("%q is not a duration such as 10s, 1m30s or 1d", text)
 		}
-		sum += d * times
+		sum += d * factor
 		if rest == "" {
 			return sum, nil
 		}
 	}
 }
 
-// cutWhile cuts off the leading characters that match, and the spaces after them.
+// cutWhile splits s after its leading characters that match. It trims the spaces from the rest.
 func cutWhile(s string, match func(rune) bool) (head, rest string) {
 	rest = strings.TrimLeftFunc(s, match)
 	return s[:len(s)-len(rest)], strings.TrimSpace(rest)
 }
 
-// durationUnit returns a unit as a multiple of one that package time knows; 0 if it is unknown.
-func durationUnit(word string) (unit string, times time.Duration) {
-	if word == "M" || word == "Ms" { // months or minutes?
+// durationUnit translates a word to a unit that time.ParseDuration knows, and a factor: "day" is "h" and 24. The
+// factor is 0 if the word is not a unit.
+func durationUnit(word string) (unit string, factor time.Duration) {
+	if word == "M" || word == "Ms" { // ambiguous: it could mean months or minutes
 		return "", 0
 	}
 	switch word = strings.ToLower(word); word {
-	case "ns", "us", "µs", "μs", "ms":
+	case "ns", "us", "µs", "μs", "ms": // the micro sign and the Greek letter mu look alike
 		return word, 1
 	case "msec", "millisecond", "milliseconds":
 		return "ms", 1

@@ -4,9 +4,9 @@ package wire
 type Put struct {
 	// The name of the key.
 	Key string `json:"key"`
-	// Index of the write.
+	// The new version of the key, which is the log index of the write.
 	Version uint64 `json:"version" jsonschema:"minimum=1"`
-	// Greatest token that was recorded for the key. It never falls.
+	// The key's watermark: tokens below it can't change the key. It never falls.
 	Watermark uint64 `json:"watermark"`
 }
 
@@ -14,7 +14,7 @@ type Put struct {
 type Deleted struct {
 	// The name of the key.
 	Key string `json:"key"`
-	// false: there was no value.
+	// False if the key had no value.
 	Deleted bool `json:"deleted"`
 	// The key's watermark, which a delete does not remove.
 	Watermark uint64 `json:"watermark"`
@@ -28,17 +28,17 @@ type Fenced struct {
 	Watermark uint64 `json:"watermark"`
 }
 
-// Key is a guarded key that has a value.
+// Key is a key that has a value.
 type Key struct {
 	// The name of the key.
 	Key string `json:"key"`
-	// In standard base64 with padding. Lists have it only with values=true.
+	// The value, in standard base64 with padding. Lists include it only with values=true.
 	ValueBase64 *string `json:"value_base64,omitzero"`
 	// Index of the write that put the value.
 	Version uint64 `json:"version" jsonschema:"minimum=1"`
 	// Token of the write that put the value.
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
-	// Greatest token that was recorded for the key. It never falls.
+	// The key's watermark: tokens below it can't change the key. It never falls.
 	Watermark uint64 `json:"watermark"`
 	// The stored Content-Type; empty if none was given.
 	ContentType string `json:"content_type"`
@@ -50,7 +50,7 @@ type Key struct {
 type Keys struct {
 	// The keys of this page.
 	Keys []Key `json:"keys"`
-	// The parameter after of the next page; empty: this is the last.
+	// Pass this as the parameter `after` to get the next page. Empty on the last page.
 	Next string `json:"next"`
 }
 
@@ -59,20 +59,21 @@ const (
 	OpPut    = "put"    // writes a value
 	OpDelete = "delete" // deletes the value, and keeps the watermark
 	OpFence  = "fence"  // raises the watermark, and leaves the value alone
-	OpCheck  = "check"  // demands a version, and changes nothing
+	OpCheck  = "check"  // requires the key to have a given version, and changes nothing
 	OpMove   = "move"   // gives the key to another lease, or opens it to all
 )
 
-// TxnRequest is the body of POST /v1/txn: all operations or none. It has either token, or tokens
-// if it writes under several leases.
+// TxnRequest is the body of POST /v1/txn. Either all its operations are applied, or none. It has the field token or,
+// to write under several leases, the field tokens.
 type TxnRequest struct {
 	// The fencing token under which all operations write.
 	Token uint64 `json:"token,omitzero" jsonschema:"minimum=1"`
-	// If given, the token must be this lease's.
+	// If given, the token must belong to this lease.
 	Lease string `json:"lease,omitzero" jsonschema:"minLength=1,maxLength=512"`
-	// A token for each lease that writes, by the lease's name. Each operation but a check then names its lease.
+	// The token of each lease that writes, by the lease's name. Every operation except a check must then name its
+	// lease.
 	Tokens map[string]uint64 `json:"tokens,omitempty"`
-	// With a move it is always held.
+	// The guard mode. A transaction with a move always uses held.
 	Guard string `json:"guard,omitzero" enum:"Guard" jsonschema:"default=latest"`
 	// The operations, which are applied together or not at all.
 	Ops []TxnOp `json:"ops" jsonschema:"minItems=1,maxItems=128"`
@@ -87,15 +88,16 @@ type TxnOp struct {
 	ValueBase64 *string `json:"value_base64,omitzero"`
 	// put: stored with the value.
 	ContentType string `json:"content_type,omitzero" jsonschema:"maxLength=256"`
-	// The key must have this version; 0: no value. check needs it.
+	// If given, the key must have this version, where 0 means that it has no value. Required for a check.
 	IfVersion *uint64 `json:"if_version,omitzero"`
-	// With tokens: the lease whose token acts here. Required of all but a check and a forced move.
+	// If the transaction has tokens: the lease whose token this operation uses. Required except for a check and a
+	// forced move.
 	Lease string `json:"lease,omitzero" jsonschema:"minLength=1,maxLength=512"`
-	// put: if this creates the key, it belongs to no lease. move: it belongs to none from now on.
+	// put: if this creates the key, it has no owner. move: the key has no owner from now on.
 	Open bool `json:"open,omitzero"`
 	// move: the lease that gets the key. Its token must be in tokens, and not below the key's watermark.
 	To string `json:"to,omitzero" jsonschema:"minLength=1,maxLength=512"`
-	// move: without a token of the lease that has the key. For operators.
+	// move: move the key without a token of the lease that owns it. For operators.
 	Force bool `json:"force,omitzero"`
 }
 

@@ -6,8 +6,8 @@ type AcquireRequest struct {
 	Holder string `json:"holder" jsonschema:"minLength=1,maxLength=256"`
 	// How long the lease outlives its last renewal, in milliseconds.
 	TTLMS uint64 `json:"ttl_ms,omitzero" jsonschema:"minimum=100,maximum=86400000,default=10000"`
-	// How long to wait in the queue, in milliseconds. 0: refuse rather than queue. A repetition
-	// with the same Idempotency-Key keeps its place, and waits for as long as it says.
+	// How long to wait in the queue, in milliseconds. With 0, the acquire is refused instead of queued. A retry with
+	// the same Idempotency-Key keeps its place in the queue, and waits for its own wait_ms.
 	WaitMS uint64 `json:"wait_ms,omitzero" jsonschema:"maximum=300000,default=0"`
 	// Shown with the lease; at most 4 KiB, names and values together.
 	Metadata map[string]string `json:"metadata,omitempty"`
@@ -34,8 +34,8 @@ type Acquired struct {
 	ExpiresInMS uint64 `json:"expires_in_ms"`
 	// How long the request waited at the leader before expires_in_ms began to count. Add it to expires_in_ms.
 	WaitedMS uint64 `json:"waited_ms"`
-	// Token that was issued for this name before; 0: none on record. If it is your own last token, nobody
-	// held the lease in between.
+	// The previous token of this lease, or 0 if none is on record. If it is your own last token, nobody held the
+	// lease in between.
 	PreviousToken uint64 `json:"previous_token"`
 	// Oldest token that still holds the lease. A resource that checks tokens of a shared lease refuses
 	// those below it.
@@ -52,7 +52,7 @@ type Acquired struct {
 type RenewRequest struct {
 	// The fencing token that the acquire returned.
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
-	// A new TTL in milliseconds; without it, the lease keeps the one that it has.
+	// A new TTL in milliseconds. If it is omitted, the lease keeps its TTL.
 	TTLMS uint64 `json:"ttl_ms,omitzero" jsonschema:"minimum=100,maximum=86400000"`
 }
 
@@ -70,15 +70,17 @@ type Renewed struct {
 
 // CancelRequest is the body of POST /v1/leases/{name}/cancel.
 type CancelRequest struct {
-	// The place in the queue to give up, in place of the acquire's Idempotency-Key.
+	// The ticket of the waiter to remove from the queue. Give either this, or the acquire's Idempotency-Key.
 	Ticket uint64 `json:"ticket,omitzero" jsonschema:"minimum=1"`
-	// With an Idempotency-Key: cancel only if the acquire has been received at most this many times. So cancelling an early attempt doesn't end the lease that a retry got.
+	// With an Idempotency-Key: cancel only if the acquire has been received at most this many times. That keeps the
+	// cancel of an early attempt from ending a lease that a retry was granted.
 	Attempt uint64 `json:"attempt,omitzero" jsonschema:"minimum=1"`
 }
 
 // Cancelled is the answer to a cancel.
 type Cancelled struct {
-	// false: the request had no place in the queue and no lease any more.
+	// True if the acquire is cancelled. That includes an unknown Idempotency-Key, whose acquire will be refused if it
+	// arrives later. False if the acquire no longer had a place in the queue or the lease.
 	Cancelled bool `json:"cancelled"`
 }
 
@@ -90,9 +92,10 @@ type ReleaseRequest struct {
 
 // Released is the answer to a release.
 type Released struct {
-	// false: the token no longer held the lease.
+	// False if the token no longer held the lease.
 	Released bool `json:"released"`
-	// For people. Present if nothing was released, and a lease from before a restore or recovery blocks the name.
+	// A human-readable note. Present if nothing was released, and a lease from before a restore or recovery blocks
+	// the name.
 	Detail string `json:"detail,omitzero"`
 }
 
@@ -114,13 +117,14 @@ type Lease struct {
 	Renewals uint64 `json:"renewals"`
 	// The metadata that the holder gave in its acquire.
 	Metadata map[string]string `json:"metadata"`
-	// Newest token of the name.
+	// The newest token that was issued for this lease.
 	LastToken uint64 `json:"last_token" jsonschema:"minimum=1"`
-	// How many wait for it.
+	// How many clients wait for the lease.
 	QueueLength uint64 `json:"queue_length"`
-	// For how many more milliseconds nobody is granted the lease, because it has expired.
+	// The rest of the grace period after an expiry, in milliseconds. Until it ends, nobody is granted the lease.
 	GraceMS uint64 `json:"grace_ms"`
-	// grace_ms is what was left of a lease from before a restore or recovery. An admin can end that wait: POST /v1/unblock.
+	// True if a lease from before a restore or recovery blocks the name. grace_ms then says for how much longer. An
+	// admin can end that wait with POST /v1/unblock.
 	Blocked bool `json:"blocked,omitzero"`
 	// How many slots the lease has: 1 is an exclusive lease, more a shared one.
 	Slots uint64 `json:"slots" jsonschema:"minimum=1"`
@@ -128,7 +132,7 @@ type Lease struct {
 	Free uint64 `json:"free"`
 	// All present holders. Only a shared lease can have more than one.
 	Holders []Holder `json:"holders"`
-	// Who waits for it: the first 100, in the order in which they will get it. Lists don't have it.
+	// The first 100 waiters, in the order in which they will get the lease. Lists of leases omit this field.
 	Waiters []Waiter `json:"waiters,omitzero"`
 }
 
@@ -136,9 +140,9 @@ type Lease struct {
 type Waiter struct {
 	// The label that the waiter gave in its acquire.
 	Holder string `json:"holder"`
-	// Place in the queue: the least goes first.
+	// The waiter's place in the queue. The lowest ticket goes first.
 	Ticket uint64 `json:"ticket" jsonschema:"minimum=1"`
-	// How many slots it asks the lease to have.
+	// How many slots the lease should have, according to the waiter's acquire.
 	Slots uint64 `json:"slots" jsonschema:"minimum=1"`
 	// How many of the slots it wants to take.
 	Take uint64 `json:"take" jsonschema:"minimum=1"`
@@ -170,7 +174,7 @@ type Holder struct {
 type Leases struct {
 	// The leases of this page.
 	Leases []Lease `json:"leases"`
-	// The parameter after of the next page; empty: this is the last.
+	// Pass this as the parameter `after` to get the next page. Empty on the last page.
 	Next string `json:"next"`
 }
 
@@ -180,23 +184,23 @@ type RenewManyRequest struct {
 	Leases []Renewal `json:"leases" jsonschema:"minItems=1,maxItems=1000"`
 }
 
-// Renewal asks for one lease of many.
+// Renewal is one renewal in a RenewManyRequest.
 type Renewal struct {
 	// The name of the lease.
 	Name string `json:"name" jsonschema:"minLength=1,maxLength=512"`
 	// The fencing token that the acquire returned.
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
-	// A new TTL in milliseconds; without it, the lease keeps the one that it has.
+	// A new TTL in milliseconds. If it is omitted, the lease keeps its TTL.
 	TTLMS uint64 `json:"ttl_ms,omitzero" jsonschema:"minimum=100,maximum=86400000"`
 }
 
-// RenewedMany answers each renewal by itself, in the order asked.
+// RenewedMany is the answer to POST /v1/renew. Each renewal succeeds or fails separately.
 type RenewedMany struct {
-	// One result for each lease of the request.
+	// One result for each lease, in the order of the request.
 	Results []RenewResult `json:"results"`
 }
 
-// RenewResult is a renewal if it has no code, else a refusal.
+// RenewResult is the result of one renewal. It is a refusal if it has a code, and otherwise a success.
 type RenewResult struct {
 	// The name of the lease.
 	Name string `json:"name"`
@@ -204,8 +208,8 @@ type RenewResult struct {
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
 	// The lease is held for at least this long, counted from when the client sent the request. Absent in a refusal.
 	ExpiresInMS uint64 `json:"expires_in_ms,omitzero"`
-	// The code that a single renewal would have been answered with.
+	// The error code that this renewal would have got as a single request.
 	Code Code `json:"code,omitzero"`
-	// Why, for lease_lost.
+	// With the code lease_lost: why the lease was lost.
 	Reason string `json:"reason,omitzero" enum:"Reason"`
 }

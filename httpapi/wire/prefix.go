@@ -1,12 +1,13 @@
 package wire
 
-// DeletePrefixRequest is the body of POST /v1/delete-prefix.
+// DeletePrefixRequest is the body of POST /v1/delete-prefix. One request deletes a limited number of keys, so a large
+// deletion takes several requests, called steps.
 type DeletePrefixRequest struct {
 	// Keys that begin with these bytes are deleted. There are no wildcards.
 	Prefix string `json:"prefix" jsonschema:"minLength=1,maxLength=512"`
 	// Change nothing, and list the keys that would be deleted.
 	DryRun bool `json:"dry_run,omitzero"`
-	// The next of the previous answer.
+	// Continue after this key. Pass the field `next` of the previous answer.
 	After string `json:"after,omitzero" jsonschema:"maxLength=512"`
 	// Keys that were written after this index are kept. Pass the as_of of the first answer, or of a dry run. The default is now.
 	AsOf uint64 `json:"as_of,omitzero" jsonschema:"minimum=1"`
@@ -24,7 +25,7 @@ type DeletedPrefix struct {
 	AsOf uint64 `json:"as_of"`
 	// True if this was a dry run, which changed nothing.
 	DryRun bool `json:"dry_run"`
-	// The field after of the next request; empty: this was the last step.
+	// Pass this as the field `after` of the next request. Empty if this was the last step.
 	Next string `json:"next"`
 	// The keys that would be deleted. Only in a dry run.
 	Keys []MatchedKey `json:"keys,omitempty"`
@@ -38,6 +39,6 @@ type MatchedKey struct {
 	Version uint64 `json:"version" jsonschema:"minimum=1"`
 	// The size of the value.
 	Bytes uint64 `json:"bytes"`
-	// The lease that the key belongs to. Empty: it is open.
+	// The lease that owns the key. Empty if the key has no owner.
 	Lease string `json:"lease"`
 }

@@ -6,37 +6,45 @@ import (
 	"strconv"
 )
 
-// KeyUntilMark is in an Idempotency-Key between what is random and until when the key can be
-// used, in milliseconds of the cluster clock. Nodes make such keys, and so do clients that know
-// the clock.
+// This file generates idempotency keys. In it, "key" always means an idempotency key.
+
+// KeyUntilMark marks an expiring idempotency key. It is followed by the time until which the key can be used, in
+// milliseconds of the cluster clock. Nodes generate such keys, and so do clients that know that clock.
 const KeyUntilMark = ".fencepost-until-"
 
-// NewExpiringKey makes an Idempotency-Key that can be used until untilMS: see [KeyUntilMark].
-// The key also begins with that time, which nobody parses. Nodes keep
-// requests sorted by key, so new ones land next to each other, in memory that the processor has cached.
+// NewExpiringKey returns a random idempotency key that can be used until untilMS: see [KeyUntilMark].
+//
+// The key also begins with that time, in base 36, so that keys from about the same time sort together. Nodes remember
+// the outcomes of requests in the order of their keys. New requests thus land next to each other, in memory that the
+// processor has cached.
 func NewExpiringKey(untilMS uint64) string {
 	return strconv.FormatUint(untilMS, 36) + rand.Text() + KeyUntilMark + strconv.FormatUint(untilMS, 10)
 }
 
-// A Lane makes the Idempotency-Keys of requests that are sent one after the other. The cluster remembers
-// only the latest request of a lane, and answers earlier ones with key_expired. So make the next key only
-// when nobody needs the last one any more. The zero value is a new lane. It is not safe for concurrent use.
+// A Lane generates the idempotency keys for requests that are sent one after the other. The cluster remembers only
+// the latest request of a lane, and refuses earlier ones with key_expired. So call NextKey only when the previous
+// request will not be retried any more. The zero value is a new lane. A Lane is not safe for concurrent use.
 type Lane struct {
-	id       [8]byte
+	id       [8]byte // random; chosen by the first NextKey
 	sequence uint64
 }
 
-// Sequence is how many keys the lane has made.
+// Sequence returns how many keys the lane has generated.
 func (l *Lane) Sequence() uint64 { return l.sequence }
 
-// NextKey makes a key that can be used until untilMS: see [KeyUntilMark]. With 0 it has no such
-// end, and is remembered like a key of the caller's own. Nodes that know no lanes remember each key.
+// NextKey returns the lane's next key, "ID.lane-SEQUENCE.NONCE.fencepost-until-MS", which can be used until untilMS:
+// see [KeyUntilMark]. If untilMS is 0, the key doesn't expire. The cluster then remembers its request for the same time
+// as that of any key without the mark.
+//
+// A node of an older version, which doesn't know lanes, remembers each request of a lane separately.
 func (l *Lane) NextKey(untilMS uint64) string {
 	l.sequence++
 	if l.sequence == 1 {
 		rand.Read(l.id[:])
 	}
-	var nonce [8]byte // tells apart the requests of processes that were cloned with their memory
+	// If a process is copied with its memory, as in a snapshot of a virtual machine, both copies have the same id and
+	// sequence. The random nonce tells their keys apart.
+	var nonce [8]byte
 	rand.Read(nonce[:])
 	key := hex.AppendEncode(make([]byte, 0, MaxIdempotencyKey), l.id[:])
 	key = strconv.AppendUint(append(key, ".lane-"...), l.sequence, 10)

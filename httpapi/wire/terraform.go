@@ -1,8 +1,10 @@
 package wire
 
-// TerraformLock is what Terraform and OpenTofu say of a lock. They send more, which is ignored.
+// TerraformLock describes the lock on a Terraform state, as Terraform and OpenTofu send it. Their other fields are
+// ignored.
 type TerraformLock struct {
-	// Made by Terraform for each lock. Of a lock that somebody else has, also who that is, and for how long.
+	// The id that Terraform generates for each lock. In an answer about another client's lock, it also says who holds
+	// that lock, and for how long.
 	ID string `json:"ID"`
 	// What Terraform does under the lock, such as OperationTypeApply.
 	Operation string `json:"Operation"`
@@ -10,5 +12,5 @@ type TerraformLock struct {
 	Who string `json:"Who"`
 }
 
-// LimitTerraformState is the name of the Limit on the size of a state. No flag sets it.
+// LimitTerraformState is the name of the Limit on the size of a Terraform state. No flag sets it.
 const LimitTerraformState = "terraform-state"

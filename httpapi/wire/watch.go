@@ -6,45 +6,47 @@ const ContentTypeEvents = "text/event-stream"
 // HeaderLastEventID resumes a watch after the index that it names.
 const HeaderLastEventID = "Last-Event-ID"
 
-// What a watch may be narrowed to.
+// Values of a watch's parameter kind, which selects categories of events.
 const (
 	WatchLease   = "lease"   // what happens to leases and their queues
-	WatchKV      = "kv"      // what happens to guarded keys
-	WatchRefused = "refused" // guarded writes that an entry refused
+	WatchKV      = "kv"      // what happens to keys
+	WatchRefused = "refused" // guarded writes that were refused when their log entry was applied
 )
 
-// Kinds of events, which are also their names on the stream.
+// Kinds of events. They are also the names of the server-sent events.
 const (
 	EventGranted  = "granted"  // a lease was granted
 	EventRenewed  = "renewed"  // a lease was extended; only with `renewals=true`
 	EventQueued   = "queued"   // somebody waits for a lease
 	EventDequeued = "dequeued" // a waiter left the queue without a grant; `reason` is `timeout`, `cancelled` or `restored`
-	EventReleased = "released" // a holder gave its lease back, or its acquisition was cancelled
-	EventExpired  = "expired"  // the time of a lease ran out
+	EventReleased = "released" // a holder released its lease, or its acquisition was cancelled
+	EventExpired  = "expired"  // a lease expired
 	EventPut      = "put"      // a value was written
 	EventDeleted  = "deleted"  // a value was deleted; without a `token` if an admin did it by prefix
 	EventFenced   = "fenced"   // the watermark of a key was raised, and its value left alone
 	EventMoved    = "moved"    // a key was given to another lease, or opened to all
 	EventRefused  = "refused"  // a guarded write was refused, and changed nothing
-	EventRestored = "restored" // a backup took the place of all keys, and all leases are over: list again. Every watch gets it
-	EventGap      = "gap"      // only with `since`, and first: events up to `index` and `time` are not kept any more
-	// EventCompacted is not of an entry: it ends a watch that was too slow. Its data is a Compacted.
+	EventRestored = "restored" // a backup replaced all keys, and all leases have ended, so list them again. Every watch gets this event
+	EventGap      = "gap"      // the events up to `index` and `time` are no longer kept; sent only with `since`, as the first event
+	// EventCompacted comes from no log entry: it ends a watch that has fallen too far behind. Its data is a
+	// Compacted.
 	EventCompacted = "compacted"
 )
 
-// Event is one thing that an entry did, or refused to do. Its fields say how things are after the
-// entry, those that begin with previous how they were before. Fields that are zero or empty are left out.
+// Event is one thing that a log entry did, or refused to do. Fields whose names begin with "previous" describe the
+// state before the entry, and the others the state after it. Fields that are zero or empty are omitted.
 type Event struct {
 	// The index of the log entry.
 	Index uint64 `json:"index" jsonschema:"minimum=1"`
 	Kind  string `json:"kind" enum:"Event"`
-	// When it happened, for people: by the wall clock of the node that led then, which may be wrong.
+	// When it happened, by the wall clock of the node that was the leader then. That clock may be wrong, so use the
+	// time only for display.
 	Time string `json:"time,omitzero" jsonschema:"format=date-time"`
 	// The name of the lease.
 	Name string `json:"name,omitzero"`
 	// The key that was changed, or whose write was refused.
 	Key string `json:"key,omitzero"`
-	// Who holds the lease, waits for it, or writes. Nobody after released and expired.
+	// The label of the holder, waiter or writer. Absent in the events released and expired.
 	Holder string `json:"holder,omitzero"`
 	// The fencing token of the holder, or of the write.
 	Token uint64 `json:"token,omitzero"`
@@ -53,7 +55,7 @@ type Event struct {
 	// The token that held the lease before, or wrote the value before.
 	PreviousToken uint64 `json:"previous_token,omitzero"`
 
-	// Place in the queue; granted: absent if the holder did not wait.
+	// The waiter's place in the queue. In the event granted, it is absent if the holder did not wait.
 	Ticket uint64 `json:"ticket,omitzero"`
 	// How many slots the lease has: 1 is an exclusive lease, more a shared one.
 	Slots uint64 `json:"slots,omitzero"`
@@ -63,35 +65,39 @@ type Event struct {
 	TTLMS uint64 `json:"ttl_ms,omitzero"`
 	// expired: for how long nobody is granted the lease.
 	GraceMS uint64 `json:"grace_ms,omitzero"`
-	// How many wait for the lease.
+	// How many clients wait for the lease.
 	QueueLength uint64 `json:"queue_length,omitzero"`
 	// The metadata that the holder gave in its acquire.
 	Metadata map[string]string `json:"metadata,omitzero"`
 
-	// The lease that the key belongs to; absent: any lease can change it, or there is no such key.
+	// The lease that owns the key. Absent if the key has no owner, or doesn't exist.
 	Lease string `json:"lease,omitzero"`
-	// Greatest token that was recorded for the key.
+	// The key's watermark: tokens below it can't change the key.
 	Watermark uint64 `json:"watermark,omitzero"`
 	// The version of the value.
 	Version uint64 `json:"version,omitzero"`
-	// refused: as in the answer to the write, or its code if it has no reason. dequeued: why.
+	// refused: the reason in the answer to the write, or that answer's code if it has no reason. dequeued: why the
+	// waiter left the queue.
 	Reason string `json:"reason,omitzero"`
-	// refused, and deleted by prefix: who asked.
+	// refused, and deleted by prefix: the principal that sent the request.
 	Principal string `json:"principal,omitzero"`
-	// refused: the lease that the token is of, if the node still knows that, or else the one that the write named.
+	// refused: the lease that the token belongs to if the node still knows it, and otherwise the lease that the write
+	// named.
 	WriterLease string `json:"writer_lease,omitzero"`
-	// refused: who held that lease then, or the key's lease if there is no writer_lease.
+	// refused: who held writer_lease at that time or, if writer_lease is absent, who held the lease that owns the
+	// key.
 	CurrentHolder string `json:"current_holder,omitzero"`
 	// refused: the token of current_holder.
 	CurrentToken uint64 `json:"current_token,omitzero"`
 }
 
-// Compacted is what a watch ends with that was too slow: list again, and watch from there.
+// Compacted is the last message of a watch that has fallen so far behind that its next events are no longer kept.
+// List the leases or keys again, and watch from the index of that list.
 type Compacted struct {
 	// Always compacted.
 	Code Code `json:"code"`
-	// The index up to which nothing was missed.
+	// The index up to which the watch has delivered all events.
 	Reached uint64 `json:"reached"`
-	// The first index that can be watched from.
+	// The lowest index from which a watch can start.
 	Oldest uint64 `json:"oldest"`
 }

@@ -1,9 +1,17 @@
-// Package admission decides who runs when, and how many bytes each may take.
+// Package admission is a node's admission control: it limits how many requests run at once, and how much memory their
+// bodies and answers take.
 //
-// Raft's heartbeats share the processor with the requests, and the Go
-// scheduler serves goroutines in turn: with a thousand requests at work a heartbeat is late by
-// as many turns, and the leader loses its leadership. So only some requests are at work at a
-// time. The others wait, because clients that are refused at once come back at once.
+// Raft's heartbeats share the processor with the requests, and Go's scheduler has no priorities. With a thousand
+// runnable requests, a heartbeat waits behind all of them, and the leader loses its leadership. So only some requests
+// run at a time. The others are queued rather than refused, because refused clients retry immediately.
+//
+// The package uses these words:
+//
+//	slot      the right to run now; the code calls it a "place". Each Class of requests has its own slots (places.go)
+//	client    a principal or, if the request is not authenticated, its address (clients.go)
+//	transfer  a large body or answer in flight, which counts against a memory budget (transfers.go)
+//	Control   all limits of one node
+//	Ticket    the record of what one request holds of those limits (ticket.go)
 package admission
 
 import (
@@ -13,72 +21,80 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Limits of a node.
+// The limits of a node. Each constant that ends in Places is the number of admission slots of one Class.
 const (
-	CommonPlaces  = 128 // mostly for acquisitions. Their entries fit into one append, so they delay a renewal by one flush
-	KeyPlaces     = 256 // for reads and writes of keys, which share entries and confirmations
+	CommonPlaces  = 128 // mostly for acquisitions; 128 fit into one Raft append, so a renewal waits only one flush for them
+	KeyPlaces     = 256 // for reads and writes of keys, which share log entries and quorum checks
 	HeavyPlaces   = 4   // for lists, metrics and large bodies, which take milliseconds of work
 	HistoryPlaces = 4   // for queries of the history, which may wait for its files or for other nodes
 	BatchPlaces   = 2   // for renewals of very many leases
-	RenewPlaces   = 128 // for all other renewals: what they wait for is mostly the disk
+	RenewPlaces   = 128 // for all other renewals, which mostly wait for the disk
 	EndPlaces     = 128 // for releases and cancels
-	Uploads       = 4   // of backups, which share the disk with the log
+	Uploads       = 4   // concurrent uploads of backups, which share the disk with the Raft log
 
-	HeavyBytes = 64 << 10 // a body from this size on is heavy
-	SmallBytes = 4 << 10  // up to this size renewals, releases and cancels have places of their own
+	HeavyBytes = 64 << 10 // a body of this size or more makes most requests count as Heavy
+	SmallBytes = 4 << 10  // a renewal, release or cancel gets its priority only if its body is at most this large
 
-	// WaitBound is how long a request waits for a place before it gets 503, and up to as
-	// long again: so those that came together are not refused together.
+	// WaitBound is the least time that a request waits for a slot before it gets 503. A random time of up to WaitBound
+	// is added, so that requests that arrived together are not refused together.
 	WaitBound = time.Second
-	// placeBound is how long a request keeps its place at most: for a disk or a leader that
-	// doesn't answer. Who waits for a lease gives it up at once, or, where the request is
-	// forwarded and that isn't known, after forwardedWait.
-	placeBound    = time.Second
+	// placeBound is the longest that a request keeps its slot, in case the disk or the leader is unresponsive. After
+	// that the slot is freed, and the request continues without it.
+	placeBound = time.Second
+	// forwardedWait is a shorter placeBound, for a forwarded acquire that may wait in a lease's queue. Such a wait
+	// costs no work, and should occupy no slot. But a follower can't see when the wait begins at the leader.
 	forwardedWait = 100 * time.Millisecond
-	// waitingBytes is how much the bodies of those that wait for one kind of place may take.
+	// waitingBytes is the memory budget of the requests that are queued for the slots of one class.
 	waitingBytes = 64 << 20
-	// waitingCost is what a waiting request takes beside its body.
+	// waitingCost is the memory that a queued request is charged in addition to its body.
 	waitingCost = 4 << 10
-	// refusalPause is how long a request keeps its place before it is refused while others wait.
+	// refusalPause delays a refusal while other requests are queued for a slot, to slow down clients that retry
+	// immediately. The request keeps its slot meanwhile.
 	refusalPause = 50 * time.Millisecond
 )
 
-// A Class says which places an operation competes for. What keeps or ends a lease doesn't wait
-// for other work. The zero value is no class.
+// A Class says which slots an operation competes for. Renewals, releases and cancels have their own classes, so that
+// they don't wait behind other work. The zero value is not a valid class.
 type Class int
 
 const (
-	Probe    Class = iota + 1 // health checks; else who sends too much from a probe's address has the node restarted
-	Unqueued                  // needs no place, since it has its own limits or watches over the cluster
-	Common
-	Keys
-	Heavy
-	Renewal
-	Batch // of renewals
-	Ending
-	History
+	// Probe is for health checks, which need no slot and have no rate limit. Otherwise a client that floods the node
+	// from the prober's address would make the checks fail, and get the node restarted.
+	Probe    Class = iota + 1
+	Unqueued       // needs no slot, because it has its own limits, or serves to monitor and manage the cluster
+	Common         // acquisitions, and other ordinary requests
+	Keys           // reads and writes of keys
+	Heavy          // lists, metrics and large bodies
+	Renewal        // the renewal of one lease
+	Batch          // a batch of renewals
+	Ending         // releases and cancels
+	History        // queries of the history of leases
 )
 
 // renewsOrEndsLeases reports whether the class is for renewals, releases or cancels, which get priority.
 func (c Class) renewsOrEndsLeases() bool { return c == Renewal || c == Batch || c == Ending }
 
 // Control is the admission control of a node. It is safe for concurrent use.
+//
+// A LowTurn lets long work yield the processor between its steps. A Turnstile lets goroutines that wake together
+// continue only a few at a time (StepItems), so that they don't starve Raft's heartbeats.
 type Control struct {
-	Low     LowTurn
-	Refused LowTurn   // for draining refused bodies. On Low, they would delay batches of renewals
-	Watches Turnstile // for watches that a timer has woken, or that have ended
+	Low     LowTurn   // runs long work at low priority
+	Refused LowTurn   // discards the bodies of refused requests; separate from Low, so as not to delay batches of renewals
+	Watches Turnstile // paces watches that wake together, because a timer fires or they are closed
 
-	places          map[Class]*places
-	clients         clients
-	refusals        refusals
-	delayed         Turnstile // for refusals whose wait has ended
-	delayedHolders  Turnstile // the same for renewals, releases and cancels that got no place
-	bodies, answers *transfers
-	states          *transfers
-	uploads         chan struct{} // holds one for each backup that is being uploaded
+	places          map[Class]*places // the slots and the queue of each class that has slots
+	clients         clients           // each client's request rate and long-lived requests
+	refusals        refusals          // delays the refusals of clients that get very many
+	delayed         Turnstile         // paces delayed refusals when they are due
+	delayedHolders  Turnstile         // like delayed, for renewals, releases and cancels that got no slot
+	bodies, answers *transfers        // the memory budgets of large request bodies and of large answers
+	states          *transfers        // the memory budget of uploaded Terraform states
+	uploads         chan struct{}     // a semaphore with one element for each backup that is being uploaded
 }
 
-// concurrencyDivisor reduces how much runs at once if heartbeats and requests all queue for one processor.
+// concurrencyDivisor returns the number by which the limits on concurrency are divided. They are lower with a single
+// processor, because heartbeats and requests then all queue for it.
 func concurrencyDivisor() int {
 	if runtime.GOMAXPROCS(0) == 1 {
 		return 4
@@ -86,7 +102,7 @@ func concurrencyDivisor() int {
 	return 1
 }
 
-// New makes a Control with all places free.
+// New returns a new Control with all slots free.
 func New() *Control {
 	divisor := concurrencyDivisor()
 	return &Control{
@@ -105,11 +121,12 @@ func New() *Control {
 	}
 }
 
-// placesFor is where a request with a body of so many bytes has to have a place; nil: it needs none.
+// placesFor returns the slots that a request competes for, given its class and the size of its body. It returns nil if
+// the request needs no slot.
 func (c *Control) placesFor(class Class, bytes int) *places {
 	switch {
-	case class == Probe || class == Unqueued || class == Heavy:
-	case class == Batch:
+	case class == Probe || class == Unqueued || class == Heavy: // the size doesn't matter
+	case class == Batch: // a small batch counts as an ordinary renewal
 		if bytes <= SmallBytes {
 			class = Renewal
 		}
@@ -121,8 +138,8 @@ func (c *Control) placesFor(class Class, bytes int) *places {
 	return c.places[class]
 }
 
-// turnstileFor is where a request that got no place waits to be refused. A holder needs
-// that answer to try again, so it doesn't wait behind the refusals of other work.
+// turnstileFor returns the Turnstile that a request passes before it is refused for lack of a slot. A lease's holder
+// needs that refusal promptly in order to retry, so it doesn't wait behind the refusals of other work.
 func (c *Control) turnstileFor(class Class) Turnstile {
 	if class.renewsOrEndsLeases() {
 		return c.delayedHolders

@@ -13,19 +13,24 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// clients sees to it that no client takes what the others need. A client is a principal or, where
-// nobody has authenticated, an address. Who has to wait for a place is served in turn with the
-// other clients (see places).
-type clients struct {
-	mu    sync.Mutex // guards what follows
-	open  map[string]int
-	rates map[string]*rate.Limiter
+// This file has the limits for each client: its request rate (--max-client-rate), and how many long-lived requests it
+// may keep open (--max-client-open).
+//
+// A Ticket stands for one request. Its Client is the sender, and its End frees all that the request holds. "Token" here
+// means a token of a rate limiter's bucket, and never a fencing token.
 
-	throttled   string // the client that last exceeded its rate
+// clients tracks what each client uses, so that none takes what the others need. A client is a principal or, if the
+// request is not authenticated, its address.
+type clients struct {
+	mu    sync.Mutex               // guards what follows
+	open  map[string]int           // the number of long-lived requests, by client
+	rates map[string]*rate.Limiter // a token bucket for each client
+
+	throttled   string // the client that was last refused for exceeding its rate
 	throttledAt time.Time
 }
 
-// idleRates is how many clients are remembered that have not sent anything lately.
+// idleRates bounds the map of rate limiters: once it has this many, those of idle clients are deleted.
 const idleRates = 1000
 
 // WithinRate returns an error if the client sends more than perSecond requests a second. Zero means no limit.
@@ -49,6 +54,7 @@ func (t *Ticket) WithinRate(class Class, perSecond int) error {
 	return problem.New(wire.CodeTooManyRequests, "more than "+strconv.Itoa(perSecond)+" requests a second: send fewer, or raise --max-client-rate")
 }
 
+// rate returns the client's rate limiter, and creates it if there is none.
 func (c *clients) rate(client string, perSecond int) *rate.Limiter {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,6 +94,7 @@ func (t *Ticket) stay(limit int, what string) error {
 	return nil
 }
 
+// remove stops counting one long-lived request of the client.
 func (c *clients) remove(client string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +104,7 @@ func (c *clients) remove(client string) {
 	}
 }
 
-// ThrottledFor is how long --max-client-rate shows as full after it has refused a request.
+// ThrottledFor is a period after each refusal by --max-client-rate. During it, Usages reports that limit as fully used.
 const ThrottledFor = 10 * time.Second
 
 // Usages reports how much of --max-client-open (maxOpen) and --max-client-rate (maxRate) is used. For each limit, it

@@ -4,29 +4,33 @@ import (
 	"io"
 )
 
-// LowTurn is how long work gets the processor only when nobody else wants it: between two steps
-// it stands at the end of the scheduler's queue. One at a time does so; the others wait for
-// that one, since those that come back from the disk stand in the same queue.
+// A LowTurn runs long work at low priority. The work calls Step regularly, which moves its goroutine to the end of the
+// Go scheduler's global run queue, so that other runnable goroutines go first.
+//
+// The channel is a semaphore, and must have capacity 1. So only one caller of Step is in that queue at a time, and the
+// others block on the channel. That keeps the queue short, which matters because goroutines that return from disk I/O
+// wait in it, too.
 type LowTurn chan struct{}
 
-// Step is called between two steps.
+// Step yields the processor. Call it between two steps of long work. Turnstile.Pass puts an element into the channel,
+// calls runtime.Gosched, and takes the element out again.
 func (t LowTurn) Step() { Turnstile(t).Pass() }
 
 const (
-	// StepItems is how many items of a list or batch are one step,
+	// StepItems is how many items of a list or batch make one step.
 	StepItems = 32
-	// and StepBytes how much of a large body or answer.
+	// StepBytes is how many bytes of a large body or answer make one step.
 	StepBytes = 64 << 10
 )
 
-// Item is called between the items of long work.
+// Item calls Step once in every StepItems items. Call it for each item of a long loop, with the item's index.
 func (t LowTurn) Item(i int) {
 	if i%StepItems == StepItems-1 {
 		t.Step()
 	}
 }
 
-// Drain reads and discards input in steps, until it ends or fails. The caller bounds it by size or by a deadline.
+// Drain reads and discards input in steps, until EOF or an error. The caller must bound it by size or by a deadline.
 func (t LowTurn) Drain(input io.Reader) {
 	for {
 		if _, err := io.CopyN(io.Discard, input, StepBytes); err != nil {

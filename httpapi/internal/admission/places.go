@@ -15,39 +15,44 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// places admits so many requests at a time. The urgent ones go first. Among equally urgent ones,
-// clients are served in turn, however many requests each has: a client's first request has the
-// turn of whoever was admitted last, and each further one the turn after. Its methods may be
-// called from any goroutine.
+// places is a semaphore with a fair queue. It has a fixed number of admission slots ("places"), and a request needs one
+// to run. It is safe for concurrent use.
+//
+// The queue is ordered by urgency, and then by turn. A renewal's urgency is the time that its lease has left, and other
+// requests all have the same. A turn is the number of a round in which each client is served once. A client's first
+// queued request gets the current turn, and each further one the next higher number. So if client A queues three
+// requests and then B queues one, the order is A, B, A, A.
 type places struct {
-	mu      sync.Mutex // guards what follows
-	free    int        // 0 while anybody waits
-	room    int        // bytes that more waiting requests may take
-	waiting []position
-	turn    uint64            // of whoever was admitted last
-	turns   map[string]uint64 // of clients, for their next request
+	mu      sync.Mutex        // guards what follows
+	free    int               // the number of free slots; 0 while any request is queued
+	room    int               // the bytes that are left of the memory budget for queued requests
+	waiting []position        // the queue; its first request is admitted next
+	turn    uint64            // the current turn: the highest of any request that was admitted from the queue
+	turns   map[string]uint64 // the turn for each client's next request
 }
 
-// A position is a place in the queue. It has all that a walk along the queue compares, so that the walk
-// follows no pointers: in a flood, each refusal walks past thousands, with the lock held.
+// A position is an element of the queue. It holds everything that a scan of the queue compares, so that the scan
+// follows no pointers. That matters under overload, when each refusal scans thousands of positions with the lock held.
 type position struct {
-	owner     unique.Handle[string] // the applicant's client
-	urgency   uint64                // the lowest first,
-	turn      uint64                // and then the lowest
+	owner     unique.Handle[string] // the applicant's client, interned for fast comparison
+	urgency   uint64                // lower goes first
+	turn      uint64                // among equal urgencies, lower goes first
 	applicant *applicant
 }
 
+// An applicant is a request that is queued for a slot.
 type applicant struct {
 	client  string
-	bytes   int
-	decided chan bool // buffer of one: whether it was admitted
+	bytes   int       // what the request takes of the queue's memory budget
+	decided chan bool // receives true if the request is admitted, and false if it is refused; has a buffer of one
 }
 
+// newPlaces returns places with that many free slots. waitingBytes is the memory budget of the queue.
 func newPlaces(free int) *places {
 	return &places{free: free, room: waitingBytes, turns: map[string]uint64{}}
 }
 
-// tryEnter takes a place if one is free.
+// tryEnter takes a slot if one is free, and reports whether it did.
 func (p *places) tryEnter() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,8 +63,8 @@ func (p *places) tryEnter() bool {
 	return true
 }
 
-// apply takes a place (nil), or joins those that wait. If they take too much memory, the last in
-// the order is turned away.
+// apply takes a free slot and returns nil, or else queues the request and returns its applicant. If the queue then
+// exceeds its memory budget, requests are refused from its end, which may include this one.
 func (p *places) apply(client string, urgency uint64, bytes int) *applicant {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,31 +81,31 @@ func (p *places) apply(client string, urgency uint64, bytes int) *applicant {
 	})
 	p.waiting = slices.Insert(p.waiting, at, added)
 	for p.room -= bytes; p.room < 0; {
-		p.decide(len(p.waiting)-1, false)
+		p.decide(len(p.waiting)-1, false) // refuse the last request, which adds its bytes to room
 	}
 	return a
 }
 
-// withdraw ends a wait. A place that came at the same moment goes to the next.
+// withdraw takes an applicant out of the queue. If it has just been admitted, its slot goes to the next request.
 func (p *places) withdraw(a *applicant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := slices.IndexFunc(p.waiting, func(w position) bool { return w.applicant == a })
 	if i >= 0 {
-		p.decide(i, false)
-	} else if <-a.decided {
+		p.decide(i, false) // still queued: remove it as refused
+	} else if <-a.decided { // no longer queued, so the decision has been sent
 		p.handOn()
 	}
 }
 
-// leave gives a place back.
+// leave frees a slot.
 func (p *places) leave() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.handOn()
 }
 
-// crowded says whether anybody waits.
+// crowded reports whether any request is queued.
 func (p *places) crowded() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -116,12 +121,15 @@ func (p *places) handOn() {
 	p.decide(0, true)
 }
 
-// decide ends the wait of one. The caller has the lock.
+// decide removes the request at index i from the queue, and tells it whether it was admitted. The caller holds the
+// lock.
 func (p *places) decide(i int, admitted bool) {
 	a := p.waiting[i].applicant
 	if admitted {
 		p.turn = max(p.turn, p.waiting[i].turn)
 	} else {
+		// A refused request must not cost its client a turn. So the client's later requests move up, and its last turn
+		// becomes available again.
 		i = p.moveUp(i)
 		if turn := p.waiting[i].turn; p.turns[a.client] == turn+1 {
 			p.turns[a.client] = turn
@@ -132,6 +140,8 @@ func (p *places) decide(i int, admitted bool) {
 	if len(p.waiting) == 0 {
 		clear(p.turns)
 	} else if len(p.turns) > 2*len(p.waiting)+CommonPlaces {
+		// The map has far more clients than the queue has requests (CommonPlaces is only some slack). Delete the
+		// entries at or below the current turn, which have no effect in apply.
 		maps.DeleteFunc(p.turns, func(_ string, next uint64) bool { return next <= p.turn })
 	}
 	a.decided <- admitted
@@ -152,9 +162,12 @@ func (p *places) moveUp(vacant int) int {
 	return vacant
 }
 
-// await waits until the applicant has a place. If it gets none, it passes the turnstile before it is refused.
+// await waits until the applicant has a slot, and returns nil. It returns an overloaded error if the applicant is
+// pushed out of the queue, the wait times out, or ctx is done. In those cases it first calls turnedAway, so that the
+// caller can drop the request's body. It then passes through refusals, a Turnstile, which lets goroutines that wake
+// together continue only a few at a time.
 func (p *places) await(ctx context.Context, a *applicant, refusals Turnstile, turnedAway func()) error {
-	bound := WaitBound + rand.N(WaitBound)
+	bound := WaitBound + rand.N(WaitBound) // random, so that requests that arrived together are not refused together
 	timeout := time.After(bound)
 	select {
 	case admitted := <-a.decided:
@@ -174,11 +187,12 @@ func (p *places) await(ctx context.Context, a *applicant, refusals Turnstile, tu
 	return problem.New(wire.CodeOverloaded, "this node has too much to do: no turn within "+bound.Round(time.Millisecond).String())
 }
 
-// withdrawInTurn passes the turnstile before it withdraws, because a withdrawal walks the whole queue, and
-// thousands can be due together. If it gets a place while it is parked, it passes that on first.
+// withdrawInTurn passes the Turnstile, and then withdraws the applicant. That paces the withdrawals: each scans the
+// whole queue, and thousands can time out together. If the applicant is admitted while it waits at the Turnstile, it
+// frees that slot immediately.
 func (p *places) withdrawInTurn(a *applicant, refusals Turnstile) {
 	select {
-	case refusals <- struct{}{}:
+	case refusals <- struct{}{}: // Turnstile.Pass, written out so that it can be part of the select
 		runtime.Gosched()
 		<-refusals
 		p.withdraw(a)

@@ -9,25 +9,30 @@ import (
 	"time"
 )
 
+// This file delays the refusals of clients that get very many. Such a refusal waits for neither the disk nor other
+// nodes, so nothing else slows down a client that retries immediately, and it could take all of the processor.
+
 const (
-	// RefusalsPerSecond is how many refusals a node sends without delay. Clients share that evenly.
+	// RefusalsPerSecond is how many refusals a node sends without delay. The clients share this rate evenly.
 	RefusalsPerSecond = 1000
-	// refusalCredit is how far a client may be ahead of its share before its refusals wait.
+	// refusalCredit allows bursts. Each refusal adds some time to its client's backlog, and only the part of the
+	// backlog above refusalCredit is a delay.
 	refusalCredit = 250 * time.Millisecond
-	// RefusalQueue is how long a refusal waits for its turn at most. Beyond that it takes no turn, and waits
-	// up to half as long again: so those that came together are not answered together.
+	// RefusalQueue is the longest delay that a backlog causes. If the delay would be longer, the backlog stops growing,
+	// and the refusal waits for a random time between 1 and 1.5 times RefusalQueue. So requests that arrived together
+	// are not answered together.
 	RefusalQueue = time.Second
 )
 
-// refusals paces the answers that cost a node no wait for its disk or its peers. Nothing else
-// slows down their clients, which are back at once and would take all of the processor.
+// refusals is a rate limiter for refusals. Each refusal adds some time to its client's backlog, which shrinks as real
+// time passes.
 type refusals struct {
 	mu    sync.Mutex           // guards what follows
-	next  map[string]time.Time // of each client that was refused lately: when it has used up its turns
-	swept time.Time
+	next  map[string]time.Time // for each recently refused client, the time at which its backlog will be empty
+	swept time.Time            // when the clients without a backlog were last deleted from next
 }
 
-// delay is how long the client's next refusal has to wait.
+// delay records a refusal for the client, and returns how long to wait before sending it.
 func (r *refusals) delay(client string, now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -35,19 +40,21 @@ func (r *refusals) delay(client string, now time.Time) time.Duration {
 		r.swept = now
 		maps.DeleteFunc(r.next, func(_ string, next time.Time) bool { return next.Before(now) })
 	}
-	ahead := max(0, r.next[client].Sub(now))
-	if ahead > refusalCredit+RefusalQueue {
+	backlog := max(0, r.next[client].Sub(now))
+	if backlog > refusalCredit+RefusalQueue {
 		return RefusalQueue + rand.N(RefusalQueue/2)
 	}
-	r.next[client] = now // so that it is counted
-	turn := time.Duration(len(r.next)) * time.Second / RefusalsPerSecond
-	r.next[client] = now.Add(ahead + min(turn, RefusalQueue))
-	return max(0, ahead-refusalCredit)
+	r.next[client] = now // so that len(r.next) includes this client
+	// With n clients, each gets 1/n of RefusalsPerSecond, so one refusal adds n/RefusalsPerSecond seconds to its
+	// backlog.
+	cost := time.Duration(len(r.next)) * time.Second / RefusalsPerSecond
+	r.next[client] = now.Add(backlog + min(cost, RefusalQueue))
+	return max(0, backlog-refusalCredit)
 }
 
-// PaceRefusal holds up a refusal if its client gets very many. It gives back the request's place and
-// its room for a large body first, so that valid requests don't wait for it. If it is held up,
-// pause is extended to its end; pause may be nil.
+// PaceRefusal delays a refusal if its client gets very many. Before it waits, it frees the request's slot and memory,
+// so that valid requests don't wait for them. For an operation of a stream, the caller passes that stream's
+// ReadPause, which is extended to the end of the delay. Otherwise pause is nil.
 func (t *Ticket) PaceRefusal(ctx context.Context, pause *ReadPause) {
 	now := time.Now()
 	delay := t.Control.refusals.delay(t.Client, now)
@@ -57,31 +64,35 @@ func (t *Ticket) PaceRefusal(ctx context.Context, pause *ReadPause) {
 	if pause != nil {
 		pause.extend(now.Add(delay))
 	}
-	t.Leave()
-	t.Transferred()
-	t.DropState()
+	t.Leave()       // frees the slot
+	t.Transferred() // frees the memory of a large body or answer
+	t.DropState()   // frees the memory of a Terraform state
+	// Wait for the delay. Refusals that are due together then continue only a few at a time.
 	t.Control.delayed.passAfter(ctx, time.After(delay))
 }
 
-// A ReadPause keeps a stream from being read while refusals of its own are held up. Else
-// thousands would wait at once, and their answers alone would take the processor.
+// A ReadPause keeps a stream from being read while refusals of its operations are being delayed. Otherwise thousands
+// of refusals would wait concurrently, and sending them would take all of the processor.
 type ReadPause struct {
-	until atomic.Pointer[time.Time] // nil: there is no pause
+	until atomic.Pointer[time.Time] // the end of the pause, or nil if there is no pause
 }
 
+// extend makes the pause last at least until the given time.
 func (p *ReadPause) extend(until time.Time) {
 	for {
 		old := p.until.Load()
+		// Stop if the pause already ends later, or if the new end was stored. Otherwise another goroutine changed it:
+		// retry.
 		if old != nil && old.After(until) || p.until.CompareAndSwap(old, &until) {
 			return
 		}
 	}
 }
 
-// Wait returns when the pause is over, or ctx has ended.
+// Wait returns when the pause is over, or ctx is done. Only one goroutine may call it.
 func (p *ReadPause) Wait(ctx context.Context) {
 	for p.until.Load() != nil {
-		until := p.until.Swap(nil) // only Wait clears it, and one goroutine calls that
+		until := p.until.Swap(nil) // not nil, because only Wait clears it
 		select {
 		case <-time.After(time.Until(*until)):
 		case <-ctx.Done():

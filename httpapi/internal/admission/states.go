@@ -8,16 +8,23 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Terraform's states have a budget of their own. One would take most of that for other bodies, and
-// Terraform retries only twice, so it is better served by waiting.
+// This file limits the memory of Terraform states that are being uploaded. Each upload is a transfer. States
+// have their own budget, because a single one could take most of the budget for other bodies. An upload also waits
+// much longer for memory than other bodies do, because Terraform retries a refused request only twice.
+//
+// A budget lists its transfers in active, oldest first. When memory is short, it closes the connections of transfers
+// that are older than minAge and not yet complete. A Ticket stands for one request, and t.state is its transfer.
+
 const (
-	// StateBytes is how much memory the states may take that a node receives, forwards or saves.
+	// StateBytes is the memory budget for the states that a node is receiving, forwarding or saving.
 	StateBytes = 128 << 20
-	// SmallStateBytes of that are kept for small states, so that they need not wait for large ones.
+	// SmallStateBytes is the part of StateBytes that is reserved for small states, so that they need not wait for
+	// large ones.
 	SmallStateBytes = 32 << 20
-	// StateWait is how long an upload waits for room. Proxies commonly give up after a minute.
+	// StateWait is how long an upload waits for memory. Proxies commonly time out after a minute.
 	StateWait = 50 * time.Second
-	// While others wait, an upload is cut off if it takes StateStall for StateProgress bytes.
+	// While other uploads wait for memory, an upload may be disconnected if it needs longer than StateStall to send
+	// StateProgress bytes.
 	StateStall    = 10 * time.Second
 	StateProgress = 1 << 20
 )
@@ -28,7 +35,8 @@ func newStateTransfers() *transfers {
 	return t
 }
 
-// ReceiveState makes room for all of a state before it is read, and keeps it until End.
+// ReceiveState reserves memory for a whole state before it is read, and waits for that if necessary. The memory stays
+// reserved until DropState or End.
 func (t *Ticket) ReceiveState(ctx context.Context, bytes int) error {
 	t.state = &transfer{budget: t.Control.states, client: t.Client, conn: t.Conn}
 	if t.Control.states.wait(ctx, t.state, bytes) {
@@ -37,7 +45,8 @@ func (t *Ticket) ReceiveState(ctx context.Context, bytes int) error {
 	return problem.New(wire.CodeOverloaded, "too many large states are on their way")
 }
 
-// StateProgressed says that StateProgress more bytes of the state have arrived.
+// StateProgressed records that another MiB (StateProgress) of the state has arrived. It resets the upload's age, so
+// that the upload is not disconnected as stalled.
 func (t *Ticket) StateProgressed() {
 	budget := t.Control.states
 	budget.mu.Lock()
@@ -46,7 +55,8 @@ func (t *Ticket) StateProgressed() {
 	budget.active.MoveToBack(t.state.element)
 }
 
-// StateReceived says that the state is here, and takes so many bytes. It is no longer cut off.
+// StateReceived records that the whole state has arrived, and shrinks its reservation to bytes. From now on, the
+// upload is not disconnected to free memory for others.
 func (t *Ticket) StateReceived(bytes int) {
 	budget := t.Control.states
 	// take sets the size of the reservation. That can't fail here, because it does not grow.
@@ -56,7 +66,7 @@ func (t *Ticket) StateReceived(bytes int) {
 	t.state.complete = true
 }
 
-// DropState gives the room back before End.
+// DropState frees the memory that ReceiveState has reserved, if any, without waiting for End.
 func (t *Ticket) DropState() {
 	if t.state != nil {
 		t.Control.states.end(t.state)

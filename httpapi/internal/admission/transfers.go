@@ -11,52 +11,62 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file limits the memory of transfers: large request bodies that are being received, and large answers that are
+// being sent.
+//
+// A Ticket stands for one request, and its field large is that request's transfer, or nil. The budgets are
+// Control.bodies and Control.answers. Uploads of Terraform states have a third budget, which is the only one with a
+// reserve.
+
 const (
-	// TransferBytes is how much memory the large bodies that are arriving may take at this
-	// node, and the large answers that are being read as much again.
+	// TransferBytes is a node's memory budget for large bodies. Large answers have a second budget of the same size.
 	TransferBytes = 64 << 20
-	// largeTransfer is from which size on they count. How many small ones there are is bounded
-	// by the connections.
+	// largeTransfer is the size from which a body or answer counts against its budget. Smaller ones are bounded by the
+	// number of connections.
 	largeTransfer = 16 << 10
 	// transferMinAge is how old a transfer must be before it can be aborted to free memory for another.
 	transferMinAge = time.Second
-	transferWait   = 2 * time.Second
+	// transferWait is how long a transfer waits for memory.
+	transferWait = 2 * time.Second
 )
 
-// transfers are large bodies or answers on their way. They take as long as the client likes.
-// When there is no room for another one, the oldest is cut off of the client that takes most: so
-// clients that stop in the middle keep out nobody, and slow ones that are honest are served.
+// transfers is a memory budget, with the transfers that use it. A transfer may take as long as its client likes while
+// there is enough memory. When memory runs short, the oldest transfers of the client that uses most are aborted. So
+// clients that stall in the middle can't lock others out, and clients that are merely slow are still served.
 type transfers struct {
 	minAge, maxWait time.Duration // see transferMinAge and transferWait
-	reserve         int           // the room that large transfers leave free
-	woken           Turnstile     // for those that wait: each transfer that ends wakes them all
+	reserve         int           // the bytes that only small transfers may use (see large); 0 except for Terraform states
+	woken           Turnstile     // all waiting transfers wake when one ends; this lets only a few at a time continue
 
-	mu     sync.Mutex // guards all, and every transfer
-	room   int
-	taken  map[string]int // by each client
+	mu     sync.Mutex     // guards the fields below, and the fields of every transfer
+	room   int            // the bytes that are free
+	taken  map[string]int // the bytes that each client has reserved
 	active list.List      // the transfers that have memory (*transfer), oldest first
-	freed  chan struct{}  // closed when there is more room; nil: nobody waits
+	freed  chan struct{}  // is closed when a transfer ends; nil if no transfer has had to wait since
 }
 
+// A transfer is the memory reservation of one body or answer.
 type transfer struct {
 	budget   *transfers
 	client   string
-	conn     net.Conn // nil in tests that have none
-	began    time.Time
-	bytes    int
+	conn     net.Conn      // nil if there is no connection to close
+	began    time.Time     // when it first got memory, or when a Terraform state last made progress
+	bytes    int           // how much is reserved
 	element  *list.Element // its element in transfers.active; nil while it has no memory
-	isCut    bool
-	complete bool // it has arrived completely, and can no longer be aborted
+	isCut    bool          // it has been aborted
+	complete bool          // it has arrived completely, and can no longer be aborted
 }
 
 func newTransfers(room int) *transfers {
 	return &transfers{minAge: transferMinAge, maxWait: transferWait, woken: NewTurnstile(StepItems), room: room, taken: map[string]int{}}
 }
 
+// large reports whether a transfer of this size is too large to use the reserve: more than a quarter of it. Without a
+// reserve, every transfer is. This is unrelated to the constant largeTransfer.
 func (t *transfers) large(bytes int) bool { return bytes > t.reserve/4 }
 
-// take makes room for a transfer that now takes so many bytes. If there is none, the channel
-// is closed when that may have changed.
+// take tries to set the reservation of f to bytes, and reports whether it could. If memory is short, it aborts old
+// transfers to free some, and returns a channel that is closed when the next transfer ends.
 func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,15 +88,18 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 	for _, taken := range t.taken {
 		mostTaken = max(mostTaken, taken)
 	}
-	spareSmall := false // a large one waits for other large ones
+	// spareSmall becomes true if the new size is large, and some active transfer is large too. f then aborts only large
+	// transfers.
+	spareSmall := false
 	for e := t.active.Front(); e != nil && t.large(bytes) && !spareSmall; e = e.Next() {
 		spareSmall = t.large(e.Value.(*transfer).bytes)
 	}
+	// Abort transfers, oldest first, until their memory covers what is missing.
 	missing := bytes - f.bytes - room
 	for e := t.active.Front(); e != nil && missing > 0; e = e.Next() {
 		candidate := e.Value.(*transfer)
 		if time.Since(candidate.began) < t.minAge {
-			break
+			break // all later transfers are younger still
 		}
 		// Skip f itself, complete transfers, spared small ones, and those of clients that have not reserved most.
 		if candidate == f || candidate.complete || spareSmall && !t.large(candidate.bytes) || t.taken[candidate.client] < mostTaken {
@@ -103,7 +116,7 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 	return false, t.freed
 }
 
-// cut ends the connection, and drops what the kernel still has for its reader.
+// cut aborts the transfer by closing its connection. A linger time of 0 makes the kernel drop unsent data, too.
 func (f *transfer) cut() {
 	f.isCut = true
 	if c, ok := f.conn.(interface{ SetLinger(seconds int) error }); ok {
@@ -114,6 +127,7 @@ func (f *transfer) cut() {
 	}
 }
 
+// end frees the memory of f, and wakes the transfers that wait for memory.
 func (t *transfers) end(f *transfer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -132,7 +146,7 @@ func (t *transfers) end(f *transfer) {
 	}
 }
 
-// wait is take, with some patience.
+// wait retries take until it succeeds, maxWait has passed, or ctx is done. It reports whether f got the memory.
 func (t *transfers) wait(ctx context.Context, f *transfer, bytes int) bool {
 	ok, freed := t.take(f, bytes)
 	if ok {
@@ -161,7 +175,7 @@ func (t *Ticket) transferring(budget *transfers) *transfer {
 	return t.large
 }
 
-// Transferred ends it.
+// Transferred frees the memory that Receive, Reserve or TryReserve has reserved, if any.
 func (t *Ticket) Transferred() {
 	if t.large != nil {
 		t.large.budget.end(t.large)
@@ -169,7 +183,8 @@ func (t *Ticket) Transferred() {
 	}
 }
 
-// Receive makes room for a body that now takes so many bytes.
+// Receive reserves memory for a request body whose buffer has grown to bytes in total. It waits briefly for the
+// memory, and returns an overloaded error if it gets none.
 func (t *Ticket) Receive(ctx context.Context, bytes int) error {
 	// A small body needs no reservation.
 	if budget := t.Control.bodies; bytes < largeTransfer || budget.wait(ctx, t.transferring(budget), bytes) {
@@ -178,7 +193,7 @@ func (t *Ticket) Receive(ctx context.Context, bytes int) error {
 	return problem.New(wire.CodeOverloaded, "too many large bodies are on their way")
 }
 
-// TryReserve makes room for an answer if there is any now.
+// TryReserve is like Reserve, but does not wait. It reports whether the answer may be sent.
 func (t *Ticket) TryReserve(bytes int) bool {
 	if bytes < largeTransfer {
 		return true
@@ -187,7 +202,8 @@ func (t *Ticket) TryReserve(bytes int) bool {
 	return ok
 }
 
-// Reserve makes room for an answer before it is put together.
+// Reserve reserves memory for an answer before it is built. It waits briefly for the memory, and returns an overloaded
+// error if it gets none.
 func (t *Ticket) Reserve(ctx context.Context, bytes int) error {
 	if budget := t.Control.answers; bytes < largeTransfer || budget.wait(ctx, t.transferring(budget), bytes) {
 		return nil

@@ -8,23 +8,25 @@ import (
 
 // A Turnstile spreads out goroutines that wake at the same time.
 //
-// A goroutine that a timer or a channel wakes goes into the local run queue of Go's scheduler. One that
-// the network wakes, like Raft's, goes into the global queue, which gets only one turn in 61 while the
-// local one has work. So goroutines that wake by the thousand would starve the heartbeats. At a
-// Turnstile they park at once, and a few at a time go on from the end of the global queue.
+// A goroutine that a timer or a channel wakes goes into a local run queue of Go's scheduler. A goroutine that the
+// network wakes, as it does Raft's, goes into the global queue. While the local queue has work, the scheduler takes
+// only one goroutine in 61 from the global queue. So thousands of goroutines that wake together would starve Raft's
+// heartbeats. At a Turnstile they park immediately, and only a few at a time continue, from the end of the global
+// queue. The channel is a semaphore: its capacity is how many goroutines can be in that queue at once.
 type Turnstile chan struct{}
 
-// NewTurnstile makes a Turnstile that lets so many pass in one round of the scheduler, and fewer on a single processor.
+// NewTurnstile returns a Turnstile that lets width goroutines pass in one round of the scheduler. With a single
+// processor it lets a quarter as many pass (concurrencyDivisor is then 4, and otherwise 1).
 func NewTurnstile(width int) Turnstile { return make(Turnstile, max(1, width/concurrencyDivisor())) }
 
-// Pass returns when it is the caller's turn.
+// Pass parks the caller until the Turnstile has room, and then yields the processor once.
 func (t Turnstile) Pass() {
 	t <- struct{}{}
 	runtime.Gosched()
 	<-t
 }
 
-// passAfter waits for a timer or the end of ctx, and then for its turn.
+// passAfter waits until the timer fires or ctx is done, and then calls Pass.
 func (t Turnstile) passAfter(ctx context.Context, timer <-chan time.Time) {
 	select {
 	case <-timer:

@@ -15,21 +15,22 @@ const (
 	MethodUnlock = "UNLOCK"
 )
 
-// Media types of bodies that are no documents of package wire.
+// Media types for the bodies that have no struct in package wire.
 const (
 	ContentTypeJSON = "application/json"
 	contentTypeText = "text/plain; charset=utf-8"
 )
 
-// A Call describes the row of httpapi/operations.go that has its method and path.
+// A Call documents one operation of the API: the row of httpapi/operations.go with the same method and path.
 type Call struct {
 	Method, Path         string
 	ID                   string // its operationId in OpenAPI
 	Tag                  string // its section in the reference
 	Summary, Description string
-	// Request and Answer are examples of the documents. For a body that is no document, they are its media type.
+	// Request and Answer are example values of types from package wire. For any other body, they are its media type as
+	// a string. Nil means that there is no body.
 	Request, Answer any
-	Problems        []wire.Code // beside those of all calls
+	Problems        []wire.Code // the error codes that the call can return in addition to those of all calls
 }
 
 // Calls describes every call of the API, in the order of httpapi/operations.go.

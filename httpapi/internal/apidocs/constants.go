@@ -9,11 +9,12 @@ import (
 	"strings"
 )
 
-// A Constant is a string constant of package wire, with the comment behind it.
+// A Constant is a string constant of package wire, with its trailing comment.
 type Constant struct{ Name, Value, Comment string }
 
-// ReadConstants reads the constants from the sources of package wire, which are in dir.
-// It leaves out those with a comment above them, which are special cases.
+// ReadConstants reads the string constants from the sources of package wire, which are in dir. The API's documents list
+// them with their trailing comments, for example as error codes. A constant with a comment above it is left out: that
+// is how package wire keeps a constant out of those lists.
 func ReadConstants(dir string) ([]Constant, error) {
 	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil {

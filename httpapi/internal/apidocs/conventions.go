@@ -1,6 +1,6 @@
 package apidocs
 
-// Conventions is what holds for all calls.
+// Conventions is the text that describes the rules common to all calls.
 const Conventions = "A change has one of three outcomes. It is done; or it is refused, and nothing changed; or its outcome is unknown (504), and it may have happened. " +
 	"A 503 means that this attempt changed nothing, so retry it. Followers forward to the leader; watches and stale reads are answered by the node asked. A node that can't reach the leader forwards requests through its peers, including watches and backups.\n\n" +
 	"Paths that are not listed answer 404 not_found, methods that are not listed 405 method_not_allowed with Allow. HEAD works where GET does. " +

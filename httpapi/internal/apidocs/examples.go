@@ -11,20 +11,22 @@ import (
 
 // Example is a request in the API reference, and the response shown for it.
 type Example struct {
-	Method, Target, Body string
+	Method, Target, Body string // Target is the path with its query
 	response             string
 	Headers              []string // name, value, name, value
-	curlFlags            string
+	curlFlags            string   // with a leading space
 }
 
 const (
-	ExampleToken = 41 // the token in the documents of Calls
-	exampleState = `{"version":4,"serial":1}`
-	ExampleFile  = "@backup.fp" // a body that curl reads from a file
+	ExampleToken = 41                         // the fencing token that the calls' example bodies use
+	exampleState = `{"version":4,"serial":1}` // a Terraform state
+	ExampleFile  = "@backup.fp"               // a body that curl reads from a file
 )
 
-// Example completes the documents of a call with a path and headers.
+// Example builds a complete example of the call, by adding a concrete path and headers to its example bodies, c.Request
+// and c.Answer.
 func (c Call) Example() Example {
+	// What {name} in the path means depends on the call's section of the reference (its Tag).
 	name := map[string]string{"Leases": "jobs/nightly", "Terraform": "network", "Cluster": "n3", "History": "jobs/nightly"}[c.Tag]
 	e := Example{
 		Method:   c.Method,
@@ -34,7 +36,7 @@ func (c Call) Example() Example {
 	}
 	switch c.ID {
 	case "acquire", "lockState":
-		e.curlFlags = " -f" // a refusal would show the other holder's token or ID
+		e.curlFlags = " -f" // curl fails at an error status, so that a script stops
 	case "putKey":
 		e.Headers = []string{wire.HeaderFencingToken, "41", "Content-Type", "text/plain"}
 		e.Body = "hello"
@@ -53,17 +55,19 @@ func (c Call) Example() Example {
 		e.Target += "?all=true&ID=" + CallByID("lockState").Request.(wire.TerraformLock).ID
 	case "watch":
 		e.Target += "?prefix=jobs/&from=41&follow=false"
-		e.curlFlags = " -N"
+		e.curlFlags = " -N" // print each event as it arrives
 	case "stream":
 		e.Headers = []string{"Connection", "Upgrade", "Upgrade", wire.StreamProtocol}
 	case "backup":
-		e.curlFlags = " -fo " + ExampleFile[1:]
+		e.curlFlags = " -fo " + ExampleFile[1:] // write the answer to the file, whose name follows the @
 	case "restore":
 		e.Body = ExampleFile
 	}
 	return e
 }
 
+// exampleJSON encodes a call's example body. It returns "" if the call has no body (nil), or gives only the body's
+// media type (a string).
 func exampleJSON(example any) string {
 	if _, mediaType := example.(string); mediaType || example == nil {
 		return ""

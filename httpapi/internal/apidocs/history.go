@@ -6,6 +6,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// historyCalls describes the calls that read past holders and refused writes. Each Answer is an example body. In it, a
+// Tenure is one holder's time with the lease, and a Gap is a range of log entries whose history may be incomplete.
 func historyCalls() []Call {
 	refused := wire.Event{
 		Index: 58, Kind: wire.EventRefused, Time: "2026-01-02T03:04:05.678Z", Key: "reports/today", Holder: "worker-2", Token: 17, Lease: "jobs/nightly", Watermark: 41,

@@ -6,6 +6,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// keyCalls describes the calls of the key-value store. Request and Answer are example bodies or, if they are strings,
+// media types. Problems are the error codes that a call has in addition to the common ones.
 func keyCalls() []Call {
 	key := wire.Key{Key: "reports/today", ValueBase64: new("aGVsbG8="), Version: 57, Token: 41, Watermark: 41, ContentType: "text/plain", Lease: "jobs/nightly"}
 	return []Call{
@@ -92,7 +94,8 @@ func keyCalls() []Call {
 	}
 }
 
-// writeProblems are the errors that every guarded write can have.
+// writeProblems returns the error codes that every guarded write can have. CodeKeyExpired and CodeKeyReused are about
+// the idempotency key, not the stored key.
 func writeProblems() []wire.Code {
 	return []wire.Code{
 		wire.CodeKeyExpired, wire.CodeStaleToken, wire.CodeWrongLease, wire.CodeVersionMismatch,

@@ -1,5 +1,7 @@
 package apidocs
 
+// The JSON schemas that several parameters and headers share. 9007199254740991 is 2^53-1, up to which every JSON parser
+// reads integers exactly.
 const (
 	anyText   = `{"type":"string"}`
 	anyNumber = `{"type":"integer","format":"int64","minimum":0,"maximum":9007199254740991}`
@@ -12,8 +14,9 @@ const (
 type Parameter struct {
 	Name string
 	In   string // "path", "query" or "header"
-	// Users is for a header. It has pairs of a method and the beginning of a path: the calls that take it.
-	// For the query, the rows of httpapi/operations.go name their parameters.
+	// Users says which calls take a header, as space-separated pairs of a method and a path prefix, such as
+	// "PUT /v1/kv/ GET /v1/watch". It is empty for path and query parameters: a call's path, and its row in
+	// httpapi/operations.go, name those.
 	Users       string
 	Schema      string // in JSON
 	Description string
@@ -61,7 +64,7 @@ func Parameters() []Parameter {
 // A Header is a header of answers.
 type Header struct {
 	Name        string
-	Statuses    string // of the answers that have it, separated by spaces; "": all
+	Statuses    string // the statuses of the answers that have the header, separated by spaces; "" means all
 	Schema      string // in JSON
 	Description string
 }

@@ -8,8 +8,10 @@ type SecurityScheme struct {
 	Description string `json:"description"`
 }
 
-// SecuritySchemes lists them. A cluster without permissions needs none.
-// Keep bearer after basic: some generated clients put their one secret into each scheme in turn, and send the last.
+// SecuritySchemes lists the schemes that the API accepts. A cluster without permissions needs none.
+//
+// Keep bearer after basic. Some clients that are generated from the OpenAPI document put their one secret into each
+// scheme in turn, and send only the last.
 func SecuritySchemes() []SecurityScheme {
 	return []SecurityScheme{
 		{"basic", "http", "basic", "The auth token as the password, as Terraform sends it. The user name is ignored."},

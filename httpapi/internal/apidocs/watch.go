@@ -6,6 +6,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// watchCalls describes the call that watches events. Its Answer is the body's media type, and Problems are its error
+// codes in addition to the common ones.
 func watchCalls() []Call {
 	return []Call{
 		{

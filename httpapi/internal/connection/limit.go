@@ -20,26 +20,29 @@ const (
 	maxConnections = 1 << 20
 )
 
-// Pool keeps a server below the number of files that the process may open. Above that,
-// the host with most connections loses the one that has gone for longest without a request. So
-// idle or slow clients lock nobody out.
+// A Pool limits the open connections of a server, so that the process doesn't run out of file descriptors. When a new
+// connection exceeds the limit, the Pool picks the client host with the most connections, and closes the one that has
+// been idle longest. So idle or slow clients can't lock others out.
+//
+// A connection is idle while no handler runs for it, which includes the time in which its client is sending headers.
 type Pool struct {
 	limit int
 
-	mu       sync.Mutex // guards what follows
-	open     int
+	mu       sync.Mutex                 // guards what follows
+	open     int                        // the number of open connections
 	perHost  map[string]int             // the number of open connections of each client host
 	idle     *list.List                 // the idle connections (net.Conn), longest idle first
 	elements map[net.Conn]*list.Element // each open connection's element in idle, or nil while it serves a request
-	hijacked map[net.Conn]bool          // net/http does not tell when these close
+	hijacked map[net.Conn]bool          // the connections that a handler has taken over; net/http doesn't report their close
 }
 
-// NewPool allows so many connections.
+// NewPool returns a Pool that allows limit connections.
 func NewPool(limit int) *Pool {
 	return &Pool{limit: limit, perHost: map[string]int{}, hijacked: map[net.Conn]bool{}, idle: list.New(), elements: make(map[net.Conn]*list.Element)}
 }
 
-// SystemLimit is what the system allows.
+// SystemLimit returns how many connections fit into the process's limit on open files. It sets reservedFiles aside for
+// other uses, or half of the limit if that is less.
 func SystemLimit() int {
 	files, known := datadir.MaxOpenFiles()
 	if !known || files > maxConnections {
@@ -48,10 +51,11 @@ func SystemLimit() int {
 	return max(int(files)-reservedFiles, int(files)/2)
 }
 
-// Changed is for the ConnState of an http.Server.
+// Changed tracks the opening and closing of connections, and closes one if there are too many. Use it as the ConnState
+// of an http.Server.
 func (c *Pool) Changed(conn net.Conn, state http.ConnState) {
 	if state == http.StateActive || state == http.StateIdle {
-		return // Serving tells when a request begins and ends
+		return // the method Serving tracks when a request begins and ends
 	}
 	var victim net.Conn
 	host := certs.HostOf(conn.RemoteAddr().String())
@@ -65,7 +69,7 @@ func (c *Pool) Changed(conn net.Conn, state http.ConnState) {
 			victim = c.victim()
 		}
 	case http.StateHijacked:
-		c.hijacked[conn] = true // it counts until its request has been served
+		c.hijacked[conn] = true // it stays counted until its handler returns
 	case http.StateClosed:
 		c.forget(conn)
 	}
@@ -75,7 +79,7 @@ func (c *Pool) Changed(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// forget takes a connection off the books. The caller has the lock.
+// forget removes a connection from the Pool. The caller holds the lock.
 func (c *Pool) forget(conn net.Conn) {
 	host := certs.HostOf(conn.RemoteAddr().String())
 	c.open--
@@ -102,7 +106,7 @@ func (c *Pool) victim() net.Conn {
 			return conn
 		}
 	}
-	return nil // not reached: of has the hosts of at
+	return nil // not reached: every host in perHost has a connection in elements
 }
 
 // markBusy takes a connection off the idle list, if it is on it. The caller holds the lock.
@@ -113,7 +117,7 @@ func (c *Pool) markBusy(conn net.Conn) {
 	}
 }
 
-// Serving keeps a connection while a request on it is served, until done is called.
+// Serving marks a connection as serving a request until done is called, so that idle connections are closed before it.
 func (c *Pool) Serving(conn net.Conn) (done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,7 +125,7 @@ func (c *Pool) Serving(conn net.Conn) (done func()) {
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.hijacked[conn] {
+		if c.hijacked[conn] { // net/http won't report its close, so stop counting it now
 			c.forget(conn)
 		} else if e, open := c.elements[conn]; open && e == nil { // still open, and not on the idle list
 			c.elements[conn] = c.idle.PushBack(conn)

@@ -1,5 +1,8 @@
-// Package document reads the JSON documents of requests, strictly and with errors that name the
-// field, and writes those of answers.
+// Package document decodes the JSON bodies of requests, and encodes those of answers. A document is such a JSON body.
+//
+// Decoding is strict, and its errors name the field that is wrong. But it accepts a few alternative spellings of a
+// value, which scripts and templates often produce: 1e4 or "10000" for the number 10000, and [] for an empty map. It
+// also accepts null in the fields that are nullable, where null means the same as leaving the field out.
 package document
 
 import (
@@ -19,14 +22,17 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Decode reads the JSON document of a request into a struct of package wire. A field that the
-// document leaves out keeps the value that it has there, its default. The document must name
-// fields exactly, and each once; numbers must be whole, and only nullable fields may be null.
-// Other spellings of a value, such as 1e4 or "142", cost a second pass.
+// Decode decodes the JSON body of a request into a struct of package wire. A field that the body leaves out keeps the
+// value that it has in the struct, which is its default. Field names must match exactly and occur only once, numbers
+// must be whole, and only nullable fields may be null.
+//
+// Most bodies are decoded in one pass. A body with a null, or with an alternative spelling such as 1e4 or "142", is
+// normalized and then decoded in a second pass.
 func Decode(document []byte, into any, opts ...json.Options) error {
 	document = bytes.TrimPrefix(document, []byte(byteOrderMark))
 	opts = append(opts, json.RejectUnknownMembers(true))
-	if !hasNull(document) { // the library would replace the default by zero
+	// A body with a null skips the first pass, in which the JSON library would replace the field's default with zero.
+	if !hasNull(document) {
 		err := json.Unmarshal(document, into, opts...)
 		if err == nil {
 			return nil
@@ -44,7 +50,7 @@ func Decode(document []byte, into any, opts ...json.Options) error {
 	return nullErr
 }
 
-// DecodeOptional is Decode for a document that may be left out.
+// DecodeOptional is like Decode, but it accepts an empty body.
 func DecodeOptional(document []byte, into any) error {
 	if len(document) == 0 {
 		return nil
@@ -52,10 +58,11 @@ func DecodeOptional(document []byte, into any) error {
 	return Decode(document, into)
 }
 
-// DecodeTxn is Decode for a transaction, with its default, and with the options of BoundArrays.
+// DecodeTxn is like Decode, for a transaction. It sets the default guard mode. bounds, from BoundArrays, limits the
+// number of operations.
 func DecodeTxn(document []byte, into *Txn, bounds json.Options) error {
 	into.Guard = wire.GuardLatest
-	if len(document) <= admission.SmallBytes { // it has no room for more operations than fit into memory
+	if len(document) <= admission.SmallBytes { // up to 4 KiB, the operations can't take much memory
 		return Decode(document, into)
 	}
 	return Decode(document, into, bounds)
@@ -66,8 +73,9 @@ const byteOrderMark = "\ufeff"
 // MaxDepth is how many levels of nested objects and arrays the JSON library accepts. The library does not export it.
 const MaxDepth = 10_000
 
-// BoundArrays limits the arrays of requests while they are decoded, so that a body that is not
-// too large does not take up many times its size.
+// BoundArrays returns decoding options that allow at most ops operations in a transaction, and at most renewals
+// elements in a batch of renewals. The limits apply during decoding, because a body of permitted size could otherwise
+// take many times its size in memory. low.Item lets other goroutines run after every few renewals.
 func BoundArrays(ops, renewals int, low admission.LowTurn) json.Options {
 	return json.WithUnmarshalers(json.JoinUnmarshalers(
 		atMost("ops", ops, func(int, *TxnOp) {}),
@@ -75,15 +83,16 @@ func BoundArrays(ops, renewals int, low admission.LowTurn) json.Options {
 	))
 }
 
-// atMost limits an array. Before an element is decoded, begin is called with it and its index.
+// atMost returns an unmarshaler that refuses an array of T with more than limit elements. field is the array's name in
+// the refusal. Before an element is decoded, begin is called with its index and its address.
 func atMost[T any](field string, limit int, begin func(i int, element *T)) *json.Unmarshalers {
 	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, element *T) error {
-		_, i := d.StackIndex(d.StackDepth())
+		_, i := d.StackIndex(d.StackDepth()) // the number of elements before this one
 		if i == int64(limit) {
 			return problem.TooMany(field, limit+skipElements(d), limit)
 		}
 		begin(int(i), element)
-		return errors.ErrUnsupported // the library goes on with the element
+		return errors.ErrUnsupported // tells the JSON library to decode the element as usual
 	})
 }
 
@@ -115,6 +124,7 @@ func decodeError(document []byte, into any, err error) error {
 		if errors.Is(syntaxErr.Err, jsontext.ErrDuplicateName) {
 			return problem.Invalid(field, "is given twice")
 		}
+		// In UTF-16, ASCII characters contain a zero byte.
 		if bytes.IndexByte(document[:min(4, len(document))], 0) >= 0 {
 			return problem.Invalid("body", "must be UTF-8, but looks like UTF-16")
 		}
@@ -134,6 +144,7 @@ func decodeError(document []byte, into any, err error) error {
 	if errors.Is(valueErr.Err, json.ErrUnknownName) {
 		return problem.Invalid(field, "is not a field of this request; the fields are: "+strings.Join(fieldNames(valueErr.GoType), ", "))
 	}
+	// want describes the field's Go type, and got the JSON value that was sent.
 	want := map[reflect.Kind]string{
 		reflect.Uint64: "a whole number", reflect.Uint32: "a whole number", reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "an array",
 	}[valueErr.GoType.Kind()]
@@ -144,7 +155,7 @@ func decodeError(document []byte, into any, err error) error {
 	return problem.Invalid(field, "must be "+cmp.Or(want, "a JSON object")+", not "+cmp.Or(got, valueErr.JSONKind.String()))
 }
 
-// example shows a small body for a request, or says where to find one.
+// example returns the part of an error text that shows a small valid body for a request, or says where to find one.
 func example(request any) string {
 	switch request.(type) {
 	case *wire.AcquireRequest:
@@ -170,7 +181,7 @@ func fieldNames(object reflect.Type) (names []string) {
 	return names
 }
 
-// fieldAt is a place in a document as people write it: leases[2].token.
+// fieldAt formats a JSON pointer as a readable field name, such as leases[2].token. The root is called "body".
 func fieldAt(p jsontext.Pointer) string {
 	var field strings.Builder
 	for part := range p.Tokens() {
@@ -186,8 +197,10 @@ func fieldAt(p jsontext.Pointer) string {
 	return cmp.Or(field.String(), "body")
 }
 
-// WholeNumber reads digits without a sign or leading zeros, up to wire.MaxNumber.
+// WholeNumber parses a decimal number of at most wire.MaxNumber, without a sign or leading zeros. It reports whether s
+// is such a number.
 func WholeNumber(s string) (uint64, bool) {
+	// MaxNumber, which is 2^53-1, has 16 digits.
 	if s == "" || len(s) > 16 || s[0] == '0' && len(s) > 1 {
 		return 0, false
 	}

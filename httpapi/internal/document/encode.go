@@ -13,19 +13,20 @@ import (
 
 // encodeOptions never change. They are joined once, because every answer needs them.
 var encodeOptions = json.JoinOptions(
-	jsonv1.OmitEmptyWithLegacySemantics(true),
-	json.Deterministic(true),
+	jsonv1.OmitEmptyWithLegacySemantics(true), // omitempty also omits false and 0, as in encoding/json
+	json.Deterministic(true),                  // sorts the keys of maps
 	jsontext.AllowInvalidUTF8(true),
-	jsontext.AllowDuplicateNames(true), // two invalid names may be written alike
+	jsontext.AllowDuplicateNames(true), // invalid UTF-8 is replaced, which can make two map keys equal
 )
 
-// Encoder writes the structs of package wire as JSON. It differs from encoding/json in two ways: a nil
-// slice or map is empty and not null, and strings have only the escapes that JSON requires.
+// Encoder writes the structs of package wire as JSON. It differs from encoding/json in two ways: it writes a nil slice
+// or map as empty instead of null, and it escapes only the characters that JSON requires.
 type Encoder struct {
-	Low admission.LowTurn // for long documents
+	Low admission.LowTurn // lets other goroutines run while a long document is encoded
 }
 
-// Append appends a struct of package wire, or a pointer to one. It panics on a value that JSON can't hold, such as NaN.
+// Append appends the JSON for d to b. d is a struct of package wire, or a pointer to one. Append panics on a value
+// that JSON can't represent, such as NaN.
 func (e *Encoder) Append(b []byte, d any) []byte {
 	w := steppedBuffer{bytes: b, yieldedAt: len(b), low: e.Low}
 	if err := json.MarshalWrite(&w, d, encodeOptions); err != nil {
@@ -34,7 +35,7 @@ func (e *Encoder) Append(b []byte, d any) []byte {
 	return w.bytes
 }
 
-// A steppedBuffer yields the processor between the parts of a long document.
+// A steppedBuffer collects the encoder's output. After every 64 KiB (StepBytes), it lets other goroutines run.
 type steppedBuffer struct {
 	bytes     []byte
 	yieldedAt int // the length of bytes when other goroutines last got to run
@@ -50,6 +51,6 @@ func (w *steppedBuffer) Write(part []byte) (int, error) {
 	return len(part), nil
 }
 
-// Milliseconds of a duration, rounded down: what a client counts on must never
-// be more than there is (P7).
+// Milliseconds returns d in whole milliseconds, or 0 if d is negative. It rounds down, because a client must never
+// count on more time than its lease has (P7).
 func Milliseconds(d time.Duration) uint64 { return uint64(max(0, d).Milliseconds()) }

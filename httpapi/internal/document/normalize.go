@@ -12,10 +12,13 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// nullable lists the fields of a request in which null means "left out". * is any element or name.
-// A field that carries a condition or a guard is never listed: a variable that was not set must not
-// switch off a check. Those are guard, lease and if_version of a transaction, and cluster_id and
-// member of a join.
+// This file rewrites a body that has nulls, or numbers such as 1e4 or 10000.0, so that Decode can decode it strictly.
+
+// nullable returns the paths of a request's fields in which null means the same as leaving the field out. In a path, *
+// stands for any array index or map key.
+//
+// A field that carries a condition or a guard mode is never listed, because a script's unset variable must not switch
+// off a check. Those fields are guard, lease and if_version of a transaction, and cluster_id and member of a join.
 func nullable(request any) []string {
 	switch request.(type) {
 	case *wire.AcquireRequest:
@@ -30,13 +33,13 @@ func nullable(request any) []string {
 		return []string{"to"}
 	case *wire.JoinRequest:
 		return []string{"voter", "version", "understands"}
-	case *Txn: // where one of these is needed, leaving it out is refused
+	case *Txn: // a field that an operation requires is refused later, as missing
 		return []string{"token", "tokens", "ops/*/lease", "ops/*/value_base64", "ops/*/content_type", "ops/*/open", "ops/*/to", "ops/*/force"}
 	}
 	return nil
 }
 
-// hasNull says whether a document has a null, and not only that word in a string.
+// hasNull reports whether a document contains a JSON null. The word "null" inside a string does not count.
 func hasNull(document []byte) bool {
 	if !bytes.Contains(document, []byte("null")) {
 		return false
@@ -66,6 +69,7 @@ func normalize(document []byte, nullable []string) (normal []byte, nullErr error
 		case nullErr != nil && t.Kind() != jsontext.KindNumber: // after the first refused null, copy all but numbers unchanged
 			err = e.WriteToken(t)
 		case t.Kind() == jsontext.KindString && container == jsontext.KindBeginObject && n%2 == 1: // a field's name
+			// PeekKind invalidates t, so copy it. If the value is a permitted null, drop both the name and the value.
 			name := t.Clone()
 			if d.PeekKind() == jsontext.KindNull && matchesAny(d.StackPointer(), nullable) {
 				err = d.SkipValue()
@@ -83,6 +87,7 @@ func normalize(document []byte, nullable []string) (normal []byte, nullErr error
 		if err != nil {
 			return document, problem.Invalid("body", "is not JSON")
 		}
+		// The top-level value is complete. Keep any trailing bytes, so that the decoder can refuse them.
 		if d.StackDepth() == 0 {
 			return append(out.Bytes(), document[d.InputOffset():]...), nullErr
 		}
@@ -97,6 +102,7 @@ func matchesAny(p jsontext.Pointer, patterns []string) bool {
 	})
 }
 
+// nullRefused returns the refusal for a null at p. For a field that carries a check, it also explains why.
 func nullRefused(p jsontext.Pointer) error {
 	if matchesAny(p, []string{"guard", "lease", "ops/*/if_version", "cluster_id", "member"}) {
 		return problem.Invalid(fieldAt(p), "must not be null, which would switch off a check: give a value, or leave the field out")
@@ -104,8 +110,8 @@ func nullRefused(p jsontext.Pointer) error {
 	return problem.Invalid(fieldAt(p), "must not be null")
 }
 
-// plainDigits turns the JSON numbers 10000.0 and 1e4 into 10000. It moves the decimal point in the
-// text, so nothing is rounded. A number that is negative, not whole or too large stays as it is.
+// plainDigits turns JSON numbers such as 10000.0 and 1e4 into 10000. It moves the decimal point in the text, so
+// nothing is rounded. It returns the number unchanged if it is negative, not whole or too large.
 func plainDigits(number string) string {
 	const maxDigits = 20 // of a uint64
 	mantissa, exponent, hasExponent := strings.Cut(strings.ToLower(number), "e")

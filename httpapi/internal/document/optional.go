@@ -2,8 +2,9 @@ package document
 
 import "fencepost/httpapi/wire"
 
-// The types here decode requests in which a missing field differs from every value, zero included.
-// Each embeds its wire type and shadows those fields with pointers: nil is a missing field.
+// The types in this file decode requests in which a missing field must be told from every value, including zero. Each
+// type embeds its struct from package wire, and shadows those fields with pointers, which stay nil if the field is
+// missing.
 
 type Renew struct {
 	wire.RenewRequest

@@ -22,9 +22,12 @@ func mayBeOtherSpelling(err error) bool {
 	return value.JSONKind == jsontext.KindNumber || value.JSONKind == jsontext.KindString || value.JSONKind == jsontext.KindBeginArray
 }
 
-// withSpellings adds the spellings that depend on a field's type to the options, and keeps their unmarshalers.
+// withSpellings returns opts with the unmarshalers of this file added. It keeps the unmarshalers that opts already
+// has.
 func withSpellings(opts []json.Options) json.Options {
 	strict := json.JoinOptions(opts...)
+	// bounds has the unmarshalers that are already in opts, which limit the length of arrays. It is nil if there are
+	// none.
 	bounds, _ := json.GetOption(strict, json.WithUnmarshalers)
 	return json.JoinOptions(strict, json.WithUnmarshalers(json.JoinUnmarshalers(
 		bounds,
@@ -35,16 +38,17 @@ func withSpellings(opts []json.Options) json.Options {
 	)))
 }
 
-// quotedNumber reads "142", which templates and jq --arg write, as 142.
+// quotedNumber decodes "142" as the number 142. Templates and jq --arg write numbers that way.
 func quotedNumber[N uint32 | uint64](d *jsontext.Decoder, into *N) error {
 	if d.PeekKind() != jsontext.KindString {
-		return errors.ErrUnsupported // the library decodes it
+		return errors.ErrUnsupported // tells the JSON library to decode the value as usual
 	}
 	text, err := d.ReadToken()
 	if err != nil {
 		return err
 	}
 	n, ok := WholeNumber(text.String())
+	// WholeNumber accepts plain digits up to 2^53-1. The number must also fit into N.
 	if !ok || uint64(N(n)) != n {
 		return problem.Invalid(fieldAt(d.StackPointer()), "must be a whole number within its range; in quotes, only plain digits without leading zeros")
 	}
@@ -52,10 +56,10 @@ func quotedNumber[N uint32 | uint64](d *jsontext.Decoder, into *N) error {
 	return nil
 }
 
-// emptyArrayAsMap reads [], which PHP writes for an empty map, as {}.
+// emptyArrayAsMap decodes [] as an empty map. PHP writes an empty map that way.
 func emptyArrayAsMap[V any](d *jsontext.Decoder, into *map[string]V) error {
 	if d.PeekKind() != jsontext.KindBeginArray {
-		return errors.ErrUnsupported // the library decodes it
+		return errors.ErrUnsupported // tells the JSON library to decode the value as usual
 	}
 	if _, err := d.ReadToken(); err != nil {
 		return err

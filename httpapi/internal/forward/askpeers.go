@@ -12,41 +12,45 @@ import (
 )
 
 const (
-	// askPeersWork is the time that a peer gets beyond that of a simple question. The sum must end
-	// well before a client's attempt does, or one silent peer fails them all.
-	askPeersWork  = 500 * time.Millisecond
+	// askPeersWork is the time that a peer gets to compute its answer. It is added to ShortTimeout, which allows for
+	// the network. The sum must be well below the timeout of a client's attempt, or one unresponsive peer would make
+	// every attempt fail.
+	askPeersWork = 500 * time.Millisecond
+	// askPeersBytes is the most that is read of one peer's answer.
 	askPeersBytes = 32 << 20
 )
 
-// AskPeers reads a path at all other nodes, as this node. It calls take with one answer at a time, and its index.
-// Nodes that fail or are slow are left out.
-func (f *Forwarder) AskPeers(ctx context.Context, path string, take func(body []byte, index uint64)) {
-	if !f.monitored {
+// AskPeers sends a GET for path to all other nodes concurrently, with this node's own credentials. It calls visit with
+// the body of each answer and the log index that the answer reflects, one call at a time. Nodes that fail or are too
+// slow are left out.
+func (f *Forwarder) AskPeers(ctx context.Context, path string, visit func(body []byte, index uint64)) {
+	if !f.monitored { // without a running monitor, no peers are known
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.monitor.Client().ShortTimeout()+askPeersWork)
 	defer cancel()
 	var wg sync.WaitGroup
-	var one sync.Mutex
+	var visitMu sync.Mutex
 	for _, url := range f.monitor.URLs() {
 		wg.Go(func() {
 			if body, index, ok := f.askPeer(ctx, url+path); ok {
-				one.Lock()
-				defer one.Unlock()
-				take(body, index)
+				visitMu.Lock()
+				defer visitMu.Unlock()
+				visit(body, index)
 			}
 		})
 	}
 	wg.Wait()
 }
 
+// askPeer sends one GET, which the peer must not forward. ok is false unless a node of this cluster answers with 200.
 func (f *Forwarder) askPeer(ctx context.Context, url string) (body []byte, index uint64, ok bool) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, 0, false
 	}
-	req.Header.Set(wire.HeaderRoute, wire.RouteLocal)
-	if f.access != nil {
+	req.Header.Set(wire.HeaderRoute, wire.RouteLocal) // "don't forward this"
+	if f.access != nil {                              // the cluster has permissions, so prove that a node sends this
 		SignNode(f.access, req)
 	}
 	resp, err := f.transport.RoundTrip(req)

@@ -13,9 +13,14 @@ import (
 	"fencepost/internal/peers"
 )
 
+// Some reads, such as backups and history queries, are answered from this node's own data instead of being forwarded.
+// This file lets such a read first wait until this node has caught up with the leader.
+
+// catchUpPoll is how often CatchUp checks this node's applied index.
 const catchUpPoll = 2 * time.Millisecond
 
-// catchUpTimeout is how long a request waits for the leader's index, and for this node to reach it.
+// catchUpTimeout returns how long a request may take to get the leader's index, and to wait until this node reaches it:
+// the usual timeout of a call to another node, plus a second.
 func (f *Forwarder) catchUpTimeout() time.Duration { return f.monitor.Client().Timeout() + time.Second }
 
 // CatchUp waits until this node has applied every change that was acknowledged before the request arrived. It refreshes
@@ -41,6 +46,7 @@ func (f *Forwarder) CatchUp(req *Request) error {
 func (f *Forwarder) readIndex(ctx context.Context, req *Request) (uint64, error) {
 	switch {
 	case req.Status.IsLeader:
+		// false asks for a linearizable read. Only its index is needed, so it reads nothing.
 		info, err := f.node.Read(ctx, false, func(*fsm.State) {})
 		return info.Index, err
 	case req.Status.LeaderURL == "":
@@ -68,7 +74,7 @@ func (f *Forwarder) askIndex(ctx context.Context, req *Request, to peers.Route) 
 	}
 	to.Mark(out.Header, req.Status.Name) // marks the request as forwarded by this node, or as one to relay
 	out.Header.Set(wire.HeaderRequestID, req.ID)
-	if f.access != nil {
+	if f.access != nil { // the cluster has permissions
 		SignNode(f.access, out) // sign as this node, because the caller may lack the permission to read
 	}
 	resp, err := f.transport.RoundTrip(out)

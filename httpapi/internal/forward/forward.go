@@ -19,7 +19,17 @@ import (
 	"fencepost/internal/peers"
 )
 
-// errUnreached says that a hop has not answered, and that the request has changed nothing.
+// This file sends a request to the leader, and decides what a failure means for the client. It uses these names:
+//   - A peers.Route is a hop. URL is where to send the request, or "" if there is no route. Leader is the leader's
+//     URL.
+//   - Forwarded reports whether a request has come from another node, and asksForRelay whether that node wants this
+//     one to be its relay.
+//   - A Streamed request has a body that is passed on as it arrives, so it can be sent only once. That is the upload
+//     of a backup.
+//   - f.access has the permissions, and is nil if the cluster has none.
+
+// errUnreached means that the request did not get through to the leader, and has changed nothing. So it can be sent
+// again.
 var errUnreached = errors.New("the leader cannot be reached")
 
 // Forward sends a request to the leader, and writes the leader's answer to w. If the client has asked for a redirect
@@ -84,7 +94,7 @@ func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, req *Request, to peer
 // header, which it keeps, and its body is empty or can be rewound.
 func (f *Forwarder) forwardTo(w http.ResponseWriter, req *Request, to peers.Route) error {
 	f.makeIdempotencyKey(req, to) // only if the client sent none and the request needs one (req.KeyLife > 0)
-	var connections atomic.Int32  // counted by the transport's goroutine
+	var connections atomic.Int32  // incremented by the transport's goroutine
 	// The forwarded request is cancelled if the client disconnects, if another node becomes the leader (inFlight), or
 	// if the leader does not answer in time (answerTimer).
 	cancelCtx, cancel := context.WithCancel(req.Context())
@@ -103,9 +113,9 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, req *Request, to peers.Rout
 	}
 	out, err := f.outgoing(ctx, req, to, upload)
 	if err != nil {
-		return err // nothing was sent; the leader's address is no URL
+		return err // the hop's address is not a valid URL, so nothing was sent
 	}
-	defer f.limitLingering(out.Header)()
+	defer f.limitLingering(out.Header)() // limits the renewals that the leader may delay in order to batch them
 	transport := f.transport
 	if req.staysOpen() { // a wait, a watch or an upload
 		transport = f.long
@@ -127,7 +137,7 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, req *Request, to peers.Rout
 	keyExpired := resp.StatusCode == http.StatusGone && req.KeyLife > 0
 	notAccepted := resp.StatusCode == http.StatusServiceUnavailable || resp.StatusCode == http.StatusTooManyRequests || keyExpired
 	switch {
-	case resp.Header.Get(wire.HeaderNode) == "": // whoever listens there is no fencepost; its 404 says nothing about leases
+	case resp.Header.Get(wire.HeaderNode) == "": // not a fencepost node: its answer, such as a 404, says nothing about leases
 		return forwardingError(req.isMutation())
 	case OfOtherCluster(resp.Header, req.Status.ClusterID): // another cluster's node has applied nothing here
 		// Try another hop (errUnreached), with two exceptions. If a mutation was sent twice, its first sending may have
@@ -144,7 +154,7 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, req *Request, to peers.Rout
 		return problem.New(wire.CodeNoLeader, "the leader does not accept this node's signature: their node_secret or their clocks differ")
 	case !req.isMutation():
 		return passStream(w, req, resp)
-	case notAccepted && connections.Load() > 1:
+	case notAccepted && connections.Load() > 1: // an earlier sending may have been applied, so the outcome is unknown
 		return forwardingError(true)
 	case keyExpired:
 		return problem.TooLateToAsk()
@@ -169,7 +179,7 @@ func passStream(w http.ResponseWriter, req *Request, resp *http.Response) error 
 		w.WriteHeader(resp.StatusCode)
 	}
 	if _, err := io.Copy(to, resp.Body); err != nil {
-		panic(http.ErrAbortHandler) // so that half an answer does not look whole
+		panic(http.ErrAbortHandler) // break the connection, so that a partial answer does not look complete
 	}
 	return nil
 }
@@ -193,7 +203,7 @@ func (f *Forwarder) passWhole(w http.ResponseWriter, req *Request, from peers.Ro
 	passHeader(w.Header(), resp.Header)
 	w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
 	w.WriteHeader(resp.StatusCode)
-	_, _ = w.Write(body) // a client that is gone cannot be told so
+	_, _ = w.Write(body) // an error means that the client has disconnected, so there is nobody to tell
 	return nil
 }
 
@@ -242,19 +252,19 @@ func (f *Forwarder) tellLeader(req *Request, to peers.Route, header string, valu
 		return ""
 	}
 	defer resp.Body.Close()
-	_, _ = io.CopyN(io.Discard, resp.Body, maxAnswerBytes) // so that the connection can be used again
+	_, _ = io.CopyN(io.Discard, resp.Body, maxAnswerBytes) // drain the body, so that the connection can be reused
 	if resp.StatusCode != http.StatusOK {
 		return ""
 	}
 	return resp.Header.Get(wire.HeaderNode)
 }
 
-// countedUpload is a body that is passed on as it comes. The transport may go on reading
-// it when the exchange with the leader is over.
+// countedUpload is a streamed request body that counts the bytes read from it. The count is atomic, because the
+// transport may continue to read after the exchange with the leader has finished.
 type countedUpload struct {
 	r    io.Reader
-	size int64 // as announced; 0: of a body that is not streamed, -1: unknown
-	n    atomic.Int64
+	size int64        // the announced Content-Length; -1 if unknown, and 0 if the body is not streamed
+	n    atomic.Int64 // the bytes read so far
 }
 
 func (u *countedUpload) Read(p []byte) (int, error) {

@@ -1,5 +1,14 @@
-// Package forward passes a request to the leader, and its answer back. A node that is cut off from
-// the leader finds a way through its peers.
+// Package forward passes a request from a follower to the leader, and the leader's answer back to the client.
+//
+// The package uses these words:
+//   - A hop is the node to which a request is sent next: the leader, or a relay.
+//   - A relay is a peer that passes requests on to the leader, for a node that can't reach the leader itself. That
+//     route is a detour. The monitor (peers.Monitor) probes the other nodes, and chooses the route.
+//   - A node is cut off if it can't reach the leader itself. It may still have a detour.
+//   - A mutation is a request other than GET or HEAD. If it may have reached the leader, its failure must be reported
+//     as an unknown outcome (504). 503 promises that nothing was changed (P10).
+//   - To claim a grant is to tell the leader that this node is about to deliver it to the client. The leader can't see
+//     that client, and would otherwise cancel the grant.
 package forward
 
 import (
@@ -20,9 +29,11 @@ import (
 )
 
 const (
-	AnswerBound    = 30 * time.Second // for the header of the answer; see Request.Patience
-	maxAnswerBytes = 4 << 20          // of a mutation: documents, no values
-	// defaultTimeout is that of questions to other nodes, for a node that has no monitor of its own.
+	// AnswerBound is how long the leader gets to send the header of its answer, in addition to Request.Patience.
+	AnswerBound = 30 * time.Second
+	// maxAnswerBytes limits the answer to a mutation, which is a JSON body without any stored values.
+	maxAnswerBytes = 4 << 20
+	// defaultTimeout is the timeout of calls to other nodes, for a Forwarder without Options.Peers.
 	defaultTimeout = 2 * time.Second
 )
 
@@ -32,18 +43,18 @@ type Node interface {
 	Read(ctx context.Context, stale bool, visit func(*fsm.State)) (cluster.ReadInfo, error)
 }
 
-// A Forwarder is safe for concurrent use; the caller must Close it.
+// A Forwarder forwards the requests of one node. It is safe for concurrent use, and must be closed.
 type Forwarder struct {
 	node      Node
 	transport http.RoundTripper
-	long      http.RoundTripper // for requests that stay open
-	access    *access.Source    // nil: no permissions
+	long      http.RoundTripper // the transport for requests that stay open: waits, watches and uploads
+	access    *access.Source    // the permissions; nil if the cluster has none
 	log       hclog.Logger
 	inFlight  *inFlight     // cancels forwarded requests when the leader changes
-	lingering atomic.Int32  // see limitLingering
-	closes    *rate.Limiter // see ShouldClose
+	lingering atomic.Int32  // the forwarded renewals in flight that the leader may delay, to batch them
+	closes    *rate.Limiter // limits how fast a cut-off node closes its clients' connections
 	monitor   *peers.Monitor
-	monitored bool // the monitor runs
+	monitored bool // whether monitor is running; false without Options.Peers
 }
 
 // Peers is a node that monitors the other nodes, such as a *cluster.Node.
@@ -53,15 +64,15 @@ type Peers interface {
 
 // Options are those of httpapi.Options that forwarding needs.
 type Options struct {
-	Nodes  http.RoundTripper
-	TLS    *certs.Source
-	Access *access.Source
-	Peers  Peers // may be nil
+	Nodes  http.RoundTripper // the transport to other nodes; if nil, the monitor's is used
+	TLS    *certs.Source     // for the connections to other nodes, if Peers is nil
+	Access *access.Source    // the permissions; nil if the cluster has none
+	Peers  Peers             // may be nil
 	Log    hclog.Logger
 }
 
-// New makes a Forwarder. If Peers is a cluster.Node, it shares that node's monitor and connections.
-// Without Peers it finds no detours.
+// New returns a Forwarder, which shares the monitor and the connections of o.Peers. Without o.Peers, it finds no
+// detours.
 func New(node Node, o Options) *Forwarder {
 	f := &Forwarder{node: node, access: o.Access, log: o.Log, monitored: o.Peers != nil}
 	if f.monitored {
@@ -86,6 +97,8 @@ func idleMonitor(node Node, o Options) *peers.Monitor {
 	if o.Nodes == nil {
 		o.Nodes = peers.NewTransport(o.TLS, defaultTimeout)
 	}
+	// sign proves to the receiver that a request comes from a node. view tells the monitor who this node and its leader
+	// are.
 	sign := func(r *http.Request) {
 		if o.Access != nil {
 			SignNode(o.Access, r)
@@ -98,35 +111,39 @@ func idleMonitor(node Node, o Options) *peers.Monitor {
 	return peers.NewMonitor(peers.Config{Client: peers.NewClient(o.Nodes, o.TLS, sign, defaultTimeout), View: view, Log: o.Log})
 }
 
-// NoteRequest counts a request that has arrived, which tells an overloaded leader from an unreachable one.
+// NoteRequest counts a request that has arrived at this node. The count helps to tell an overloaded leader from an
+// unreachable one.
 func (f *Forwarder) NoteRequest() { f.monitor.NoteRequest() }
 
-// MembersDigest is the value of wire.HeaderMembers, or "".
+// MembersDigest returns a hash of the members' addresses, or "". Answers carry it in the header wire.HeaderMembers, so
+// that a client notices when the addresses change.
 func (f *Forwarder) MembersDigest() string { return f.monitor.MembersDigest() }
 
-// Close ends the requests that are under way, and drops idle connections.
+// Close cancels the requests that are in flight, and closes idle connections.
 func (f *Forwarder) Close() {
 	f.inFlight.close()
 	(&http.Client{Transport: f.transport}).CloseIdleConnections()
 }
 
-// A Request is one that is to be forwarded.
+// A Request is a client's HTTP request, with what is needed to forward it.
 type Request struct {
 	*http.Request
-	ID        string         // for logs
-	Principal string         // that asks,
-	Client    string         // and its address
-	Status    cluster.Status // of this node; it is renewed if the request has waited
-	Content   []byte         // the body, which has been read,
-	Streamed  bool           // unless it is passed on as it comes
-	// Patience is how long the request asks to be kept waiting: the leader gets so much longer to answer.
+	ID        string         // the request's id, for logs
+	Principal string         // the principal that sent the request; "" if none has authenticated
+	Client    string         // the client's address
+	Status    cluster.Status // this node's status; methods that wait for a leader or a route refresh it
+	Content   []byte         // the body, already read, unless Streamed is true
+	Streamed  bool           // whether the body is passed on as it arrives, like the upload of a backup
+	// Patience is how long the request may wait at the leader, such as for a lease. It is added to AnswerBound.
 	Patience time.Duration
-	// Moves says that it changes the leader itself: another one is no sign of trouble.
+	// Moves is true if the request itself may change the leader. It is then not cancelled when the leader changes.
 	Moves bool
-	// KeyLife is not 0 if the request lacks an Idempotency-Key. Key is then set to one that lasts so long.
+	// KeyLife is not 0 if the request needs an idempotency key. Forwarding then makes one that lasts this long.
 	KeyLife time.Duration
-	Key     string
-	// Begin, if not nil, writes the header of a successful read, and returns where its body goes.
+	// Key is the idempotency key that was made because of KeyLife.
+	Key string
+	// Begin, if not nil, is called when a read has succeeded. It writes the header of the answer, and returns the
+	// writer for the body. Watches use it.
 	Begin func() io.Writer
 
 	minIndex uint64 // a successful answer to a read must reflect at least this log index; 0 accepts any

@@ -20,8 +20,9 @@ import (
 // Forwarded reports whether a request comes from another node that has forwarded it, and not directly from a client.
 func Forwarded(h http.Header) bool { return len(h[wire.HeaderForwarded]) > 0 || asksForRelay(h) }
 
-// OfOtherCluster says that a forwarded request, or its answer, comes from a node of another cluster.
-// That may have the address which the leader had before it moved.
+// OfOtherCluster reports whether a forwarded request, or its answer, comes from a node of another cluster. That can
+// happen if the leader has moved, and another cluster's node now has its former address. own is this cluster's id. If
+// either id is unknown, the result is false.
 func OfOtherCluster(h http.Header, own string) bool {
 	theirs := h[wire.HeaderCluster]
 	return len(theirs) > 0 && theirs[0] != "" && own != "" && theirs[0] != own
@@ -33,7 +34,8 @@ func asksForRelay(h http.Header) bool {
 	return len(h[wire.HeaderRelay]) > 0 && len(h[wire.HeaderForwarded]) == 0
 }
 
-// route is the way to the leader for a node with this status.
+// route returns the route to the leader, given this node's status. A node that was removed, or whose cluster was
+// replaced after a recovery, takes no detours.
 func (f *Forwarder) route(s cluster.Status) peers.Route {
 	if s.Removed || s.ReplacedBy != "" {
 		return peers.Direct(s.LeaderURL)
@@ -75,7 +77,8 @@ func (f *Forwarder) otherHop(req *Request, failed peers.Route) peers.Route {
 	return next
 }
 
-// hopInUse is the URL at which forwarded requests are on the right way.
+// hopInUse returns the URL to which requests are currently forwarded: the leader's or a relay's. It is "" if there is
+// none.
 func (f *Forwarder) hopInUse() string {
 	return f.route(f.node.Status()).URL
 }

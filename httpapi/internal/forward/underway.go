@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// LeaderLook is how often a node with forwarded requests under way looks whether
-// the leader still leads.
+// LeaderLook is how often a node with forwarded requests in flight checks whether the leader has changed.
 const LeaderLook = 50 * time.Millisecond
 
 // anyLeader is used in place of a URL for requests that must continue when the leader changes.
@@ -20,12 +19,12 @@ const anyLeader = "*"
 // Thousands of requests may be in flight for minutes. So they all share one timer, which runs only while there are
 // any. The methods are safe for concurrent use.
 type inFlight struct {
-	leader func() string // URL of the leader; called without the lock
+	leader func() string // returns the URL of the leader, or of the relay to it; called without holding mu
 
-	mu     sync.Mutex // guards what follows
-	calls  map[string]map[*call]struct{}
-	timer  *time.Timer // runs while there are calls; nil before the first
-	closed bool
+	mu     sync.Mutex                    // guards the fields below
+	calls  map[string]map[*call]struct{} // the requests in flight, by the URL that they were sent to
+	timer  *time.Timer                   // runs check while there are calls; nil until the first call is added
+	closed bool                          // whether close has been called
 }
 
 // call is one request in flight.
@@ -44,6 +43,7 @@ func (u *inFlight) add(leader string, cancel context.CancelFunc) (done func()) {
 		cancel()
 		return func() {}
 	}
+	// Start the timer for the first call. While there are other calls, it is running already.
 	switch {
 	case u.timer == nil:
 		u.timer = time.AfterFunc(LeaderLook, u.check)
@@ -63,14 +63,14 @@ func (u *inFlight) done(leader string, c *call) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if _, ok := u.calls[leader][c]; !ok {
-		return // ended
+		return // it has been cancelled already
 	}
 	delete(u.calls[leader], c)
 	if len(u.calls[leader]) == 0 {
 		delete(u.calls, leader)
 	}
 	if len(u.calls) == 0 {
-		u.timer.Stop() // a look that has begun sees the same and ends
+		u.timer.Stop() // a check that has already begun also finds no calls, and does not restart the timer
 	}
 }
 
@@ -82,7 +82,7 @@ func (u *inFlight) check() {
 	if len(u.calls) > 0 {
 		u.timer.Reset(LeaderLook)
 	} else {
-		u.timer.Stop() // one that was added and ended meanwhile has started it
+		u.timer.Stop() // a call that was added just before may have restarted it
 	}
 	u.mu.Unlock()
 	cancelAll(outdated)

@@ -12,24 +12,36 @@ import (
 	"time"
 )
 
-// idleBytes is the most that a connection with nothing in flight keeps of its buffers for answers.
+// This file serves one connection. These limits of the Server apply to it:
+//   - An operation counts as one unit, plus one for every UnitBytes of its line, until its answer is written.
+//     ConnUnits limits the units of one connection, and NodeUnits those of all connections.
+//   - MaxStarting limits the lines of all connections that are starting: being parsed, or waiting for their worker to
+//     run. Server.starting is the semaphore for that.
+//   - IdleBound is the time allowed for the client's next line, and WriteBound for a write. lingerBound is how long a
+//     closing connection waits for the client to read the last line.
+//
+// That last line is the farewell. It tells the client why the connection is closed, and that all operations without an
+// answer were not applied.
+
+// idleBytes is the most buffer space for answers that a connection keeps while it has nothing in flight.
 const idleBytes = 16 << 10
 
-// conn is one connection. Its goroutine reads. The worker that has an answer writes, unless
-// another one is writing: that one takes the answer along.
+// A conn is one connection of a Server. One goroutine reads its lines, and starts a worker for each operation. There
+// is no writing goroutine: a worker writes its own answer, or, if another worker is writing, queues it for that
+// worker.
 type conn struct {
 	server *Server
 	socket net.Conn
-	ctx    context.Context // of its operations
+	ctx    context.Context // the context of the connection's operations
 	cancel context.CancelCauseFunc
 
 	mu       sync.Mutex // guards what follows
-	freed    sync.Cond  // units has fallen
-	units    int64      // in flight
-	out      []byte     // answers that wait for the socket,
-	outUnits int64      // and their part of units
-	spare    []byte
-	writing  bool
+	freed    sync.Cond  // is signalled when units has decreased
+	units    int64      // the units in flight on this connection
+	out      []byte     // the answers that are queued for writing
+	outUnits int64      // the units of the operations whose answers are in out
+	spare    []byte     // the buffer of the previous write, which becomes the next out
+	writing  bool       // a worker is writing
 
 	writeDeadline time.Time // the socket's write deadline; only the goroutine that is writing uses it
 }
@@ -41,12 +53,15 @@ func newConn(s *Server, socket net.Conn) *conn {
 	return c
 }
 
+// serve reads and starts operations until reading stops, and waits for their answers to be written. If the connection
+// is still usable, it then sends the farewell line. It returns the reason for closing the connection.
 func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 	defer c.cancel(nil)
+	// When the Server is closed (which cancels server.life), cancel the operations and interrupt the read.
 	defer context.AfterFunc(c.server.life, func() {
 		c.cancel(ErrClosed)
 		_ = c.socket.SetReadDeadline(time.Now())
-		time.AfterFunc(lingerBound, func() { c.socket.Close() }) // also ends a write that is stuck
+		time.AfterFunc(lingerBound, func() { c.socket.Close() }) // also interrupts a blocked write
 	})()
 	why, disconnected := c.read(lines, p)
 	if disconnected {
@@ -61,11 +76,12 @@ func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 	if cause := context.Cause(c.ctx); disconnected || errors.Is(cause, ErrNotReading) || errors.Is(cause, ErrPanic) {
 		return cause
 	}
-	// A close with unread input resets the connection, and the peer might lose what it has not read yet.
 	c.write(p.Farewell(c.ctx, why))
+	// Closing a socket with unread input resets the connection, and the client might lose answers that it has not read
+	// yet. So close only the sending side, and discard the input for a while.
 	if half, ok := c.socket.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		_ = c.socket.SetReadDeadline(time.Now().Add(lingerBound))
-		c.server.low.Drain(c.socket)
+		c.server.low.Drain(c.socket) // reads and discards, at low priority
 	}
 	return why
 }
@@ -81,7 +97,9 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, disconnected bo
 			_ = c.socket.SetReadDeadline(readDeadline)
 		}
 		var line []byte
-		err := context.Cause(c.ctx) // only now: the deadline of Close may just have been moved
+		// Check the context only after moving the deadline, which may have overwritten the one that Server.Close set
+		// to interrupt the read.
+		err := context.Cause(c.ctx)
 		if err == nil {
 			line, err = lines.ReadSlice('\n')
 		}
@@ -98,7 +116,7 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, disconnected bo
 		}
 		units := int64(1 + len(line)/UnitBytes)
 		c.awaitRoom(units)
-		p.Ready(c.ctx)
+		p.Ready(c.ctx) // the protocol may also delay this line
 		run, err := c.accept(p, line)
 		if err != nil {
 			return err, false
@@ -110,17 +128,21 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, disconnected bo
 	}
 }
 
-// accept waits until the line may start. After a success, it counts as starting until its worker runs.
+// accept waits until fewer than MaxStarting lines are starting, and parses the line. If that succeeds, the line keeps
+// counting towards MaxStarting until its worker runs.
 func (c *conn) accept(p Protocol, line []byte) (run Operation, err error) {
 	c.server.starting <- struct{}{}
 	defer func() {
-		if run == nil { // also after a panic, which net/http survives
+		if run == nil { // Accept has failed or panicked; net/http recovers from a panic, so the Server lives on
 			<-c.server.starting
 		}
 	}()
 	return p.Accept(line)
 }
 
+// awaitRoom waits until the connection may put this many more units in flight. A connection with nothing in flight
+// always may. Any other must stay within ConnUnits. If the node's total would exceed NodeUnits, the connection must
+// also stay within its even share: NodeUnits divided by the number of open connections.
 func (c *conn) awaitRoom(units int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,7 +153,8 @@ func (c *conn) awaitRoom(units int64) {
 	}
 }
 
-// run breaks the connection if the operation panics. A farewell would say that it was not applied.
+// run runs an operation, and returns b with its answer appended. If the operation panics, run closes the connection
+// without a farewell, because a farewell would tell the client that the unanswered operation was not applied.
 func (c *conn) run(op Operation, b []byte) (answer []byte) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -142,13 +165,15 @@ func (c *conn) run(op Operation, b []byte) (answer []byte) {
 	return op(c.ctx, b)
 }
 
-// count adds to what is in flight. The caller has the lock.
+// count adds units, which may be negative, to the connection's and the server's units in flight. The caller holds the
+// lock.
 func (c *conn) count(units int64) {
 	c.units += units
 	c.server.units.Add(units)
 }
 
-// answer sends the answer of an operation, or leaves it to whoever is writing.
+// answer queues the answer of an operation. Unless another worker is already writing, it then writes until the queue
+// is empty, including the answers that other workers add meanwhile.
 func (c *conn) answer(line []byte, units int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,6 +183,8 @@ func (c *conn) answer(line []byte, units int64) {
 	}
 	c.writing = true
 	for c.outUnits > 0 {
+		// Take the queued answers, and swap in the spare buffer, so that other workers can queue theirs during the
+		// write.
 		b, units := c.out, c.outUnits
 		c.out, c.outUnits, c.spare = c.spare[:0], 0, nil
 		c.mu.Unlock()
@@ -173,7 +200,7 @@ func (c *conn) answer(line []byte, units int64) {
 	}
 }
 
-// write ends the connection if it fails.
+// write writes b to the socket. If that fails, it cancels the connection's operations and closes the socket.
 func (c *conn) write(b []byte) {
 	// As in read, move the deadline at most once a second.
 	if now := time.Now(); c.writeDeadline.Sub(now) < WriteBound {

@@ -1,6 +1,8 @@
-// Package multiplex serves many operations on one connection. It reads a line for each, runs them
-// side by side, and writes their answers as they end, several in one write where it can. It bounds
-// what is in flight, and knows nothing of what the lines mean.
+// Package multiplex serves many operations on one connection; it is the transport of the API's streams. It reads one
+// line for each operation, runs the operations concurrently in worker goroutines, and writes their answers as they
+// finish, several in one write where it can. A Protocol gives the lines their meaning.
+//
+// The package bounds the work in flight, which it measures in units: see UnitBytes.
 package multiplex
 
 import (
@@ -18,35 +20,38 @@ import (
 )
 
 const (
-	// UnitBytes is the measure of what is in flight: an operation counts once, and once more for each
-	// so many bytes of its line. It is in flight until its answer has been written.
+	// UnitBytes defines the unit of work in flight: an operation counts as one unit, plus one for every UnitBytes of
+	// its line. It is in flight until its answer has been written.
 	UnitBytes = wire.StreamUnitBytes
-	// ConnUnits may be in flight on one connection, and NodeUnits on all together. Beyond that, a
-	// connection is not read. But each is read up to its even share of NodeUnits, and for one operation
-	// at least, so that none keeps out the others.
+	// ConnUnits is how many units may be in flight on one connection, and NodeUnits how many on all connections
+	// together. At either limit, the server stops reading the connection. Two exceptions keep a busy connection from
+	// starving the others: NodeUnits doesn't stop a connection that is within its even share of NodeUnits, and every
+	// connection may always run one operation.
 	//
-	// Each operation has a goroutine, whose stack the collector scans, so a greater NodeUnits slows a flooded node.
-	// With a lower one, callers of distant nodes time out in their sockets, where they would have got a refusal.
+	// NodeUnits is a compromise. Each operation has a goroutine, whose stack the garbage collector scans, so a higher
+	// value slows a flooded node. With a lower value, the requests of distant clients would stay unread in their
+	// sockets until they time out, instead of being refused.
 	ConnUnits = wire.MaxStreamUnits
 	NodeUnits = 4096
-	// MaxStarting is how many lines of all connections are being parsed, or have a worker that has not run
-	// yet. Go's scheduler serves goroutines in turn, so each of these delays Raft's heartbeats. The
-	// other operations in flight are parked, or have been admitted.
+	// MaxStarting limits the lines, of all connections, that are being parsed or whose worker has not run yet. Each of
+	// them is a runnable goroutine, which delays Raft's heartbeats. Operations that have started need no such limit:
+	// they are either blocked, or limited by admission control.
 	MaxStarting = 64
 
-	// WriteBound is how long a peer may take to make room for answers.
+	// WriteBound is how long a write of answers may block because the client doesn't read.
 	WriteBound = 10 * time.Second
-	// IdleBound is how long it may take to send the next whole line.
+	// IdleBound is how long the client may take to send its next complete line.
 	IdleBound = 2 * time.Minute
-	// lingerBound is how long an ending connection waits for its peer to take the last line.
+	// lingerBound is how long a closing connection waits for the client to read the last line.
 	lingerBound = time.Second
 
-	// idleWorkers is how many goroutines are kept for later operations: to grow a new stack takes
-	// longer than a small operation.
+	// idleWorkers is how many idle goroutines are kept for later operations, because growing a new goroutine's stack
+	// takes longer than a small operation does.
 	idleWorkers = 1024
 )
 
-// Why a connection ends, beside the errors of Protocol.Accept.
+// Serve returns these errors as the reason for closing a connection. It may also return an I/O error, or an error of
+// Protocol.Accept.
 var (
 	ErrLineTooLong = errors.New("line too long")
 	ErrIdle        = errors.New("no request for too long")
@@ -55,53 +60,56 @@ var (
 	ErrNotReading  = errors.New("the peer does not read its answers")
 )
 
-// An Operation appends its answer, a line, to b. Its context ends when the peer is gone.
+// An Operation runs one request, appends its answer to b as one line, and returns the result. Its context is cancelled
+// when the client disconnects or the Server is closed.
 type Operation func(ctx context.Context, b []byte) []byte
 
-// A Protocol gives meaning to the lines of one connection. One goroutine calls it.
+// A Protocol gives meaning to the lines of one connection. Only the connection's reading goroutine calls it.
 type Protocol interface {
-	// Ready waits until the next line may be accepted, or the context ends.
+	// Ready waits until the next line may be accepted, or ctx is done.
 	Ready(ctx context.Context)
-	// Accept reads a line, which is only valid during the call. An error ends the connection.
+	// Accept parses a line, which is valid only during the call. An error closes the connection.
 	Accept(line []byte) (Operation, error)
-	// Farewell is the last line. It follows the answers of all that was accepted.
-	// Its context ends with the server.
+	// Farewell returns the connection's last line, which tells the client why the connection is being closed. It is
+	// sent after the answers of all accepted operations. ctx is cancelled when the Server is closed.
 	Farewell(ctx context.Context, why error) []byte
 }
 
 // A Server serves any number of connections. The caller must Close it.
 type Server struct {
-	units atomic.Int64 // in flight
-	open  atomic.Int64 // connections
-	idle  atomic.Int64 // workers
-	work  chan job     // to an idle worker
+	units atomic.Int64 // the units in flight on all connections
+	open  atomic.Int64 // the number of open connections
+	idle  atomic.Int64 // the number of idle workers
+	work  chan job     // hands a job to an idle worker
 
-	starting chan struct{}     // holds one for each line that counts towards MaxStarting
-	low      admission.LowTurn // for draining the connections that end
+	starting chan struct{}     // a semaphore with one element for each line that counts towards MaxStarting
+	low      admission.LowTurn // lets a closing connection discard its unread input at low priority
 
-	mu      sync.Mutex // guards the end of life against additions to running
-	life    context.Context
-	end     context.CancelFunc
-	running sync.WaitGroup // connections and workers
+	mu      sync.Mutex         // keeps Serve from adding to running once Close has cancelled life
+	life    context.Context    // is cancelled by Close
+	end     context.CancelFunc // cancels life
+	running sync.WaitGroup     // counts connections and workers
 }
 
+// A job is an accepted operation, with the connection that gets its answer.
 type job struct {
 	conn  *conn
 	run   Operation
 	units int64
 }
 
-// NewServer makes a Server without connections.
+// NewServer returns a new Server without connections.
 func NewServer() *Server {
 	s := &Server{work: make(chan job), starting: make(chan struct{}, MaxStarting), low: make(admission.LowTurn, 1)}
 	s.life, s.end = context.WithCancel(context.Background())
 	return s
 }
 
-// Connections is how many are being served.
+// Connections returns how many connections are being served.
 func (s *Server) Connections() int64 { return s.open.Load() }
 
-// Serve serves a connection, whose first bytes may be in r already, and closes it. It returns why.
+// Serve serves a connection, closes it, and returns the reason for closing it. It reads lines of up to maxLine bytes
+// from r, which reads from socket, and may have buffered its first bytes already.
 func (s *Server) Serve(socket net.Conn, r io.Reader, maxLine int, p Protocol) error {
 	defer socket.Close()
 	s.mu.Lock()
@@ -117,7 +125,7 @@ func (s *Server) Serve(socket net.Conn, r io.Reader, maxLine int, p Protocol) er
 	return newConn(s, socket).serve(bufio.NewReaderSize(r, maxLine), p)
 }
 
-// Close ends all connections, within a second or two, and waits for that. It may be called again.
+// Close closes all connections, which takes a second or two at most, and waits for that. It may be called repeatedly.
 func (s *Server) Close() {
 	s.mu.Lock()
 	s.end()
@@ -134,12 +142,13 @@ func (s *Server) start(j job) {
 	}
 }
 
+// worker runs j, and then waits for further jobs, unless enough workers are idle already.
 func (s *Server) worker(j job) {
-	var b []byte
+	var b []byte // the buffer for answers, which is reused unless it has grown large
 	for {
-		<-s.starting
-		b = j.conn.run(j.run, b[:0])
-		j.conn.answer(b, j.units)
+		<-s.starting                 // the job is running now, so it no longer counts towards MaxStarting
+		b = j.conn.run(j.run, b[:0]) // runs the operation, and recovers from a panic
+		j.conn.answer(b, j.units)    // writes or queues the answer; the units are freed once it is written
 		if cap(b) > UnitBytes {
 			b = nil
 		}
@@ -150,7 +159,7 @@ func (s *Server) worker(j job) {
 		select {
 		case j = <-s.work:
 			s.idle.Add(-1)
-		case <-j.conn.ctx.Done(): // so none outlasts the connections
+		case <-j.conn.ctx.Done(): // stop with the last job's connection, so that no worker outlives all connections
 			s.idle.Add(-1)
 			return
 		}

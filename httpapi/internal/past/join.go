@@ -7,9 +7,16 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// join adds to a history what another node knows, which has applied the log up to index. What both miss stays a gap.
+// This file merges the histories of several nodes, and puts the result into its final form.
+//
+// A gap covers the log indexes after AfterIndex, up to and including ThroughIndex. From and Until are the times of
+// those two entries. Missing says what the gap lacks: tenures, refused writes or both. A history lists its tenures in
+// Holders, and its refused writes in Refusals. A time of "" is unknown.
+
+// join merges another node's history into h. That node has applied the log up to index. Afterwards, h has a gap only
+// where both histories had one.
 func join(h, other *wire.History, index uint64) {
-	tenures := map[uint64]int{}
+	tenures := map[uint64]int{} // maps a token to its position in h.Holders
 	for i, t := range h.Holders {
 		tenures[t.Token] = i
 	}
@@ -18,31 +25,36 @@ func join(h, other *wire.History, index uint64) {
 		switch {
 		case !known:
 			h.Holders = append(h.Holders, t)
-		case h.Holders[i].EndedIndex == 0:
+		case h.Holders[i].EndedIndex == 0: // h has no end for this tenure: take the other record, but keep h's time of the grant
 			t.Granted = cmp.Or(h.Holders[i].Granted, t.Granted)
 			h.Holders[i] = t
-		default:
+		default: // fill in the times that h lacks
 			h.Holders[i].Granted, h.Holders[i].Ended = cmp.Or(h.Holders[i].Granted, t.Granted), cmp.Or(h.Holders[i].Ended, t.Ended)
 		}
 	}
 	h.Refusals = append(h.Refusals, other.Refusals...)
-	slices.SortStableFunc(h.Refusals, func(a, b wire.Event) int { // of two copies, that with a writer first
+	// Remove duplicates. Of two copies of a refused write, one that names the holder sorts first, and so is kept.
+	slices.SortStableFunc(h.Refusals, func(a, b wire.Event) int {
 		return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Key, b.Key), cmp.Compare(b.Holder, a.Holder))
 	})
 	h.Refusals = slices.CompactFunc(h.Refusals, func(a, b wire.Event) bool { return a.Index == b.Index && a.Key == b.Key })
 
-	var both []wire.Gap
-	theirs := append(other.Gaps, wire.Gap{Missing: wire.MissingBoth, Reason: wire.GapNotRecorded, AfterIndex: index, ThroughIndex: wire.MaxNumber})
-	for _, own := range h.Gaps {
-		for _, their := range theirs {
-			if g := overlap(own, their); g.AfterIndex < g.ThroughIndex && (their.Missing == own.Missing || their.Missing == wire.MissingBoth) {
-				both = append(both, g)
+	// Intersect the gaps. The other node knows nothing after index, so that counts as one more gap of its history.
+	var commonGaps []wire.Gap
+	otherGaps := append(other.Gaps, wire.Gap{Missing: wire.MissingBoth, Reason: wire.GapNotRecorded, AfterIndex: index, ThroughIndex: wire.MaxNumber})
+	for _, ownGap := range h.Gaps {
+		for _, otherGap := range otherGaps {
+			// Keep the overlap if it is not empty, and the other history lacks the same kind of records there.
+			if g := overlap(ownGap, otherGap); g.AfterIndex < g.ThroughIndex && (otherGap.Missing == ownGap.Missing || otherGap.Missing == wire.MissingBoth) {
+				commonGaps = append(commonGaps, g)
 			}
 		}
 	}
-	h.Gaps = both
+	h.Gaps = commonGaps
 }
 
+// overlap returns the part of g that is also in other. The result is empty unless AfterIndex < ThroughIndex. If g's
+// reason is only that the range was not recorded, the result takes other's reason.
 func overlap(g, other wire.Gap) wire.Gap {
 	if other.AfterIndex > g.AfterIndex {
 		g.AfterIndex, g.From = other.AfterIndex, cmp.Or(other.From, g.From)
@@ -56,37 +68,43 @@ func overlap(g, other wire.Gap) wire.Gap {
 	return g
 }
 
-// finish sorts a history, cuts it to a limit, and tells a gap once if both holders and refusals have it.
-// Present holders always stay.
+// finish puts a history into its final form. It keeps only the newest limit tenures and refused writes, and reports
+// the rest as gaps; current holders are always kept. It sorts the tenures by token, and removes redundant gaps.
 func finish(h *wire.History, limit int) {
-	last := func(t wire.Tenure) uint64 { return max(t.Token, t.EndedIndex) }
-	slices.SortFunc(h.Holders, func(a, b wire.Tenure) int { return cmp.Compare(last(a), last(b)) })
+	// Drop the oldest tenures until limit are left. A tenure's age is that of its last entry: its end, or else its
+	// grant. cut is the gap that this leaves, and extra counts down the tenures that are still to be dropped.
+	lastIndex := func(t wire.Tenure) uint64 { return max(t.Token, t.EndedIndex) }
+	slices.SortFunc(h.Holders, func(a, b wire.Tenure) int { return cmp.Compare(lastIndex(a), lastIndex(b)) })
 	cut, extra := wire.Gap{Missing: wire.MissingHolders, Reason: wire.GapLimit}, len(h.Holders)-limit
 	h.Holders = slices.DeleteFunc(h.Holders, func(t wire.Tenure) bool {
 		extra--
 		if extra < 0 || t.State == wire.TenureHeld {
 			return false
 		}
-		cut.ThroughIndex, cut.Until = last(t), cmp.Or(t.Ended, t.Granted)
+		cut.ThroughIndex, cut.Until = lastIndex(t), cmp.Or(t.Ended, t.Granted)
 		return true
 	})
-	all := append(h.Gaps, cut)
+	gaps := append(h.Gaps, cut)
+	// Do the same for the refused writes, which are already in order.
 	if extra := len(h.Refusals) - limit; extra > 0 {
 		e := h.Refusals[extra-1]
-		h.Refusals, all = h.Refusals[extra:], append(all, wire.Gap{Missing: wire.MissingRefusals, Reason: wire.GapLimit, ThroughIndex: e.Index, Until: e.Time})
+		h.Refusals, gaps = h.Refusals[extra:], append(gaps, wire.Gap{Missing: wire.MissingRefusals, Reason: wire.GapLimit, ThroughIndex: e.Index, Until: e.Time})
 	}
 	slices.SortFunc(h.Holders, func(a, b wire.Tenure) int { return cmp.Compare(a.Token, b.Token) })
 
-	slices.SortFunc(all, func(a, b wire.Gap) int {
+	// Sort the gaps by their start, the longest first. Then skip those that are empty or within an earlier gap of
+	// their kind. If the tenures and the refused writes have the same gap, report it once, as MissingBoth.
+	slices.SortFunc(gaps, func(a, b wire.Gap) int {
 		return cmp.Or(cmp.Compare(a.AfterIndex, b.AfterIndex), cmp.Compare(b.ThroughIndex, a.ThroughIndex), cmp.Compare(a.Reason, b.Reason), cmp.Compare(a.Missing, b.Missing))
 	})
 	h.Gaps = []wire.Gap{}
-	reached := map[string]uint64{} // by what is missing
-	for _, g := range all {
+	reached := map[string]uint64{} // for each kind of gap (Missing), the last index covered so far
+	for _, g := range gaps {
 		if g.ThroughIndex <= reached[g.Missing] {
 			continue
 		}
 		reached[g.Missing] = g.ThroughIndex
+		// If the previous gap has the same range and reason, it is of the other kind, so merge the two.
 		if n := len(h.Gaps) - 1; n >= 0 && h.Gaps[n].Reason == g.Reason && h.Gaps[n].AfterIndex == g.AfterIndex && h.Gaps[n].ThroughIndex == g.ThroughIndex {
 			h.Gaps[n].Missing = wire.MissingBoth
 		} else {

@@ -1,4 +1,11 @@
-// Package past answers for the history of leases: from this node's records, and from other nodes' where those have a gap.
+// Package past answers queries for the history of leases: who held a lease, and which writes were refused.
+//
+// Each node records its own history, which may be incomplete. So the package reads this node's records, and asks the
+// other nodes for what is missing. It uses two words of package wire:
+//   - A tenure is the time during which one token held a lease. Its token is the index of the entry that began it, and
+//     EndedIndex is that of the entry that ended it, or 0 if no end is known.
+//   - A gap is a range of log indexes for which tenures, refused writes or both may be missing. The node did not
+//     record that range, has dropped its records, or left them out because of the query's limit.
 package past
 
 import (
@@ -17,7 +24,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// The paths of the calls, at which other nodes are asked, too.
+// The API paths of the two queries. A node also uses them to ask the other nodes.
 const (
 	HistoryPath  = "/v1/history/"
 	RefusalsPath = "/v1/refusals"
@@ -32,11 +39,12 @@ type Node interface {
 	History(ctx context.Context, query cluster.HistoryQuery) (cluster.HistoryAnswer, error)
 }
 
-// A Query asks for the history of a name, or without one for the refusals of all names with a prefix.
+// A Query asks for the history of the lease Name. If Name is "", it asks for the refused writes of all names that
+// begin with Prefix.
 type Query struct {
 	Name, Prefix string
-	Since        time.Time // zero: as far back as is known
-	Limit        int
+	Since        time.Time // how far back to go; zero means as far as is known
+	Limit        int       // the most tenures, and the most refused writes, to return
 	// AskPeers sends a GET for path to the other nodes. It calls visit with the body of each answer, and the log index
 	// that the answer reflects. If AskPeers is nil, the other nodes are not asked.
 	AskPeers func(ctx context.Context, path string, visit func(body []byte, index uint64))
@@ -66,8 +74,8 @@ func Read(ctx context.Context, node Node, c *service.Caller, query Query) (r ser
 	if query.AskPeers != nil && othersMayKnowMore(h) {
 		query.AskPeers(ctx, query.path(), func(body []byte, index uint64) {
 			var other wire.History
-			if json.Unmarshal(body, &other) == nil && other.Gaps != nil {
-				join(h, &other, index)
+			if json.Unmarshal(body, &other) == nil && other.Gaps != nil { // every history has a list of gaps, if only an empty one
+				join(h, &other, index) // merges other into h
 			}
 		})
 	}
@@ -79,6 +87,8 @@ func Read(ctx context.Context, node Node, c *service.Caller, query Query) (r ser
 			return t.State == wire.TenureUnknown && !mayMissEnd(h.Gaps, t.Token)
 		})
 	}
+	// Drop the refused writes that the caller may not see at all. finish then sorts the history and applies the limit,
+	// and Redact clears the single fields that the caller may not see.
 	h.Refusals = slices.DeleteFunc(h.Refusals, func(e wire.Event) bool { return c.RefusalHidden(&e) })
 	finish(h, query.Limit)
 	for i := range h.Refusals {
@@ -87,7 +97,9 @@ func Read(ctx context.Context, node Node, c *service.Caller, query Query) (r ser
 	return service.Result[*wire.History]{Meta: service.Meta{Index: current.index, Lag: info.Lag}, Value: h}, nil
 }
 
-// othersMayKnowMore says whether this node has missed something, or has forgotten whose token a refused one was.
+// othersMayKnowMore reports whether it is worth asking the other nodes: this node has not recorded part of the log, or
+// does not know who held the token of a refused write.
+// A token that was never issued had no holder, so it is no reason to ask.
 func othersMayKnowMore(h *wire.History) bool {
 	return slices.ContainsFunc(h.Gaps, func(g wire.Gap) bool { return g.Reason == wire.GapNotRecorded }) ||
 		slices.ContainsFunc(h.Refusals, func(e wire.Event) bool { return e.Holder == "" && e.Reason != string(wire.CodeTokenNotIssued) })
@@ -108,7 +120,7 @@ func (query Query) path() string {
 
 // currentLease is what the replicated state says about a lease now.
 type currentLease struct {
-	index   uint64
+	index   uint64 // the index of the last applied entry
 	holders []*fsm.Holder
 }
 
@@ -129,7 +141,7 @@ func (current currentLease) addTo(h *wire.History) {
 	}
 	for i := range h.Holders {
 		switch t := &h.Holders[i]; {
-		case t.EndedIndex != 0:
+		case t.EndedIndex != 0: // its end is recorded
 		case holderByToken[t.Token] != nil || t.Token > current.index: // still held, or granted after the state was read
 			t.State = wire.TenureHeld
 		default:
@@ -150,11 +162,14 @@ func mayMissEnd(gaps []wire.Gap, after uint64) bool {
 	})
 }
 
+// gapReasons maps the node's reasons for a gap to the API's.
 var gapReasons = map[any]string{cluster.HistoryNotRecorded: wire.GapNotRecorded, cluster.HistoryDropped: wire.GapDropped, cluster.HistoryLimited: wire.GapLimit}
 
+// documentOf converts this node's history records to the API's form. index is that of the last applied entry.
 func documentOf(name string, a cluster.HistoryAnswer, index uint64) *wire.History {
 	h := &wire.History{Name: name, Holders: []wire.Tenure{}, Refusals: []wire.Event{}}
 	for _, r := range a.Tenures.Records {
+		// The tenure's state says how it ended, such as "released" or "expired". Forced marks a forced release.
 		state := service.ReasonOf(r.Reason)
 		if r.Forced {
 			state = wire.TenureForced
@@ -164,6 +179,8 @@ func documentOf(name string, a cluster.HistoryAnswer, index uint64) *wire.Histor
 		})
 	}
 	for _, r := range a.Refusals.Records {
+		// Lease is the lease that owns the key, and WriterLease that of the refused token. A record without a reason is
+		// about a token that was never issued.
 		h.Refusals = append(h.Refusals, wire.Event{
 			Index: r.Index, Kind: wire.EventRefused, Time: timeOf(r.AtMS), Key: r.Key, Holder: r.Holder, Token: r.Token, Lease: r.KeyLease, Watermark: r.Watermark,
 			Reason: cmp.Or(service.ReasonOf(r.Reason), string(wire.CodeTokenNotIssued)), Principal: r.Principal,
@@ -172,7 +189,7 @@ func documentOf(name string, a cluster.HistoryAnswer, index uint64) *wire.Histor
 	}
 	for what, gaps := range map[string][]cluster.HistoryGap{wire.MissingHolders: a.Tenures.Gaps, wire.MissingRefusals: a.Refusals.Gaps} {
 		for _, g := range gaps {
-			if g.UntilMS == 0 { // it is not over
+			if g.UntilMS == 0 { // the gap has no end yet, so end it at the last applied entry
 				g.Through = min(g.Through, index)
 			}
 			h.Gaps = append(h.Gaps, wire.Gap{
@@ -183,6 +200,7 @@ func documentOf(name string, a cluster.HistoryAnswer, index uint64) *wire.Histor
 	return h
 }
 
+// timeOf formats a Unix time in milliseconds. It returns "" for 0, which means unknown.
 func timeOf(ms int64) string {
 	if ms == 0 {
 		return ""

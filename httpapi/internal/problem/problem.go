@@ -1,5 +1,6 @@
-// Package problem is how the parts of the API refuse a request: with an error that has a code.
-// Whoever answers the client turns it into a document, in one place.
+// Package problem defines the error with which all parts of the API refuse a request. It has one of the API's error
+// codes and a human-readable detail. Package httpapi turns it into the answer's JSON body, which is called a problem
+// (wire.Problem), in one place.
 package problem
 
 import (
@@ -13,21 +14,23 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Error is a refusal, without the status and title, which follow from its code.
+// Error is a refusal. Its HTTP status and title are left unset, because they follow from its code.
 type Error wire.Problem
 
 func (e *Error) Error() string { return string(e.Code) + ": " + e.Detail }
 
-// New is a refusal with a code and a word about it.
+// New returns an *Error with the given code and detail.
 func New(code wire.Code, detail string) error { return &Error{Code: code, Detail: detail} }
 
-// Invalid names the field that is wrong.
+// Invalid returns an invalid_request refusal for a field. detail continues a sentence that begins with the field's
+// name, such as "is required". A long name is shortened, because a client may have made it up.
 func Invalid(field, detail string) error {
 	field = Excerpt(field, MaxEcho)
 	return &Error{Code: wire.CodeInvalidRequest, Field: field, Detail: field + " " + detail}
 }
 
-// InElement puts the element of an array before the field that err names.
+// InElement changes err, a refusal of a field, to name the array element that contains the field. For example, "token"
+// becomes "leases[2].token". It returns err.
 func InElement(array string, i int, err error) error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		element := array + "[" + strconv.Itoa(i) + "]."
@@ -36,22 +39,29 @@ func InElement(array string, i int, err error) error {
 	return err
 }
 
-// TooLateToAsk refuses a request whose key was made for this very attempt, and has expired.
+// TooLateToAsk returns the refusal for a request that took too long to reach the log. The client sent no idempotency
+// key, so a node made one for this attempt, and that one has expired meanwhile. No earlier attempt can have used it, so
+// nothing was changed, and the code is overloaded, which clients retry.
 func TooLateToAsk() *Error {
 	return &Error{Code: wire.CodeOverloaded, Detail: "it took too long to get to the log, or the node that took it is far behind: nothing was changed"}
 }
 
-// Of turns an error of the node into an *Error; one that it doesn't know stays as it is. For a mutation,
-// every error that does not say that surely nothing was applied is 504 or 500, never 503 (P10).
+// Of translates an error of the node into an *Error. It returns an error that it doesn't know unchanged.
+//
+// mutation says whether the request changes the state. A mutation that may have been applied must be answered with 504
+// or 500, and never with 503, which promises that nothing was changed (P10).
 func Of(err error, mutation bool) error {
 	var quota *cluster.QuotaError
 	var queue *cluster.QueueFullError
-	var compacted *feed.CompactedError
+	var compacted *feed.CompactedError            // a watch asks for events that the node no longer keeps
 	var notUnderstood *cluster.NotUnderstoodError // a member is too old to support the command
+	// unknown is true if the request was interrupted, so that this node doesn't know what became of it.
 	unknown := errors.Is(err, cluster.ErrOutcomeUnknown) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 	switch {
 	case unknown && mutation:
-		return New(wire.CodeOutcomeUnknown, "the change may have been applied") // a client's user can't follow advice about the key
+		// The detail gives no advice about the idempotency key, because the user of a client library could not follow
+		// it.
+		return New(wire.CodeOutcomeUnknown, "the change may have been applied")
 	case unknown:
 		return New(wire.CodeOverloaded, "the read did not end in time")
 	case errors.As(err, &notUnderstood):
@@ -65,6 +75,7 @@ func Of(err error, mutation bool) error {
 			"events before index %d are not kept any more: list again, and watch from that answer's Fencepost-Index + 1", compacted.Oldest)}
 	}
 	text := err.Error()
+	// The remaining errors map to a code and a detail. The detail is "" where the code says everything.
 	for _, known := range [...]struct {
 		err    error
 		code   wire.Code
@@ -81,7 +92,7 @@ func Of(err error, mutation bool) error {
 		{cluster.ErrLosesQuorum, wire.CodeLosesQuorum, text},
 		{cluster.ErrNotEligible, wire.CodeNotEligible, text},
 		{cluster.ErrRemoved, wire.CodeRemoved, text},
-		{cluster.ErrUnproven, wire.CodeUnproven, text},
+		{cluster.ErrUnproven, wire.CodeUnproven, text}, // a member does not answer at its new addresses
 	} {
 		if errors.Is(err, known.err) {
 			return New(known.code, known.detail)

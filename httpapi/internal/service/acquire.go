@@ -19,15 +19,19 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// An Acquire asks for a lease.
+// This file serves acquires. In it, a Caller is the sender of a request, with its permissions. An Attempt holds a
+// request's arrival time and idempotency key. A Result is an operation's value together with its Meta: the parts of the
+// answer that are not in the JSON body, such as the log index.
+
+// An Acquire is a request for the lease Name.
 type Acquire struct {
 	Attempt
 	Name string
 	wire.AcquireRequest
-	Options cluster.AcquireOptions
+	Options cluster.AcquireOptions // says whether the request was forwarded, and has callbacks for its wait
 }
 
-// AcquireDefaults is the document of an acquire that says nothing.
+// AcquireDefaults returns the values of the fields that the JSON body of an acquire may leave out.
 func (l *Limits) AcquireDefaults() wire.AcquireRequest {
 	return wire.AcquireRequest{TTLMS: l.DefaultTTLMS, Slots: 1, Take: 1}
 }
@@ -65,7 +69,7 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, req Acquire) (r Result
 // waiter is withdrawn from the queue immediately. A caller that is revoked before the answer gets no lease, but it
 // keeps a lease that an earlier attempt has delivered (P7).
 func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received time.Time, command *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
-	if !c.revocable() {
+	if !c.revocable() { // no permissions and no client certificate, so nothing can be revoked
 		return s.node.Acquire(ctx, received, command, options)
 	}
 	// Between Begin and End, wait monitors the caller's access, and cancels wait.Context if it is revoked.
@@ -89,7 +93,7 @@ func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received t
 		if refusal := wait.Refusal(); refusal != nil && s.withdraw(ctx, command) {
 			return reply, refusal
 		}
-		err = wait.Explain(err)
+		err = wait.Explain(err) // if the client's certificate is no longer valid, the error now says so
 	}
 	return reply, err
 }
@@ -131,7 +135,8 @@ func (s *Service) acquireCommand(c *Caller, req *Acquire) (*fsmpb.Acquire, Idemp
 	return command, key, err
 }
 
-// acquireDigest has the scope of an acquire's Idempotency-Key, which a cancel names too.
+// acquireDigest begins the request digest of an acquire, with its method and path. A cancel uses it too, to identify
+// the acquire that it cancels.
 func acquireDigest(name string) Digest { return NewDigest("POST /v1/leases/" + name + "/acquire") }
 
 // CheckAcquire validates the JSON body of an acquire.
@@ -168,6 +173,8 @@ func (l *Limits) CheckAcquire(req *wire.AcquireRequest) error {
 //     has failed.
 //   - If keep is false and attempt is 0, the client's access was revoked, and its waiter is withdrawn.
 func (s *Service) Claim(ctx context.Context, c *Caller, req Acquire, attempt uint64, keep bool) error {
+	// Check the permission for a claim, and for any request that does not come from a node. A node may always unclaim
+	// or withdraw, because the principal's permission may just have been revoked.
 	if keep || !c.Node {
 		if err := s.checkNameAndPermission(c, access.Acquire, "name", req.Name); err != nil {
 			return err
@@ -200,7 +207,8 @@ func AcquiredByPrefix(s *fsm.State, c *Caller, name string, prefix IdempotencyKe
 	return s.RememberedByPrefix(c.Principal, acquireDigest(name).Request(prefix), limit)
 }
 
-// Held is the refusal that an acquire of an exclusive lease would get now; nil: only an acquire can tell.
+// Held returns the lease_held refusal that an acquire of an exclusive lease would get now. It returns nil if that
+// can't be told from the state, but only by proposing the acquire.
 func Held(s *fsm.State, c *Caller, name string) *problem.Error {
 	if o := s.LeaseHeldOutcome(name); o != nil {
 		p := requestInfo{caller: c, name: name}.refusal(o, 0) // 0: the request has not waited

@@ -7,18 +7,25 @@ import (
 	"fencepost/httpapi/internal/problem"
 )
 
-// auditFields say who asks, from where, and for what.
+// This file writes the audit log: refusals for lack of permission, admin and backup calls, and uses of old auth
+// tokens.
+//
+// While an auth token is being rotated, both the old and the new one are accepted. A Caller is the sender of one
+// request. All Callers share an Authorizer, which holds the permissions (access; nil if the cluster has none) and the
+// audit log (audit).
+
+// auditFields returns the log fields that identify the caller and its request, followed by more.
 func (c *Caller) auditFields(more ...any) []any {
 	fields := []any{"principal", c.Principal, "from", c.From}
 	if c.Via != "" {
-		fields = append(fields, "via", c.Via)
+		fields = append(fields, "via", c.Via) // the node that forwarded the request
 	}
 	// Excerpt shortens a path of more than MaxEcho bytes.
 	return append(append(fields, "method", c.Method, "path", problem.Excerpt(c.Path, problem.MaxEcho)), more...)
 }
 
-// AuditOldToken writes a line if the caller uses the old token of a rotation, once a minute for each
-// principal: it shows who has yet to change over.
+// AuditOldToken logs that the caller has used the old auth token of a rotation, if it has. That shows operators who
+// has yet to switch to the new one. It logs at most once a minute for each principal.
 func (c *Caller) AuditOldToken() {
 	if !c.Token.Old {
 		return
@@ -30,7 +37,8 @@ func (c *Caller) AuditOldToken() {
 	}
 }
 
-// auditCall writes a line about a call that needs the permission admin or backup.
+// auditCall logs a call that needs the permission "admin" or "backup". It logs each request only once, and nothing if
+// the cluster has no permissions.
 func (c *Caller) auditCall(permission string) {
 	if c.Authorizer.access != nil && !c.audited {
 		c.audited = true
@@ -38,8 +46,8 @@ func (c *Caller) auditCall(permission string) {
 	}
 }
 
-// auditRefusal writes a line about a refusal. Of very many at a time it leaves some out, and
-// says how many: nobody may fill the disk with them.
+// auditRefusal logs a refusal. So that nobody can fill the disk with refusals, it skips those above refusalsPerSecond.
+// The next line that it writes says how many were skipped.
 func (c *Caller) auditRefusal(why string) {
 	// more is the number of refusals that were skipped since the last line.
 	if more, ok := c.Authorizer.refusals.next(time.Now()); ok {
@@ -47,17 +55,18 @@ func (c *Caller) auditRefusal(why string) {
 	}
 }
 
-// refusalsPerSecond is how many refusals are written to the log.
+// refusalsPerSecond is the most refusals that are logged in one second.
 const refusalsPerSecond = 50
 
-// refusalLimit counts the refusals of a second.
+// refusalLimit limits the rate at which refusals are logged.
 type refusalLimit struct {
-	mu      sync.Mutex // guards what follows
-	second  int64
-	written int
-	leftOut int // since the last that was written
+	mu      sync.Mutex // guards the fields below
+	second  int64      // the second that is being counted, as Unix time
+	written int        // refusals logged in that second
+	leftOut int        // refusals skipped since the last one that was logged
 }
 
+// next counts a refusal, and reports whether to log it. If so, leftOut is how many were skipped before it.
 func (l *refusalLimit) next(now time.Time) (leftOut int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

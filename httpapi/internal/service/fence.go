@@ -10,9 +10,13 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// FenceHeaders are the conditions of a guarded write as they came. That is how the digest has them.
+// This file parses the HTTP headers that carry the conditions of a guarded write. A key's version serves as its ETag.
+
+// FenceHeaders holds the unparsed values of the headers Fencing-Token, Fencing-Guard, Fencing-Lease, Fencing-Open,
+// If-Match and If-None-Match. A header may occur several times, so each is a list.
 type FenceHeaders struct{ Token, Guard, Lease, Open, IfMatch, IfNoneMatch []string }
 
+// addTo adds the headers to a request digest, exactly as the client sent them.
 func (h *FenceHeaders) addTo(d Digest) Digest {
 	for _, values := range [...][]string{h.Token, h.Guard, h.Lease, h.Open, h.IfMatch, h.IfNoneMatch} {
 		d = d.Number(uint64(len(values)))
@@ -23,23 +27,24 @@ func (h *FenceHeaders) addTo(d Digest) Digest {
 	return d
 }
 
-// A Fence is what valid FenceHeaders say.
+// A Fence holds the parsed conditions of a guarded write of one key.
 type Fence struct {
-	headers   FenceHeaders
-	token     uint64
-	guard     fsmpb.Guard
-	lease     string
-	open      bool
-	ifVersion *uint64
-	ifExists  bool // If-Match: *
+	headers   FenceHeaders // the unparsed headers, for the request digest
+	token     uint64       // the writer's fencing token
+	guard     fsmpb.Guard  // the guard mode
+	lease     string       // the lease that the token must belong to; "" if the client named none
+	open      bool         // whether a key that the write creates has no owner
+	ifVersion *uint64      // the version that the key must have, where 0 means no value; nil for no such condition
+	ifExists  bool         // If-Match: *, which means that the key must have a value, of any version
 }
 
-// ParseFence checks the conditions of a write of one key.
+// ParseFence validates and parses the headers of a write of one key.
 func (l *Limits) ParseFence(h FenceHeaders) (f Fence, err error) {
 	if len(h.Token) == 0 {
 		return f, problem.New(wire.CodeTokenRequired, "every write names the token of its lease in "+wire.HeaderFencingToken)
 	}
 	var ok bool
+	// WholeNumber accepts plain decimal digits, up to 2^53-1.
 	if f.token, ok = document.WholeNumber(h.Token[0]); !ok || len(h.Token) > 1 || f.token == 0 {
 		return f, problem.Invalid(wire.HeaderFencingToken, "must be one whole number from 1 to 2^53-1")
 	}
@@ -58,6 +63,7 @@ func (l *Limits) ParseFence(h FenceHeaders) (f Fence, err error) {
 		}
 	}
 	if len(h.Open) > 0 {
+		// The header must occur once, and be exactly "true" or "false".
 		if f.open = h.Open[0] == "true"; len(h.Open) > 1 || !f.open && h.Open[0] != "false" {
 			return f, problem.Invalid(wire.HeaderFencingOpen, `must be "true" or "false"`)
 		}
@@ -112,11 +118,13 @@ func (h *FenceHeaders) refuseIgnoredChecks(command *fsmpb.Write) error {
 	case len(h.IfNoneMatch) > 0:
 		return problem.Invalid("If-None-Match", useIfVersion)
 	}
+	// A Fencing-Guard header is harmless if it asks for the default, "latest", or if the body has the stricter "held".
 	for _, guard := range h.Guard {
 		if guard != wire.GuardLatest && command.Guard != fsmpb.Guard_GUARD_HELD {
 			return problem.Invalid(wire.HeaderFencingGuard, "does not apply to a transaction: set guard in its body")
 		}
 	}
+	// A Fencing-Lease header is harmless if the body names the same lease for one of its tokens.
 	for _, lease := range h.Lease {
 		if !slices.ContainsFunc(command.Tokens, func(t *fsmpb.LeaseToken) bool { return t.Lease == lease }) {
 			return problem.Invalid(wire.HeaderFencingLease, "does not apply to a transaction: set lease in its body")

@@ -15,14 +15,17 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// The log has no condition "any version". So a write with If-Match: * is a compare-and-swap on the
-// version that the leader has just read, and the entry decides. If the key has another version by
-// then, the leader starts another round.
+// This file implements writes with "If-Match: *", which succeed only if the key has a value.
 //
-// The state machine remembers that refusal, so each round has an Idempotency-Key of its own, derived
-// from the request's. A round follows only a committed refusal of the one before, and each is decided
-// once. So however often the request is repeated, and at whichever leader, one round at most writes (P11).
+// A command can demand a particular version of a key, but not "any version". So the leader reads the key's version,
+// and proposes a compare-and-swap on it. That is one round. If the key has another version when the entry is applied,
+// the write is refused, and the leader starts another round.
+//
+// The state machine remembers that refusal, so each round needs its own idempotency key, which is derived from the
+// request's. A round starts only after the refusal of the previous round was committed, and each round is decided only
+// once. So at most one round writes, however often and at whichever leader the request is retried (P11).
 const (
+	// MaxRounds is the most rounds that a write gets. After that, it fails with cluster.ErrOverloaded.
 	MaxRounds = 16
 	// turnTimeout is how long a write waits for the in-memory lock of a key (see keyTurns).
 	turnTimeout = 5 * time.Second
@@ -38,12 +41,18 @@ func (s *Service) proposeIfExists(ctx context.Context, received time.Time, comma
 	defer unlock()
 	for round := 0; round < MaxRounds; round++ {
 		var version uint64
+		// The second argument asks for a stale read. Only round 0 needs a linearizable one: later rounds follow an
+		// entry that this node has just applied.
 		_, err = s.node.Read(ctx, round > 0, func(s *fsm.State) {
-			version = wire.MaxNumber // matches no missing key; the entry still checks the token first
+			// If the key has no value, demand a version that can't match. The write is still proposed, because the
+			// state machine must check its token first.
+			version = wire.MaxNumber // 2^53-1, which no key reaches
 			if k, ok := s.Key(key); ok && k.Present {
 				version = k.Version
 			}
-			for later := round + 1; later < MaxRounds; later++ { // earlier rounds are forgotten sooner
+			// An earlier attempt of this request may have run more rounds. If so, skip to the last round that the state
+			// remembers. The state forgets earlier rounds first, and a forgotten round must not run again.
+			for later := round + 1; later < MaxRounds; later++ {
 				if s.Remembers(command.Principal, requestOfRound(command.Request, later)) {
 					round = later
 				}
@@ -55,6 +64,8 @@ func (s *Service) proposeIfExists(ctx context.Context, received time.Time, comma
 		swap := proto.CloneOf(command)
 		swap.Request, swap.Ops[0].IfVersion = requestOfRound(command.Request, round), &version
 		reply, err = s.node.Write(ctx, received, swap)
+		// Return unless the write was refused for a wrong version. Also return if the key has no value (version 0),
+		// because the condition of "If-Match: *" has then really failed.
 		if err != nil || reply.Outcome.Code != fsmpb.Code_CODE_VERSION_MISMATCH || reply.Outcome.Version == 0 {
 			return reply, err
 		}
@@ -62,7 +73,8 @@ func (s *Service) proposeIfExists(ctx context.Context, received time.Time, comma
 	return reply, cluster.ErrOverloaded
 }
 
-// requestOfRound derives keys with a space, which no client's key has.
+// requestOfRound returns the identity under which a round is remembered. After round 0, the round's number and a space
+// precede the idempotency key. No client's idempotency key contains a space, so they can't collide.
 func requestOfRound(r *fsmpb.Request, round int) *fsmpb.Request {
 	r = proto.CloneOf(r)
 	if round > 0 {
@@ -71,17 +83,19 @@ func requestOfRound(r *fsmpb.Request, round int) *fsmpb.Request {
 	return r
 }
 
-// keyTurns makes writes of a key wait while one with If-Match: * is in flight, which would
-// otherwise lose every round on a busy key. Safety does not depend on it.
+// keyTurns has an in-memory lock for each stored key. A write that holds the lock is said to have the turn. A write
+// with "If-Match: *" keeps the turn during all its rounds, and other writes of the key wait. Otherwise, on a busy key,
+// they would change the version in every round. Safety does not depend on these locks.
 type keyTurns struct {
-	users atomic.Int64 // of all keys; while it is 0, other writes need no lock
-	mu    sync.Mutex   // guards keys, and the users of each
+	users atomic.Int64 // the writes that have or await a turn at any key; while it is 0, ordinary writes skip the locking
+	mu    sync.Mutex   // guards keys, and each keyTurn's users
 	keys  map[string]*keyTurn
 }
 
+// A keyTurn is the lock of one key.
 type keyTurn struct {
-	taken chan struct{} // holds one during a turn
-	users int           // who has the turn or waits for it
+	taken chan struct{} // holds an element while a write has the turn
+	users int           // how many writes have the turn or wait for it
 }
 
 // take waits for the turn at a key, for at most turnTimeout. If ok is true, the caller must call unlock.
@@ -115,7 +129,8 @@ func (t *keyTurns) addUsers(key string, delta int) *keyTurn {
 	return turn
 }
 
-// yield lets those go first who have or await a turn at the keys of a write, at most for turnBound.
+// yield makes an ordinary write (one without "If-Match: *") wait for the writes that are ahead of it at its keys. It
+// takes each key's turn, and gives it up immediately. It waits for at most turnTimeout in total.
 func (t *keyTurns) yield(ctx context.Context, ops []*fsmpb.WriteOp) {
 	if t.users.Load() == 0 {
 		return

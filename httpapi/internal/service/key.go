@@ -13,14 +13,16 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A request without an Idempotency-Key gets one from the node that takes it, and a 504
-// tells it, so that the client can repeat the request. Such a key says until when it can
-// be used, in milliseconds of the cluster clock: "1scoK4FQ….fencepost-until-83400". Its record
-// is kept for as long, and afterwards the key is refused: a repetition is never applied a second
-// time (P11).
+// This file handles idempotency keys and request digests. Together they let the state machine recognize a retry.
+//
+// If a request has no idempotency key, the node that receives it makes one. A 504 answer includes that idempotency
+// key, so that the client can retry safely. It is an expiring idempotency key: its text ends with a deadline in
+// milliseconds of the cluster clock, as in "1scoK4FQ….fencepost-until-83400". The cluster remembers the request until
+// that deadline, and refuses the idempotency key afterwards. So a retry is never applied a second time (P11).
 
 const (
-	// KeyUsable is how long a key can still be used when the client gets it, at the latest.
+	// KeyUsable is the least time that a client has for its retries, after it has received an idempotency key that a
+	// node made.
 	KeyUsable = 30 * time.Second
 	// answerTimeout is the time allowed for the answer to reach the client, beyond the wait that the request asks for.
 	answerTimeout = 30 * time.Second
@@ -30,9 +32,9 @@ const (
 // node makes one.
 type IdempotencyKey struct {
 	text         string
-	untilMS      uint64 // cluster clock at which it expires; 0: a client chose it
-	made         bool   // for this attempt
-	unremembered bool
+	untilMS      uint64 // the cluster time at which it expires; 0 for a client-chosen one, which has no deadline
+	made         bool   // whether this node made it for the current attempt
+	unremembered bool   // if true, the request has no idempotency key, and the node must not make one
 }
 
 // Unremembered returns the IdempotencyKey for a request that the cluster must not remember. If such a request is sent
@@ -50,8 +52,9 @@ func ParseIdempotencyKey(text string) (IdempotencyKey, error) {
 	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return IdempotencyKey{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have visible ASCII characters only")
 	}
+	// ServerKeyMark is ".fencepost-until-". In an expiring idempotency key, the deadline follows it.
 	_, until, _ := strings.Cut(text, fsm.ServerKeyMark)
-	untilMS, _ := document.WholeNumber(until)
+	untilMS, _ := document.WholeNumber(until) // 0 if the text has no deadline
 	return IdempotencyKey{text: text, untilMS: untilMS}, nil
 }
 
@@ -69,7 +72,7 @@ func (s *Service) KeyAtLeader(a Attempt, maxWait time.Duration) (IdempotencyKey,
 		lifetime = maxWait + answerTimeout + KeyUsable
 	}
 	switch {
-	case !a.AtLeader:
+	case !a.AtLeader: // this node was a follower when the request arrived
 		return IdempotencyKey{}, &NotLeaderError{Patience: maxWait, KeyLife: lifetime}
 	case lifetime == 0:
 		return a.Key, nil
@@ -78,32 +81,35 @@ func (s *Service) KeyAtLeader(a Attempt, maxWait time.Duration) (IdempotencyKey,
 	return IdempotencyKey{text: wire.NewExpiringKey(untilMS), untilMS: untilMS, made: true}, nil
 }
 
-// A Digest identifies a mutation to the state machine (P11). It is replicated, so the same request
-// must have the same bytes in every release. Parts are hashed so that no two lists of parts look alike.
+// A Digest collects the parts of a mutation that a retry must repeat exactly. The state machine compares their hash,
+// the request digest, to tell a retry from another request with the same idempotency key (P11).
+//
+// The hash is replicated, so the same request must produce the same bytes in every release. Each string is preceded by
+// its length, so that different lists of parts never produce the same bytes.
 type Digest struct {
-	scope       string
-	parts, body []byte
+	scope       string // the request's method and decoded path
+	parts, body []byte // parts has all numbers and strings so far; body is the last part, kept apart to avoid a copy
 }
 
-// NewDigest begins with the request's method and decoded path.
+// NewDigest begins a Digest. scope is the request's method and decoded path, such as "POST /v1/txn".
 func NewDigest(scope string) Digest {
 	return Digest{scope: scope, parts: make([]byte, 0, 256)}.Text(scope)
 }
 
-// Number adds a part.
+// Number returns the Digest with a number appended.
 func (d Digest) Number(n uint64) Digest {
 	d.parts = binary.BigEndian.AppendUint64(d.parts, n)
 	return d
 }
 
-// Text adds a part.
+// Text returns the Digest with a string appended.
 func (d Digest) Text(s string) Digest {
 	d = d.Number(uint64(len(s)))
 	d.parts = append(d.parts, s...)
 	return d
 }
 
-// Body adds the last part, without copying it.
+// Body returns the Digest with b appended, without copying b. It must be the last part.
 func (d Digest) Body(b []byte) Digest {
 	d.body = b
 	return d.Number(uint64(len(b)))
@@ -116,7 +122,8 @@ func (d Digest) Request(k IdempotencyKey) *fsmpb.Request {
 		return nil
 	}
 	sum := sha256.New()
-	_, _ = sum.Write(d.parts) // a hash takes everything
+	_, _ = sum.Write(d.parts) // writing to a hash never fails
 	_, _ = sum.Write(d.body)
+	// The request digest is the first 16 bytes of the hash.
 	return &fsmpb.Request{Key: k.text, Path: d.scope, Digest: sum.Sum(nil)[:16], UntilMs: k.untilMS}
 }

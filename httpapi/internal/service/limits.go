@@ -10,38 +10,39 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Limits bound what a request may ask for. All are checked before the node sees
-// the request, so that one that exceeds them costs no entry (P15).
+// Limits bound what a request may ask for. They are all checked before anything is proposed, so a request that exceeds
+// them costs no log entry (P15). Fields that end in MS are in milliseconds.
 type Limits struct {
-	NameBytes     int // of a lease or key
-	HolderBytes   int
-	MetadataBytes int // names and values together
-	ValueBytes    int
-	DocumentBytes int // of a JSON body
-	BatchBytes    int // of one with many operations or renewals
+	NameBytes     int // length of the name of a lease or key
+	HolderBytes   int // length of a holder's label
+	MetadataBytes int // size of a lease's metadata: names and values together
+	ValueBytes    int // size of a key's value
+	DocumentBytes int // size of a JSON body
+	BatchBytes    int // size of the JSON body of a transaction or a batch of renewals
 	MinTTLMS      uint64
 	MaxTTLMS      uint64
 	DefaultTTLMS  uint64
-	MaxWaitMS     uint64
+	MaxWaitMS     uint64 // how long an acquire may wait in a lease's queue
 	MaxGraceMS    uint64
-	TxnOps        int
-	BatchRenewals int // of POST /v1/renew
-	PageItems     int // of a list
-	DefaultItems  int // of a list that does not say
-	PageBytes     int // of the values in a page, which ends early
+	TxnOps        int // operations in a transaction
+	BatchRenewals int // renewals in one POST /v1/renew
+	PageItems     int // items in one page of a list
+	DefaultItems  int // items in a page if the request gives no limit
+	PageBytes     int // total size of the values in a page; the page ends early at this size
 
-	ClientRate int // requests a second of one principal or address; 0: any number
-	ClientOpen int // watches and waiting requests of one, at a time
+	ClientRate int // requests per second from one principal or address; 0 means no limit
+	ClientOpen int // watches and waiting requests that one principal or address may have open
 }
 
-// MaxContentType is the most bytes of a stored Content-Type.
 const (
+	// MaxContentType is the maximum length of a stored Content-Type, in bytes.
 	MaxContentType = 256
-	notStorable    = "must be at most 256 bytes of printable ASCII"
+	// notStorable is the detail of the refusal for a Content-Type that is too long or has other characters.
+	notStorable = "must be at most 256 bytes of printable ASCII"
 )
 
-// CheckName says what is wrong with the name of a lease or key, under the field
-// that has it.
+// CheckName validates the name of a lease or key. field is how the refusal refers to the name. For a misplaced slash
+// or a trailing line break, the refusal suggests a corrected name.
 func (l *Limits) CheckName(field, name string) error {
 	err := fsm.CheckName(name, l.NameBytes)
 	if err == nil {
@@ -70,7 +71,7 @@ func (l *Limits) CheckName(field, name string) error {
 	return problem.Invalid(field, detail)
 }
 
-// CheckLength refuses a text that has more bytes than the limit.
+// CheckLength refuses a string that has more bytes than the limit.
 func CheckLength(field, text string, limit int) error {
 	if len(text) > limit {
 		return problem.TooLong(field, len(text), limit)
@@ -78,7 +79,7 @@ func CheckLength(field, text string, limit int) error {
 	return nil
 }
 
-// DefaultLimits are those of the API's contract.
+// DefaultLimits returns the limits that the API documents.
 func DefaultLimits() Limits {
 	return Limits{
 		NameBytes: 512, HolderBytes: 256, MetadataBytes: 4 << 10, ValueBytes: 512 << 10, DocumentBytes: 64 << 10, BatchBytes: 1 << 20,
@@ -97,7 +98,7 @@ func checkRange(field string, n, least, most uint64) error {
 	return problem.Invalid(field, "must be from "+strconv.FormatUint(least, 10)+" to "+strconv.FormatUint(most, 10))
 }
 
-// checkToken says what is wrong with the token of a request, or that it has none.
+// checkToken refuses a fencing token that is missing (0) or too large.
 func checkToken(field string, token uint64) error {
 	if token >= 1 && token <= wire.MaxNumber {
 		return nil
@@ -129,12 +130,13 @@ func (l *Limits) checkRenewal(token uint64, ttlMS *uint64) error {
 	return cmp.Or(checkToken("token", token), checkRange("ttl_ms", *ttlMS, l.MinTTLMS, l.MaxTTLMS))
 }
 
-// storable says whether a Content-Type can be kept and given back in a header.
+// storable reports whether a Content-Type can be stored with a key, and later be returned in a header.
+// It must be short enough, and have only printable ASCII characters.
 func storable(s string) bool {
 	return len(s) <= MaxContentType && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
 }
 
-// CheckHolder says what is wrong with the label of a holder.
+// CheckHolder validates the label of a holder.
 func (l *Limits) CheckHolder(field, holder string) error {
 	switch {
 	case len(holder) > l.HolderBytes:

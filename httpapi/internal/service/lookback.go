@@ -5,7 +5,14 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// MayLookBack checks that the caller may see the history of a name, or of all that begin with it.
+// This file decides what a caller may see of the history of leases, and of the events that report refused writes.
+//
+// Such an event has the refused token's holder (Holder), and the lease's holder at the time of the refusal
+// (CurrentHolder). In the checks, c.allowed only reports whether the caller has a permission, whereas c.May returns and
+// logs a refusal. c.unrestricted is true if the caller needs no permissions at all.
+
+// MayLookBack checks that the caller may see the history of a name or prefix. Permission to read or to watch is
+// enough.
 func (c *Caller) MayLookBack(name string) error {
 	if c.allowed(access.Watch, name) {
 		return nil
@@ -18,9 +25,13 @@ func (c *Caller) maySee(name string) bool {
 	return c.unrestricted() || c.allowed(access.Read, name) || c.allowed(access.Watch, name)
 }
 
-// Redact takes from a refusal what the caller may not see. It is found under a key and under leases, and a
-// permission for one of those names is none for the others.
+// Redact clears those fields of a refused write's event that the caller may not see.
+//
+// The event involves up to three names: the key (e.Key), the lease that owns the key (e.Lease), and the lease of the
+// refused token (e.WriterLease, which is "" if unknown). The caller can find the event under any of them, but a
+// permission for one name does not extend to the others.
 func (c *Caller) Redact(e *wire.Event) {
+	// key is the name whose permissions apply: e.Key itself or, if it stores a Terraform state, that state's name.
 	key := PermissionName(e.Key)
 	// Hide the current holder if the caller may not see the writer's lease. If that lease is unknown, the key's lease
 	// decides instead.
@@ -47,6 +58,7 @@ func (c *Caller) Redact(e *wire.Event) {
 	if !c.maySee(e.Lease) {
 		e.Lease = ""
 	}
+	// A caller that may write the key, even without seeing it, still gets its name and watermark.
 	if !c.allowed(access.Write, key) {
 		e.Key, e.Watermark = "", 0
 	}

@@ -16,41 +16,52 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file serves the API's operations on the cluster itself. A Caller is the sender of a request. Its methods Admin,
+// NodeOrAdmin and Known refuse it unless it is an admin, a node or an admin, or authenticated. Attempt.NeedLeader
+// returns an error on a follower, which makes package httpapi forward the request to the leader.
+//
+// A member's condition (cluster.Condition) is its own report on its limits, configuration files and problems.
+
 const (
 	// memberChangeTimeout bounds a removal or a transfer of leadership. Without it, a change that waits for a missing
 	// majority would block all other changes.
 	memberChangeTimeout = 10 * time.Second
 	// maxHandOvers bounds the hand-overs of a leader that is to be removed, in case it keeps being elected again.
 	maxHandOvers = 3
-	// maxIDBytes bounds the id and version of a node that joins.
+	// maxIDBytes bounds the length of the id, cluster id, version and addresses of a node that joins.
 	maxIDBytes = 256
 )
 
 // MemberNode is what Members needs of a node.
 type MemberNode interface {
 	Node
-	// Members is a local view on a follower.
+	// Members lists the cluster's members. A follower returns its own view of them.
 	Members(ctx context.Context) ([]cluster.Member, error)
+	// Join adds a node to the cluster.
 	Join(ctx context.Context, n *fsmpb.Node) error
-	// Correct is Join for a node that has been a member before.
+	// Correct is Join for a node that has been a member before. It only updates the node's member record, and never
+	// adds a removed node again.
 	Correct(ctx context.Context, n *fsmpb.Node) error
-	// Remove and Transfer are the leader's; a leader that removes itself only hands
-	// over.
+	// Remove removes a member. With force, it does so even if the remaining healthy voters are no majority. Like
+	// Transfer, it works only on the leader. If the leader is asked to remove itself, it only hands over leadership,
+	// and returns cluster.ErrHandedOver.
 	Remove(ctx context.Context, name string, force bool) error
+	// Transfer hands leadership over to the member named to, or to the most up-to-date voter if to is "".
 	Transfer(ctx context.Context, to string) (leader string, err error)
-	// PeerStatus is what nodes tell each other before they are a cluster.
+	// PeerStatus returns what nodes report to each other, even before they have formed a cluster.
 	PeerStatus() cluster.PeerStatus
 	// Problems explains why this node has no leader, and what to do about it.
 	Problems() []string
 }
 
-// Members has the operations on the cluster itself. Its changes may be repeated freely, so they
-// need no Idempotency-Key.
+// Members provides the operations on the cluster itself: its membership, leadership and status. Its changes can safely
+// be repeated, so they need no idempotency key.
 type Members struct {
 	Node   MemberNode
 	Limits *Limits
-	Usages func() []cluster.Usage // of the API's limits for each client
-	// WithStates adds what Terraform's states use to a node's limits.
+	// Usages returns how much of the API's per-client limits is in use.
+	Usages func() []cluster.Usage
+	// WithStates returns a node's list of usages, extended by how close Terraform states are to their size limit.
 	WithStates func([]cluster.Usage) []cluster.Usage
 }
 
@@ -75,8 +86,8 @@ func (m *Members) Join(ctx context.Context, c *Caller, a Attempt, req *wire.Join
 	return r, err
 }
 
-// Remove ends a membership. A leader that is to be removed hands over, and returns
-// cluster.ErrHandedOver: the request has to go on to its successor.
+// Remove removes a member. If that member is this node, the leader, it hands over leadership and returns
+// cluster.ErrHandedOver. The caller must then forward the request to the new leader.
 func (m *Members) Remove(ctx context.Context, c *Caller, a Attempt, name string, force bool) (r Result[*wire.MemberRemoved], err error) {
 	if err := cmp.Or(c.Admin(), a.NeedLeader()); err != nil {
 		return r, err
@@ -85,6 +96,8 @@ func (m *Members) Remove(ctx context.Context, c *Caller, a Attempt, name string,
 	defer cancel()
 	for range maxHandOvers {
 		err = m.Node.Remove(ctx, name, force)
+		// Return the result, with one exception: if this node has handed over, but is the leader again, repeat the
+		// removal.
 		if status := m.Node.Status(); !errors.Is(err, cluster.ErrHandedOver) || !status.IsLeader {
 			r.Index, r.Value = status.Index, &wire.MemberRemoved{Removed: true, Name: name}
 			return r, err
@@ -93,7 +106,7 @@ func (m *Members) Remove(ctx context.Context, c *Caller, a Attempt, name string,
 	return r, problem.New(wire.CodeNoLeader, "leadership came back to the node that is to be removed")
 }
 
-// Transfer hands leadership over; without a name, to the voter that is furthest.
+// Transfer hands leadership over to the member named to. If to is nil, it picks the most up-to-date voter.
 func (m *Members) Transfer(ctx context.Context, c *Caller, a Attempt, to *string) (r Result[*wire.Transferred], err error) {
 	if err := cmp.Or(c.Admin(), m.Limits.checkOptionalName("to", to), a.NeedLeader()); err != nil {
 		return r, err
@@ -123,7 +136,9 @@ func checkAddress(field, s string) error {
 	return checkIDLength(field, s)
 }
 
-// Status is the cluster as this node sees it. ctx may ask for it without probes.
+// Status returns the status of the cluster, as this node sees it. It asks the other members for their health, unless
+// ctx comes from cluster.WithoutProbes. It always reads this node's own state, without asking the leader. stale says
+// whether the client asked for a stale read, and is only reported back in the result.
 func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*wire.Cluster], err error) {
 	if err := c.Known(); err != nil {
 		return r, err
@@ -134,6 +149,7 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 		return r, err
 	}
 	status := &wire.Cluster{ClusterID: self.ClusterID, Term: self.Term, Removed: self.Removed, ReplacedBy: self.ReplacedBy, Nodes: make([]wire.Node, 0, len(members))}
+	// true asks for a stale read. Notes are human-readable hints, such as about an old backup or a full disk.
 	info, err := m.Node.Read(ctx, true, func(s *fsm.State) {
 		status.ClockMS, status.Floor, status.FloorLease = s.ClockMS(), s.Floor(), nil
 		status.Notes = append(stateNotes(s, time.Now()), diskNotes(members, s.Counts().DataBytes)...)
@@ -185,14 +201,14 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 	return Result[*wire.Cluster]{Meta{Index: info.Index, Stale: stale, Lag: info.Lag}, status}, nil
 }
 
-// PeerStatus is for nodes that look for their cluster.
+// PeerStatus returns this node's status for its peers, such as nodes that look for their cluster.
 func (m *Members) PeerStatus() cluster.PeerStatus {
 	s := m.Node.PeerStatus()
 	s.Condition = m.withUsages(s.Condition)
 	return s
 }
 
-// withUsages adds the API's limits to this node's condition.
+// withUsages returns a copy of this node's condition, with the usage of the API's limits added. c may be nil.
 func (m *Members) withUsages(c *cluster.Condition) *cluster.Condition {
 	var condition cluster.Condition
 	if c != nil {
@@ -215,6 +231,7 @@ func addCondition(status *wire.Cluster, m cluster.Member, admin bool) {
 	for _, u := range m.Condition.Limits {
 		// MaxNumber is the greatest integer that every JSON parser can represent.
 		l := wire.Limit{Node: m.Name, Name: u.Name, Unit: u.Unit, Used: min(u.Used, wire.MaxNumber), Max: min(u.Max, wire.MaxNumber), Full: u.Full, By: adminOnly(u.By)}
+		// Suggest a remedy once the limit is reached, is 80% used, or has passed its own warning threshold.
 		if u.Full || u.Max > 0 && float64(u.Used) >= 0.8*float64(u.Max) || u.WarnFrom > 0 && u.Used >= u.WarnFrom {
 			l.Remedy = u.Remedy
 		}

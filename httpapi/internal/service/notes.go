@@ -12,22 +12,27 @@ import (
 	"fencepost/httpapi/access"
 )
 
+// This file writes the human-readable notes and problems in the cluster's status (see Members.Status).
+//
+// A member's Condition is its own report on its disk, limits and problems, and is nil if there is no report.
+
 const (
-	// oldBackup is as in the alert FencepostBackupOld.
+	// oldBackup is the age at which the last backup gets a note. It matches the alert FencepostBackupOld.
 	oldBackup = 26 * time.Hour
-	// tokenNotice is how long before and after its expiry the status names an auth token.
+	// tokenNotice is how close to its expiry, on either side, an auth token must be to get a note.
 	tokenNotice = 7 * 24 * time.Hour
-	// maxTokenNotes bounds the auth tokens that it names.
+	// maxTokenNotes is the most auth tokens that get a note of their own.
 	maxTokenNotes = 5
 )
 
-// stateNotes tell what is left to do after a restore, and of missing backups.
+// stateNotes returns notes about names that are still blocked after a restore or recovery, and about a backup that is
+// missing or old.
 func stateNotes(s *fsm.State, now time.Time) (notes []string) {
 	if n := s.Counts().Blocked; n > 0 {
 		notes = append(notes, fmt.Sprintf("leases from before a restore or recovery block their names, %d in all, until their time is up. See 'fencepost unblock --help'", n))
 	}
 	switch saved := time.UnixMilli(int64(s.BackupSavedUnixMS())); {
-	case s.BackupSavedUnixMS() == 0 && s.RestoreFloor() > 0:
+	case s.BackupSavedUnixMS() == 0 && s.RestoreFloor() > 0: // no backup is recorded, and the cluster was restored or recovered
 		notes = append(notes, "no backup of this cluster is on record since it was restored or recovered. Save one: 'fencepost snapshot save'")
 	case s.BackupSavedUnixMS() > 0 && now.Sub(saved) > oldBackup:
 		notes = append(notes, "the last backup was saved at "+toTheMinute(saved)+". Check the job that saves them")
@@ -35,7 +40,8 @@ func stateNotes(s *fsm.State, now time.Time) (notes []string) {
 	return notes
 }
 
-// diskNotes name the members whose disks may lack room for one more snapshot, and three times as much log.
+// diskNotes returns a note for each member that is short of disk space. dataBytes is the size of the stored data. A
+// member should have four times that free (once for another Raft snapshot, three times for the log), plus 1 GB.
 func diskNotes(members []cluster.Member, dataBytes uint64) (notes []string) {
 	for _, m := range members {
 		if m.Condition == nil || m.Condition.Room.DiskFree == nil {
@@ -48,7 +54,8 @@ func diskNotes(members []cluster.Member, dataBytes uint64) (notes []string) {
 	return notes
 }
 
-// permissionNotes tell of auth tokens around their expiry, and of a rotation that is not finished.
+// permissionNotes returns notes about auth tokens that expire soon or have just expired, and about an unfinished
+// rotation of the node secret, with which the nodes authenticate to each other.
 func permissionNotes(p *access.Policy, now time.Time) (notes []string) {
 	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
 		expires := p.Principals[name].TokenExpires
@@ -72,23 +79,23 @@ func permissionNotes(p *access.Policy, now time.Time) (notes []string) {
 
 func toTheMinute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
 
-// conditionProblems has one line for a problem that several members report.
+// conditionProblems returns one line for each distinct problem that members report, with the names of those members.
 func conditionProblems(members []cluster.Member) (lines []string) {
-	var problems []string
-	names := map[string][]string{}
+	var problems []string // in the order of their first report
+	reporters := map[string][]string{}
 	for _, m := range members {
 		if m.Condition == nil {
 			continue
 		}
 		for _, problem := range m.Condition.Problems {
-			if names[problem] == nil {
+			if reporters[problem] == nil {
 				problems = append(problems, problem)
 			}
-			names[problem] = append(names[problem], m.Name)
+			reporters[problem] = append(reporters[problem], m.Name)
 		}
 	}
 	for _, problem := range problems {
-		lines = append(lines, strings.Join(names[problem], ", ")+": "+problem)
+		lines = append(lines, strings.Join(reporters[problem], ", ")+": "+problem)
 	}
 	return lines
 }

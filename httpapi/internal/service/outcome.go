@@ -15,24 +15,32 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// nameOf is the API's name of a value of the log's enums: CODE_LEASE_HELD is "lease_held".
+// This file turns the state machine's outcomes into the API's refusals, each with a code and a human-readable detail.
+//
+// An Outcome has fields for all kinds of commands. These are used below:
+//   - Name and Holder identify the lease that the outcome is about, and its holder.
+//   - Token is the request's token or, for lease_held, the current holder's. LastToken is the lease's newest token.
+//   - Reason says why the command was refused. For a stale token, Ended also says how its lease ended.
+//   - Attempt counts how often the request has been received.
+
+// nameOf returns the API's name for a value of a protobuf enum. For example, CODE_LEASE_HELD becomes "lease_held".
 func nameOf[E ~int32](names map[int32]string, value E, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(names[int32(value)], prefix))
 }
 
-// codeOf is the API's code for what an entry decided; "" for done.
+// codeOf returns the API's error code for an outcome's code, or "" for a success.
 func codeOf(c fsmpb.Code) wire.Code {
 	if c == fsmpb.Code_CODE_OK {
 		return ""
 	}
 	code := wire.Code(nameOf(fsmpb.Code_name, c, "CODE_"))
-	if status, _ := code.HTTP(); status == 500 { // CODE_QUEUED is never answered
+	if status, _ := code.HTTP(); status == 500 { // HTTP returns 500 for a code that the API lacks, such as "queued"
 		return wire.CodeInternal
 	}
 	return code
 }
 
-// ReasonOf is the API's name of a reason; "" for none.
+// ReasonOf returns the API's name for an outcome's reason, or "" if there is no reason.
 func ReasonOf(r fsmpb.Reason) string {
 	if r == fsmpb.Reason_REASON_NONE {
 		return ""
@@ -43,7 +51,7 @@ func ReasonOf(r fsmpb.Reason) string {
 // requestInfo holds the facts about a request that are needed to word its refusal.
 type requestInfo struct {
 	caller *Caller
-	name   string // that the request is about; "": it is a transaction
+	name   string // the lease or key that the request is about; "" if it has no single name, like a transaction
 	key    IdempotencyKey
 }
 
@@ -63,7 +71,7 @@ func (info requestInfo) errorOf(reply cluster.Reply[*fsmpb.Outcome], err error) 
 // for the current attempt, no earlier attempt can have used it, so the refusal says that nothing was changed.
 func (k IdempotencyKey) Expired() *problem.Error {
 	if k.made {
-		return problem.TooLateToAsk()
+		return problem.TooLateToAsk() // a 503, which the client can safely retry
 	}
 	return &problem.Error{Code: wire.CodeKeyExpired, Detail: "this attempt changed nothing, and whether an earlier one did is not on record any more: look before you make a new request"}
 }
@@ -85,12 +93,12 @@ func (info requestInfo) refusal(o *fsmpb.Outcome, waited time.Duration) *problem
 	p := &problem.Error{Code: code, Reason: ReasonOf(o.Reason)}
 	switch code {
 	case wire.CodeForbidden:
-		p.Detail = "the token belongs to another principal" // loops copied from the election guide of 0.9.0 look for this text
+		p.Detail = "the token belongs to another principal"
 		info.caller.auditRefusal(p.Detail)
 	case wire.CodeInvalidRequest:
 		p.Field = o.Field
 		p.Detail = o.Field + " was refused by the state machine"
-		if o.Field == "guard" { // which depends on the lease, and so only the state knows
+		if o.Field == "guard" { // a shared lease needs guard mode "held", which only the state machine can check
 			if !isTxn { // a write of one key gives its guard mode in a header
 				p.Field = wire.HeaderFencingGuard
 			}
@@ -121,7 +129,7 @@ func (info requestInfo) refusal(o *fsmpb.Outcome, waited time.Duration) *problem
 	case wire.CodeWrongLease:
 		p.Reason, p.Token, p.Key, p.Lease = "", o.Token, o.Key, o.Name
 		p.Detail = "the key belongs to lease " + o.Name + ": only a token of that lease can change it"
-		if o.Name == "" {
+		if o.Name == "" { // withoutLease may have hidden the lease
 			p.Detail = "the key, or the token, belongs to another lease"
 		}
 	case wire.CodeKeyReused:
@@ -142,11 +150,12 @@ func (info requestInfo) refusal(o *fsmpb.Outcome, waited time.Duration) *problem
 	return p
 }
 
-// sameAnswer ends a refusal that a repeat can't cure. It names no Idempotency-Key, since a client may have made that.
+// sameAnswer is appended to a refusal that a retry can't change. It does not mention the idempotency key, because the
+// user of a client library may not know that the library sends one.
 const sameAnswer = "; a repeat of this request gets the same answer"
 
-// describeHeld says who is in the way of an acquire. A later attempt may be the end of a long wait, or a
-// repeat of a request that was refused long ago. Its outcome has the time that is left now.
+// describeHeld fills in a lease_held refusal with what keeps the acquire from getting the lease: a grace, a holder, or
+// earlier waiters.
 func describeHeld(p *problem.Error, o *fsmpb.Outcome, waited time.Duration) {
 	p.QueueLength, p.WaitedMS = new(o.QueueLength), new(document.Milliseconds(waited))
 	switch {
@@ -159,6 +168,8 @@ func describeHeld(p *problem.Error, o *fsmpb.Outcome, waited time.Duration) {
 	default:
 		p.Detail = "others wait for it and come first"
 	}
+	// For a retry, the refusal may have been decided long ago, but the outcome has the times that are left now. If
+	// neither the grace nor the holder has any time left, the lease may be free by now, so use the past tense.
 	if o.Attempt > 1 && o.GraceMs == 0 && o.ExpiresInMs == 0 {
 		p.Detail = "it was not free when this request was decided" + sameAnswer
 		if o.Token > 0 {
@@ -172,13 +183,14 @@ func describeHeld(p *problem.Error, o *fsmpb.Outcome, waited time.Duration) {
 func withoutLease(o *fsmpb.Outcome) *fsmpb.Outcome {
 	o = proto.CloneOf(o)
 	o.Name, o.Holder, o.Ended = "", "", fsmpb.Reason_REASON_NONE
+	// The reason wrong_lease would reveal that the token belongs to another lease, so say only that it has ended.
 	if o.Reason == fsmpb.Reason_REASON_WRONG_LEASE && o.Code == fsmpb.Code_CODE_LEASE_LOST {
 		o.Reason = fsmpb.Reason_REASON_ENDED
 	}
 	return o
 }
 
-// belongsElsewhere is said of a token that is not of the lease that the request names.
+// belongsElsewhere returns the detail for a token that belongs to another lease than the one that the request named.
 func belongsElsewhere(o *fsmpb.Outcome, named string) string {
 	return fmt.Sprintf("token %d belongs to lease %s, not to %s", o.Token, o.Name, named)
 }
@@ -192,6 +204,7 @@ func readableDuration(ms uint64) string {
 	return d.String()
 }
 
+// lostDetail returns the detail of a lease_lost refusal. name is the lease that the request named.
 func lostDetail(o *fsmpb.Outcome, name string) string {
 	switch o.Reason {
 	case fsmpb.Reason_REASON_EXPIRED:
@@ -208,16 +221,17 @@ func lostDetail(o *fsmpb.Outcome, name string) string {
 	return fmt.Sprintf("token %d is not on record: its lease ended too long ago, or it never was a token", o.Token)
 }
 
-// staleDetail says why a token can't write, as exactly as the state machine knows.
+// staleDetail returns the detail of a stale_token refusal: why the token can't write, as exactly as the state machine
+// knows.
 func staleDetail(o *fsmpb.Outcome) string {
 	stale := fmt.Sprintf("token %d is stale: ", o.Token)
 	switch o.Reason {
 	case fsmpb.Reason_REASON_BELOW_WATERMARK:
-		if o.Watermark <= o.Token { // of a shared lease, the oldest holder's token counts
+		if o.Watermark <= o.Token { // under a shared lease, the oldest holder's token is compared with the watermark
 			return fmt.Sprintf("%sits lease has an older holder, whose token is below the key's watermark, %d", stale, o.Watermark)
 		}
 		return fmt.Sprintf("%sa newer one has touched the key, whose watermark is %d", stale, o.Watermark)
-	case fsmpb.Reason_REASON_NOT_HELD:
+	case fsmpb.Reason_REASON_NOT_HELD: // the write needs a live lease, as in guard mode "held"
 		return stale + "its time is up, and this write needs a lease that is still held"
 	}
 	switch o.Ended {

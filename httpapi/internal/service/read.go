@@ -11,35 +11,41 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// WaitersShown is how many of those who wait a lease is answered with.
+// This file serves the reads of keys and leases. Each request embeds an Attempt, which says whether it arrived at the
+// leader. Service.Read calls a function with the state, and returns the Meta of the answer, such as its log index. On a
+// follower it fails unless a stale read is enough, and the request is then forwarded.
+
+// WaitersShown is the most waiters that GetLease lists.
 const WaitersShown = 100
 
-// A Read asks for one lease or key.
+// A Read is a request for one lease or key.
 type Read struct {
 	Attempt
 	Name  string
-	Stale bool
+	Stale bool // whether a stale read is enough
 }
 
-// A List asks for a page of leases or keys, in the order of their names.
+// A List is a request for a page of leases or keys, in the order of their names.
 type List struct {
 	Attempt
-	Prefix, After string
-	Limit         int
-	Stale         bool
+	Prefix, After string // the page has only names that begin with Prefix and sort after After
+	Limit         int    // the most items in the page
+	Stale         bool   // whether a stale read is enough
 }
 
 // A Page is a part of a list.
 type Page[T any] struct {
 	Items []T
-	More  bool
+	More  bool // whether more items follow this page
 }
 
-// GetKey reads a key. Value is nil if it is not on record, and may be without a value.
+// GetKey reads a key. If the key has no value, the error is not_found. The result's Value is then nil, unless the
+// state still has a record of the key, such as that of a deleted key with its watermark.
 func (s *Service) GetKey(ctx context.Context, c *Caller, q Read) (r Result[*fsm.Key], err error) {
 	if err := s.limits.CheckName("key", q.Name); err != nil {
 		return r, err
 	}
+	// A key that stores a Terraform state has the permissions of that state's name. Other keys have their own.
 	if err := c.May(access.Read, PermissionName(q.Name)); err != nil {
 		return r, err
 	}
@@ -49,13 +55,13 @@ func (s *Service) GetKey(ctx context.Context, c *Caller, q Read) (r Result[*fsm.
 		r.Value = nil
 	case k == nil:
 		err = problem.New(wire.CodeNotFound, "the key has no value")
-	case !k.Present:
+	case !k.Present: // the state has a record of the key, but no value
 		err = &problem.Error{Code: wire.CodeNotFound, Detail: "the key has no value", Watermark: new(k.Watermark)}
 	}
 	return r, err
 }
 
-// ListKeys reads a page of keys.
+// ListKeys reads a page of keys. It leaves out the keys of a Terraform state that the caller may not read.
 func (s *Service) ListKeys(ctx context.Context, c *Caller, q List) (r Result[Page[*fsm.Key]], err error) {
 	if err := c.May(access.Read, q.Prefix); err != nil {
 		return r, err
@@ -81,6 +87,8 @@ func (s *Service) GetLease(ctx context.Context, c *Caller, q Read) (r Result[*wi
 	}
 	r.Value = l.Document()
 	for _, w := range waiters {
+		// Slots is how many slots the waiter wants the lease to have, and Take how many of them it wants for itself; 0
+		// means 1 in both. WaitMS is the time until its wait times out, and never negative.
 		r.Value.Waiters = append(r.Value.Waiters, wire.Waiter{
 			Holder: w.Acquire.Holder, Ticket: w.Ticket, Slots: max(w.Acquire.Slots, 1), Take: max(w.Acquire.Take, 1),
 			WaitMS: max(w.UntilMS, l.clockMS) - l.clockMS, Metadata: Metadata(w.Acquire.Metadata),
@@ -104,16 +112,16 @@ func (s *Service) ListLeases(ctx context.Context, c *Caller, q List) (r Result[P
 	return r, err
 }
 
-// SeenLease is a lease as a read saw it.
+// SeenLease is a lease, together with the other facts from the same read that Document needs.
 type SeenLease struct {
 	*fsm.Lease
-	queued       int
-	clockMS      uint64
-	restoreFloor uint64
+	queued       int    // the length of the lease's queue
+	clockMS      uint64 // the cluster clock at the read
+	restoreFloor uint64 // tokens up to this one are from before the last restore or recovery
 }
 
-// Document is what a read answers. A lease that has ended has no holder; its token is still
-// its last one.
+// Document returns the lease as the API shows it. The fields about a single holder describe the holder that expires
+// first. A lease that has ended has no holder, but still reports its last token.
 func (l SeenLease) Document() *wire.Lease {
 	holders := make([]wire.Holder, len(l.Holders))
 	for i, h := range l.Holders {
@@ -123,10 +131,13 @@ func (l SeenLease) Document() *wire.Lease {
 	if h := l.FirstToExpire(); h != nil {
 		first = holderDocument(h, l.clockMS)
 	}
+	// grace is the time left of the lease's grace, or 0. free is the number of slots that no holder has taken.
 	grace, free := max(l.GraceUntilMS, l.clockMS)-l.clockMS, l.Slots-l.Used()
 	if grace > 0 {
-		free = 0 // nobody is granted any of them
+		free = 0 // no slot is granted during the grace
 	}
+	// A block is stored as a grace. So the name is blocked if it has a grace, and its last token is from before the
+	// last restore or recovery.
 	return &wire.Lease{
 		Name: l.Name, Held: l.HasHolders(), Holder: first.Holder, Token: first.Token, TTLMS: first.TTLMS, ExpiresInMS: first.ExpiresInMS,
 		Renewals: first.Renewals, Metadata: first.Metadata, LastToken: l.LastToken, QueueLength: uint64(l.queued), GraceMS: grace,
@@ -140,7 +151,7 @@ func holderDocument(h *fsm.Holder, clockMS uint64) wire.Holder {
 	}
 }
 
-// Metadata is a lease's as documents have it.
+// Metadata converts a lease's metadata to the map that JSON bodies use. It returns nil if there is no metadata.
 func Metadata(pairs []*fsmpb.Pair) map[string]string {
 	if len(pairs) == 0 {
 		return nil

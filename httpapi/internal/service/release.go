@@ -14,13 +14,17 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A Release gives a lease back.
+// This file serves releases and cancels. Each request embeds an Attempt: its arrival time, its idempotency key, and
+// whether it arrived at the leader. Caller.MayRelease permits those who may acquire the lease, and admins.
+// requestInfo.errorOf returns a proposal's error or, if the state machine refused the command, that refusal.
+
+// A Release is a request to release the lease Name.
 type Release struct {
 	Attempt
 	Name string
 	wire.ReleaseRequest
-	Body   []byte // the document as it came, for the digest
-	Forced bool   // the caller doesn't claim to be the holder
+	Body   []byte // the JSON body as the client sent it, for the request digest
+	Forced bool   // a forced release: the caller does not claim to be the holder
 }
 
 // Release releases the lease that a token holds. An admin may release another principal's lease. The command is then
@@ -44,6 +48,7 @@ func (s *Service) Release(ctx context.Context, c *Caller, req Release) (r Result
 	command.Forced = req.Forced || command.Principal != c.Principal // only changes how the history shows the release
 	reply, err := s.node.Release(ctx, req.Received, command)
 	r.Meta, r.Value = Meta{Index: reply.Index, Key: key.text}, &wire.Released{Released: reply.Outcome.GetReleased()}
+	// If nothing was released and the name is blocked, say so, because the lease is not free.
 	if err == nil && !r.Value.Released {
 		if ms := s.blockedMS(ctx, req.Name); ms > 0 {
 			r.Value.Detail = blockedDetail(req.Name, ms)
@@ -52,6 +57,7 @@ func (s *Service) Release(ctx context.Context, c *Caller, req Release) (r Result
 	return r, requestInfo{c, req.Name, key}.errorOf(reply, err)
 }
 
+// releaseDigest begins the request digest of a release, with its method and path.
 func releaseDigest(name string) Digest { return NewDigest("POST /v1/leases/" + name + "/release") }
 
 // ReleasedUnder reports whether the cluster remembers a release by the caller with the given idempotency key.
@@ -59,7 +65,7 @@ func ReleasedUnder(s *fsm.State, c *Caller, name string, key IdempotencyKey) boo
 	return s.Remembers(c.Principal, releaseDigest(name).Request(key))
 }
 
-// principalsPerKey bounds the search for the first attempt of an admin's release.
+// principalsPerKey bounds how many remembered requests with the same idempotency key releasingPrincipal examines.
 const principalsPerKey = 100
 
 // setReleasingPrincipal sets the principal of an admin's release command to the one that releasingPrincipal chooses.
@@ -71,17 +77,23 @@ func (s *Service) setReleasingPrincipal(ctx context.Context, command *fsmpb.Rele
 	return err
 }
 
-// releasingPrincipal is in whose name an admin releases. The outcome is remembered under that name,
-// so a retry needs the same one, although the token has no holder by then (P11).
+// releasingPrincipal returns the principal in whose name an admin's release c is proposed. On entry, c.Principal is
+// the admin.
+//
+// Normally the result is the principal that holds the token. The outcome is remembered under that principal, so a
+// retry must use the same one (P11). By then the token has no holder, so the principal is found among the remembered
+// requests with the same idempotency key.
 func releasingPrincipal(s *fsm.State, c *fsmpb.Release) string {
 	h := holderOfToken(s, c.Name, c.Token)
+	// Stay with the admin if an earlier attempt is remembered under the admin's name, or if the admin holds the token.
 	if s.Remembers(c.Principal, c.Request) || h != nil && h.Principal == c.Principal {
 		return c.Principal
 	}
-	var reusedBy []string
+	var reusedBy []string // principals under which a different request has used this idempotency key
+	// Check each principal under which this idempotency key is remembered. first is the remembered outcome.
 	for _, principal := range s.RememberedFor(c.Request, principalsPerKey) {
 		switch first := s.Decided(principal, c.Request); {
-		case first.GetToken() == c.Token:
+		case first.GetToken() == c.Token: // an earlier attempt of this release
 			return principal
 		case first.GetCode() == fsmpb.Code_CODE_KEY_REUSED:
 			reusedBy = append(reusedBy, principal)
@@ -89,14 +101,15 @@ func releasingPrincipal(s *fsm.State, c *fsmpb.Release) string {
 	}
 	switch {
 	case len(reusedBy) > 0:
-		return reusedBy[0] // which gets key_reused
+		return reusedBy[0] // so that the state machine refuses the release with key_reused
 	case h != nil:
 		return h.Principal
 	}
 	return c.Principal
 }
 
-// holderOfToken also finds a holder whose time is over, since that can still write; nil: there is none.
+// holderOfToken returns the holder of the lease that has the given token, or nil if there is none. It also finds an
+// expired holder whose token can still write.
 func holderOfToken(s *fsm.State, name string, token uint64) *fsm.Holder {
 	if h := s.LastHolder(name); h != nil && h.Token == token {
 		return h
@@ -111,8 +124,8 @@ func holderOfToken(s *fsm.State, name string, token uint64) *fsm.Holder {
 	return nil
 }
 
-// A Cancel names an acquire by its Idempotency-Key, or a waiter by its ticket. It needs no key of
-// its own, since twice comes to the same.
+// A Cancel is a request to cancel an acquire. It identifies the acquire by that acquire's idempotency key, or by its
+// waiter's ticket. A Cancel has no idempotency key of its own, because cancelling twice has the same effect as once.
 type Cancel struct {
 	Attempt
 	Name string
@@ -135,7 +148,7 @@ func (s *Service) Cancel(ctx context.Context, c *Caller, req Cancel) (r Result[*
 	case req.Key.text == "":
 		return r, problem.Invalid(wire.HeaderIdempotencyKey, "is required: that of the acquire to cancel; or give the ticket of a waiter")
 	case !req.AtLeader:
-		return r, &NotLeaderError{}
+		return r, &NotLeaderError{} // the request is then forwarded to the leader
 	}
 	reply, err := s.node.Cancel(ctx, req.Received, &fsmpb.Cancel{Name: req.Name, Principal: c.Principal, Attempt: orZero(req.Cancel.Attempt), Request: acquireDigest(req.Name).Request(req.Key)})
 	r.Index, r.Value = reply.Index, &wire.Cancelled{Cancelled: reply.Outcome.GetCancelled()}
@@ -163,6 +176,7 @@ func (s *Service) cancelTicket(ctx context.Context, c *Caller, req Cancel) (r Re
 	// This request does not come from the waiter's client. So mark it as Forwarded: a grant in its reply then does not
 	// count as delivered.
 	reply, err := s.node.Acquire(ctx, req.Received, again, cluster.AcquireOptions{Forwarded: true})
+	// lease_held means that the wait has ended without a grant.
 	r.Index, r.Value.Cancelled = reply.Index, reply.Outcome.GetCode() == fsmpb.Code_CODE_LEASE_HELD
 	return r, err
 }

@@ -21,8 +21,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A Renew says by when a lease ends at the earliest. That never shortens it, so it may be repeated
-// without being remembered.
+// This file serves renewals. Each request embeds an Attempt, which says whether it arrived at the leader, and its
+// decoded JSON body (package document). In the body, a TTL of nil means that none was given. Options say whether the
+// renewal may wait briefly to share a log entry with others.
+
+// A Renew is a request to renew the lease Name. A renewal never shortens a lease, so it can safely be repeated, and
+// the cluster does not remember it.
 type Renew struct {
 	Attempt
 	Name string
@@ -46,7 +50,7 @@ func (s *Service) Renew(ctx context.Context, c *Caller, req Renew) (r Result[*wi
 	return r, requestInfo{c, req.Name, req.Key}.errorOf(cluster.Reply[*fsmpb.Outcome]{Outcome: o}, nil)
 }
 
-// RenewMany is a batch of renewals.
+// RenewMany is a request to renew a batch of leases.
 type RenewMany struct {
 	Attempt
 	document.RenewMany
@@ -77,7 +81,7 @@ func (s *Service) RenewMany(ctx context.Context, c *Caller, req RenewMany) (r Re
 	results := make([]wire.RenewResult, len(renewals))
 	for i, o := range reply.Outcome {
 		results[i] = wire.RenewResult{Name: renewals[i].Name, Token: renewals[i].Token, Code: codeOf(o.Code), Reason: ReasonOf(o.Reason)}
-		if results[i].Code == "" {
+		if results[i].Code == "" { // this renewal succeeded
 			results[i].ExpiresInMS = o.ExpiresInMs
 		}
 	}
@@ -102,6 +106,7 @@ func (s *Service) renew(ctx context.Context, c *Caller, a Attempt, name string, 
 	case err == nil && len(reply.Outcome) != len(renewals):
 		return reply, errors.New("the node answered another number of renewals than were asked for")
 	}
+	// If a token belongs to another lease, don't reveal that lease to a caller that may not know of it.
 	for i, o := range reply.Outcome {
 		if o.GetReason() == fsmpb.Reason_REASON_WRONG_LEASE && !c.mayKnowLease(o.Name, name) {
 			reply.Outcome[i] = withoutLease(o)
@@ -110,19 +115,23 @@ func (s *Service) renew(ctx context.Context, c *Caller, a Attempt, name string, 
 	return reply, err
 }
 
-// urgentMS is how much time a lease has left when its renewals become as urgent as any: a client with
-// very short leases is not always ahead of the others.
+// urgentMS is the least value of Urgency. All leases with this much time left, or less, are equally urgent, so a
+// client with very short leases is not always ahead of the others.
 const urgentMS = 4000
 
-// Urgency is how much time the lease of a renewal has left, or the first lease of a batch: the
-// least goes first, and a token that holds nothing goes last. Who wants to be ahead again must
-// let a lease come near its end again, so a flood of renewals holds up no honest one. All of a
-// batch is not looked at, since that is the work.
+// Urgency returns the priority of a renewal in admission control, where the lowest value goes first. It is the time
+// that the lease has left, in milliseconds. A malformed request, or a token that holds no lease, goes last. A lease
+// that was just renewed has much time left, so a client that floods the node with renewals stays behind those whose
+// leases are about to expire.
+//
+// body is the request's JSON body, and name is its lease, or "" for a batch. Only the first renewal of a batch counts,
+// because decoding all of them is the very work that is waiting for admission.
 func (s *Service) Urgency(ctx context.Context, name string, body []byte) uint64 {
 	first := wire.Renewal{Name: name}
+	// Decode at most the first 4 KiB (SmallBytes) of the body.
 	d := jsontext.NewDecoder(bytes.NewReader(body[:min(len(body), admission.SmallBytes)]))
 	if name == "" {
-		for range 3 { // {, "leases", [
+		for range 3 { // skip the JSON tokens {, "leases" and [
 			if _, err := d.ReadToken(); err != nil {
 				return math.MaxUint64
 			}
@@ -132,7 +141,7 @@ func (s *Service) Urgency(ctx context.Context, name string, body []byte) uint64 
 		return math.MaxUint64
 	}
 	leftMS := uint64(0)
-	_, err := s.node.Read(ctx, true, func(s *fsm.State) { leftMS = s.TimeLeftMS(first.Name, first.Token) })
+	_, err := s.node.Read(ctx, true, func(s *fsm.State) { leftMS = s.TimeLeftMS(first.Name, first.Token) }) // a stale read
 	if err != nil || leftMS == 0 {
 		return math.MaxUint64
 	}

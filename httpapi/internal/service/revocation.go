@@ -14,21 +14,26 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Watches, waits and slow uploads outlast the credentials and permissions that admitted them, so they
-// are checked again.
+// A watch, a wait for a lease or a slow upload can outlast the credentials and permissions with which it was admitted.
+// This file checks them again while such a request is open.
+//
+// A Caller has authenticated with an auth token (Bearer), a client certificate, or the secret that the nodes share
+// (NodeSecret). Its Authorizer.access has the current permissions, and is nil if the cluster has none. Its Policy is
+// the version of the permissions with which it authenticated.
 
-// A Handshake is how a client's connection began.
+// A Handshake describes the TLS handshake of a client's connection. Both fields are nil for plain HTTP.
 type Handshake struct {
-	Trust *certs.Source        // nil: plain HTTP
-	State *tls.ConnectionState // likewise
+	Trust *certs.Source // the certificate authorities (CAs) that this node trusts
+	State *tls.ConnectionState
 }
 
+// hasCertificate reports whether the client presented a certificate that was verified.
 func (h Handshake) hasCertificate() bool {
 	return h.Trust != nil && h.State != nil && len(h.State.VerifiedChains) > 0
 }
 
-// Check refuses a client whose certificate has expired since, or whose CA was dropped. It may have a new
-// certificate by now, so it is told to try again.
+// Check refuses a client whose certificate has expired since the handshake, or whose CA is no longer trusted. The
+// client may have a new certificate by now, so the refusal tells it to connect again.
 func (h Handshake) Check() error {
 	if !h.hasCertificate() {
 		return nil
@@ -39,7 +44,7 @@ func (h Handshake) Check() error {
 	return nil
 }
 
-// Recheck refuses a caller whose credentials have ended since its request began.
+// Recheck refuses a caller whose credentials have expired or were revoked since its request began.
 func (c *Caller) Recheck() error {
 	if !c.stillAuthenticated() {
 		return c.credentialsEnded()
@@ -47,6 +52,7 @@ func (c *Caller) Recheck() error {
 	return c.Handshake.Check()
 }
 
+// credentialsEnded logs and returns the refusal for credentials that have expired or were revoked.
 func (c *Caller) credentialsEnded() error {
 	const why = "the credentials of this request expired or were revoked while it was open"
 	c.auditRefusal(why)
@@ -57,24 +63,25 @@ func (c *Caller) credentialsEnded() error {
 // used a client certificate.
 func (c *Caller) revocable() bool { return c.Authorizer.access != nil || c.Handshake.hasCertificate() }
 
-// stillMay says whether the same request on a new connection would be admitted now.
+// stillMay reports whether the caller could still perform action a on a name: it has the permission or needs none, its
+// credential is still accepted, and its TLS certificate, if any, is still valid.
 func (c *Caller) stillMay(a access.Action, name string) bool {
 	return (c.unrestricted() || c.allowed(a, name)) && c.stillAuthenticated() && c.Handshake.Check() == nil
 }
 
-// StillWatches says whether the caller of a watch still may, and its credentials still hold.
+// StillWatches reports whether the caller may still watch the prefix, and its credentials are still valid.
 func (c *Caller) StillWatches(prefix string) bool { return c.stillMay(access.Watch, prefix) }
 
-// stillAuthenticated says whether what the caller has proved itself with would be accepted now.
+// stillAuthenticated reports whether the caller's credential would still be accepted now.
 func (c *Caller) stillAuthenticated() bool {
 	if c.Authorizer.access == nil {
 		return true
 	}
 	switch p := c.Authorizer.access.Policy(); {
-	case p == c.Policy:
+	case p == c.Policy: // the permissions have not changed, so only an expiry is possible
 		return !access.Expired(c.Token.Expires)
 	case c.Bearer != "":
-		return p.ByToken(c.Bearer) == c.Principal
+		return p.ByToken(c.Bearer) == c.Principal // the auth token still maps to the same principal
 	case c.Certificate != "":
 		return p.ByCertificate(c.Certificate) == c.Principal
 	case c.NodeSecret != "":
@@ -83,31 +90,31 @@ func (c *Caller) stillAuthenticated() bool {
 	return true
 }
 
-// A Wait watches over the permission and the credentials of a caller that waits for a lease.
+// A Wait monitors the permission and the credentials of a caller that waits for a lease.
 type Wait struct {
-	Context context.Context // ends when they are gone
+	Context context.Context // is cancelled when the caller loses its permission or credentials, and by End
 
 	caller   *Caller
-	name     string
+	name     string // the lease that the caller waits for
 	cancel   context.CancelFunc
-	watching sync.WaitGroup
+	watching sync.WaitGroup // tracks the goroutine that runs watch
 }
 
-// Waiting prepares a Wait. The caller must End it.
+// Waiting returns a Wait for the named lease, which monitors nothing until Begin is called. End must be called.
 func (c *Caller) Waiting(ctx context.Context, name string) *Wait {
 	w := &Wait{caller: c, name: name}
 	w.Context, w.cancel = context.WithCancel(ctx)
 	return w
 }
 
-// Begin starts to watch.
+// Begin starts the monitoring, unless the caller's access can't be revoked.
 func (w *Wait) Begin() {
 	if w.caller.revocable() {
 		w.watching.Go(w.watch)
 	}
 }
 
-// End stops watching.
+// End stops the monitoring, and waits for its goroutine.
 func (w *Wait) End() {
 	w.cancel()
 	w.watching.Wait()
@@ -116,6 +123,8 @@ func (w *Wait) End() {
 // revoked reports whether the caller has lost its access, and so must not be given the lease.
 func (w *Wait) revoked() bool { return !w.caller.stillMay(access.Acquire, w.name) }
 
+// watch cancels w.Context as soon as the caller has lost its access. It checks again whenever the permissions or the
+// trusted CAs change, and when the auth token or the certificate expires.
 func (w *Wait) watch() {
 	defer w.cancel()
 	for c := w.caller; w.Context.Err() == nil; {
@@ -142,22 +151,27 @@ func (w *Wait) watch() {
 	}
 }
 
-// alarm fires at a time, or in a minute if that is sooner: the wall clock may be set meanwhile.
+// alarm returns a channel that fires at the given time, or never if that is zero. It fires after a minute at the
+// latest, because the wall clock may be changed meanwhile.
 func alarm(at time.Time) <-chan time.Time {
 	if at.IsZero() {
 		return nil
 	}
-	return time.After(min(max(time.Until(at), time.Millisecond), time.Minute)) // a certificate is valid at its last instant
+	// Wait at least a millisecond, because a certificate is still valid at the instant of its expiry.
+	return time.After(min(max(time.Until(at), time.Millisecond), time.Minute))
 }
 
-// Refusal says why the caller may not wait any more, and writes that down; nil: it may. It is for a
-// waiter that has been withdrawn: its reason says that no attempt has a place or the lease.
+// Refusal logs and returns the reason why the caller may no longer wait, or nil if it still may. Send the refusal to
+// the client only after the waiter has been withdrawn: its reason, "cancelled", promises that no attempt has a place in
+// the queue or the lease.
 //
-// A dropped node secret ends a wait, too, and so does a certificate that is no longer valid. But that is
-// no refusal: the client repeats its request, with a new certificate if it has one, and keeps its place.
+// It also returns nil in two cases that do end the wait: a forwarding node's secret is no longer accepted, or the
+// client's certificate is no longer valid. The client then retries, with a new certificate if it has one, and keeps its
+// place.
 func (w *Wait) Refusal() error {
 	c := w.caller
 	err := c.May(access.Acquire, w.name)
+	// If a node forwarded the request (c.Node), the credential is that node's secret, so don't blame the client for it.
 	if err == nil && !c.Node && !c.stillAuthenticated() {
 		err = c.credentialsEnded()
 	}
@@ -167,7 +181,8 @@ func (w *Wait) Refusal() error {
 	return err
 }
 
-// Explain is the error of a wait that has ended without a refusal. It says if the certificate has ended it.
+// Explain returns the error for a wait that has ended with err, and not with a Refusal. If the client's certificate is
+// no longer valid, it returns an outcome_unknown error that says so. Otherwise it returns err.
 func (w *Wait) Explain(err error) error {
 	invalid, ok := errors.AsType[*problem.Error](w.caller.Handshake.Check())
 	if !ok {

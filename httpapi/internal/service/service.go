@@ -1,8 +1,21 @@
-// Package service has the operations of the API, apart from HTTP. Each takes a context, a Caller and
-// a request; it checks the request's form and the caller's permission, identifies the request for
-// retries, and words the outcome. What is granted or refused is decided by the state machine.
+// Package service implements the API's operations, independently of HTTP. An operation takes a context, a Caller (who
+// sent the request) and a request. It validates the request, checks the caller's permission, proposes a command or
+// reads the state, and turns the outcome into an answer. The state machine (package fsm), not this package, decides
+// what is granted or refused.
 //
-// A refusal is a *problem.Error. Other errors are the node's, for problem.Of, or a *NotLeaderError.
+// An operation refuses a request by returning a *problem.Error. On a follower, it may return a *NotLeaderError, which
+// tells package httpapi to forward the request. Most other errors come from the node, and problem.Of translates them.
+//
+// The package uses these words:
+//   - A mutation is a request that changes the state.
+//   - An outcome (fsmpb.Outcome) is what the state machine decided about a command: a success or a refusal.
+//   - A request is remembered if the state keeps its outcome under its idempotency key, so that a retry gets the same
+//     outcome and is not applied again. A request digest (Digest) tells a retry from a different request that reuses
+//     the idempotency key.
+//   - A grant is delivered once a client may know of it. The leader cancels only undelivered grants by itself.
+//   - A name is blocked while a lease from before a restore or recovery keeps everybody from acquiring it.
+//
+// P7, P11 and the like are the promises in docs/reference/promises.md.
 package service
 
 import (
@@ -19,20 +32,25 @@ import (
 	"fencepost/httpapi/internal/problem"
 )
 
-// Node is what the operations need of a node: a part of httpapi.Node.
+// Node is the part of httpapi.Node that the operations use.
+//
+// A type that wraps a Node must pass on all options of Acquire and Renew. If the wrapper sets a callback of its own,
+// that callback must also call the one that it replaces.
 type Node interface {
 	// Status is called for every request and must be cheap.
 	Status() cluster.Status
 	// Acquire, Cancel, Release and Write propose a command, which the caller must not use again. received is when the
 	// request arrived. If an acquire is queued, Acquire returns when the wait is over or ctx is done.
 	Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, o cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error)
-	// Claim keeps a lease that a forwarded acquire got, if the Reply demands it.
-	// Unclaim takes that back, if the client has gone before it was answered.
+	// Claim tells the leader that a forwarding node is about to deliver a grant, so that the leader does not cancel it.
+	// attempt is the field Claim of Acquire's reply; if that is 0, no claim is needed. Claim returns false if it comes
+	// too late. Unclaim undoes a claim, if the client disconnected before it was answered.
 	Claim(c *fsmpb.Acquire, attempt uint64) bool
 	Unclaim(c *fsmpb.Acquire, attempt uint64)
 	// Withdraw cancels an acquire although its client has not asked for that. Unlike Cancel, it does not release a
 	// grant that another attempt has delivered.
 	Withdraw(ctx context.Context, c *fsmpb.Cancel) (cluster.Reply[*fsmpb.Outcome], error)
+	// Cancel removes an acquire's waiter, or releases the lease that the acquire was granted.
 	Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) (cluster.Reply[*fsmpb.Outcome], error)
 	Release(ctx context.Context, received time.Time, c *fsmpb.Release) (cluster.Reply[*fsmpb.Outcome], error)
 	Write(ctx context.Context, received time.Time, c *fsmpb.Write) (cluster.Reply[*fsmpb.Outcome], error)
@@ -51,52 +69,54 @@ type Node interface {
 	AllUnderstand(version uint32) bool
 }
 
-// Service has the operations on leases and keys. It is safe for concurrent use.
+// Service provides the operations on leases and keys. It is safe for concurrent use.
 type Service struct {
 	node         Node
 	limits       *Limits
 	log          hclog.Logger
-	turns        keyTurns
-	nameWarnings *rate.Limiter // so that clients can't fill the log
+	turns        keyTurns      // a lock for each key, so that other writes can't starve a write with "If-Match: *"
+	nameWarnings *rate.Limiter // limits the warnings of warnIfAmbiguous, so that clients can't fill the log
 }
 
-// New makes the operations of a node.
+// New returns a Service that works on the given node.
 func New(node Node, limits *Limits, log hclog.Logger) *Service {
+	// Allow a burst of ten warnings about names, and then one a minute.
 	return &Service{node: node, limits: limits, log: log, turns: keyTurns{keys: map[string]*keyTurn{}}, nameWarnings: rate.NewLimiter(rate.Every(time.Minute), 10)}
 }
 
-// An Attempt is what every request has beside its arguments.
+// An Attempt holds what every request carries in addition to its arguments.
 type Attempt struct {
-	Received time.Time
-	AtLeader bool           // this node led then
+	Received time.Time      // when the request arrived at this node
+	AtLeader bool           // whether this node was the leader at that time
 	Key      IdempotencyKey // the request's idempotency key; the zero value if it has none
 }
 
-// Meta is what an answer tells beside its document. It comes with errors, too.
+// Meta holds the parts of an answer that are not in its JSON body. Operations return it with errors, too.
 type Meta struct {
-	Index uint64        // that the answer reflects; 0: not known
-	Stale bool          // it is that of a stale read,
-	Lag   time.Duration // which may be so old
-	Key   string        // the Idempotency-Key that was made for the request, if any
-	Claim uint64        // see Service.Claim
+	Index uint64        // the log index that the answer reflects; 0 if unknown
+	Stale bool          // whether the answer comes from a stale read
+	Lag   time.Duration // for a stale read, how old the data may be
+	Key   string        // the request's idempotency key, if any; a node may have made it
+	Claim uint64        // if not 0, the forwarding node must pass it to Service.Claim before it delivers the grant
 }
 
-// A Result is what an operation returns.
+// A Result is what an operation returns: a value, and the Meta of its answer.
 type Result[T any] struct {
 	Meta
 	Value T
 }
 
-// NotLeaderError says that a request is valid and allowed, but only the leader can answer it.
+// NotLeaderError reports that a request is valid and permitted, but that only the leader can answer it. Its fields
+// tell package httpapi how to forward the request.
 type NotLeaderError struct {
-	Patience time.Duration // how long the request asks to be kept waiting
-	KeyLife  time.Duration // not 0: it lacks an Idempotency-Key, and needs one that lasts so long
-	Waits    string        // the lease that it may wait for; "": none
+	Patience time.Duration // how long the request may wait at the leader, beyond the usual timeout
+	KeyLife  time.Duration // if not 0, the request has no idempotency key, and needs one that lasts this long
+	Waits    string        // the name of the lease that the request may wait for; "" if it does not wait
 }
 
 func (*NotLeaderError) Error() string { return "this node does not lead" }
 
-// NeedLeader returns a *NotLeaderError on a follower.
+// NeedLeader returns a *NotLeaderError if the request arrived at a follower, and nil otherwise.
 func (a Attempt) NeedLeader() error {
 	if a.AtLeader {
 		return nil
@@ -112,7 +132,9 @@ func (s *Service) Read(ctx context.Context, a Attempt, stale bool, visit func(*f
 	}
 	info, err := s.node.Read(ctx, stale, visit)
 	if err != nil {
-		return Meta{}, problem.Of(err, false) // also within a mutation: nothing has been changed
+		// false means "not a mutation", so the error never has an unknown outcome. That is right even if this read is a
+		// step of a mutation, because the read has changed nothing.
+		return Meta{}, problem.Of(err, false)
 	}
 	return Meta{Index: info.Index, Stale: stale, Lag: info.Lag}, nil
 }

@@ -9,11 +9,14 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Package terraform stores the state tf/network in keys such as tf/network/0. The prefix tf/network/
-// matches those keys, but not the state. So the permissions for such a key are those for its state.
+// This file applies the permissions of a Terraform state to the keys in which it is stored.
 //
-// The key's name alone decides this, and not its owner. Otherwise a principal that may not save a state
-// could create the state's keys first, and so keep everybody else from saving it.
+// Package terraform stores the Terraform state tf/network in keys such as tf/network/0. A permission for the prefix
+// tf/network/ matches those keys, but not the name tf/network, and must not give access to that Terraform state. So
+// the permissions for such a key are those for the name of its Terraform state.
+//
+// Only the key's name decides this, not its owner. Otherwise a principal that may not save a Terraform state could
+// create its keys first, and so keep everybody else from saving it.
 
 // PermissionName returns the name whose permissions apply to a key: the name of the Terraform state
 // that is stored in the key, or else the key itself.
@@ -23,14 +26,16 @@ func PermissionName(key string) string {
 		return key
 	}
 	slash := strings.LastIndexByte(key, '/')
+	// A state's key has a second slash, after the state's name. A key such as tf/0 has none.
 	if slash < len(statePrefix) || !isStatePart(key[slash+1:]) {
 		return key
 	}
 	return key[:slash]
 }
 
-// isStatePart says whether the last segment of a key is one that package terraform uses: .last, .next,
-// the number of a slot, or the numbers of a slot and a part, such as 3.12.
+// isStatePart reports whether the last segment of a key is one that package terraform uses. That package keeps several
+// versions of a state, each in a numbered storage slot, and splits each version into numbered parts. So the segment is
+// a slot ("3"), a slot and a part ("3.12"), or one of its two markers, ".last" and ".next".
 func isStatePart(segment string) bool {
 	const lastSlot, lastPart = 10, 999
 	if segment == ".last" || segment == ".next" {
@@ -40,21 +45,23 @@ func isStatePart(segment string) bool {
 	return isNumberIn(slot, 0, lastSlot) && (!hasPart || isNumberIn(part, 1, lastPart))
 }
 
-// isNumberIn accepts no sign and no leading zeros.
+// isNumberIn reports whether text is a number from least to most, without a sign or leading zeros.
 func isNumberIn(text string, least, most int) bool {
 	n, err := strconv.Atoi(text)
 	return err == nil && n >= least && n <= most && strconv.Itoa(n) == text
 }
 
-// KeyHidden says whether a key must be left out of a list or a watch whose prefix the caller may use.
+// KeyHidden reports whether a key must be left out of a list or a watch, although the caller may use the prefix. That
+// is so if the key stores a Terraform state on which the caller may not perform action a.
 func (c *Caller) KeyHidden(a access.Action, key string) bool {
 	permissionName := PermissionName(key)
 	// The two names differ only for the keys of a Terraform state. An unrestricted caller needs no permissions.
 	return permissionName != key && !c.unrestricted() && !c.allowed(a, permissionName)
 }
 
-// RefusalHidden says whether a refused write must be left out, although its key has a prefix that the
-// caller may use. A caller that may see one of its leases gets it, after Redact.
+// RefusalHidden is like KeyHidden, for the event of a refused write. The event is hidden if its key stores a Terraform
+// state, and the caller may neither read nor watch any of these: that state, the lease that owns the key (e.Lease), and
+// the lease of the refused token (e.WriterLease). An event that is not hidden must still pass through Redact.
 func (c *Caller) RefusalHidden(e *wire.Event) bool {
 	permissionName := PermissionName(e.Key)
 	return permissionName != e.Key && !c.maySee(permissionName) && !c.maySee(e.Lease) && !c.maySee(e.WriterLease)

@@ -15,11 +15,11 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A Txn is a guarded write of many keys.
+// A Txn is a request for a transaction: a guarded write of several keys.
 type Txn struct {
 	Attempt
-	document.Txn
-	// As they came, for the digest:
+	document.Txn // the decoded JSON body; its pointer fields are nil if the body leaves them out
+	// The Fencing-* and If-* headers, and the JSON body, as the client sent them, for the request digest.
 	Headers FenceHeaders
 	Body    []byte
 }
@@ -42,6 +42,7 @@ func (s *Service) Txn(ctx context.Context, c *Caller, req Txn) (r Result[*wire.T
 	}
 	r.Value = &wire.Txn{Version: written.Value.Version, Results: make([]wire.TxnResult, len(written.Value.Ops))}
 	for i, op := range written.Value.Ops {
+		// nameOf turns the enum value KIND_PUT into "put", and so on.
 		r.Value.Results[i] = wire.TxnResult{Op: nameOf(fsmpb.WriteOp_Kind_name, op.Kind, "KIND_"), Key: op.Key, Version: op.Version, Deleted: op.Deleted, Watermark: op.Watermark}
 	}
 	return r, nil
@@ -126,6 +127,9 @@ func (l *Limits) writeOp(req *document.TxnOp, tokens []*fsmpb.LeaseToken, hasTok
 	if req.ValueBase64 != nil {
 		op.Value, valueOK = decodeBase64(*req.ValueBase64)
 	}
+	// The first broken rule refuses the operation. Its field and detail form one sentence. A check only compares a
+	// key's version. A move gives a key to another lease (to), or leaves it without an owner (open). With force, an
+	// admin can move a key without its owner's token.
 	for _, rule := range [...]struct {
 		field  string
 		broken bool
@@ -166,7 +170,7 @@ func (l *Limits) writeOp(req *document.TxnOp, tokens []*fsmpb.LeaseToken, hasTok
 	return op, nil
 }
 
-// decodeBase64 takes standard base64 with padding. It skips line breaks.
+// decodeBase64 decodes standard base64 with padding, and reports whether s was valid. It ignores line breaks.
 func decodeBase64(s string) ([]byte, bool) {
 	value, err := base64.StdEncoding.Strict().DecodeString(s)
 	return value, err == nil

@@ -14,7 +14,14 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// unblockedShown is how many names an answer lists, and the audit log.
+// After a restore or recovery, holders of the earlier leases may still be at work. So each of those leases blocks its
+// name: nobody can acquire it until the lease's TTL and grace would have ended. This file lets an admin end such
+// blocks early, and explains them in refusals.
+//
+// Blocks are found by reading the state. Service.Read's third argument, and Node.Read's second, is true for a stale
+// read, and false for a linearizable one.
+
+// unblockedShown is the most names that the answer and the audit log list.
 const unblockedShown = 1000
 
 // Unblock ends the block of one name, or of all names. It never ends a lease that was granted after the restore or
@@ -25,6 +32,8 @@ func (s *Service) Unblock(ctx context.Context, c *Caller, a Attempt, req wire.Un
 	}
 	var key IdempotencyKey
 	if !req.DryRun {
+		// Get or make the idempotency key; 0 means that the request does not wait. On a follower this fails, and the
+		// request is forwarded.
 		if key, err = s.KeyAtLeader(a, 0); err != nil {
 			return r, err
 		}
@@ -40,7 +49,7 @@ func (s *Service) Unblock(ctx context.Context, c *Caller, a Attempt, req wire.Un
 	if req.DryRun {
 		return r, s.eachBlocked(ctx, req, func(found []fsm.Block, _ bool) (bool, error) {
 			addBlocks(r.Value, found)
-			return false, nil
+			return false, nil // not finished: continue with the next batch
 		})
 	}
 	id := NewDigest("POST /v1/unblock").Text(req.Name).Request(key) // Name is "" for all names
@@ -53,13 +62,16 @@ func (s *Service) Unblock(ctx context.Context, c *Caller, a Attempt, req wire.Un
 		r.Index = max(r.Index, reply.Index)
 		return addUnblocked(r.Value, found, reply.Outcome), nil
 	})
-	if err != nil && r.Value.Count > 0 && !errors.Is(err, cluster.ErrOutcomeUnknown) { // "nothing has changed" is over (P10)
+	// If an earlier entry has unblocked names, report an unknown outcome. Another error could suggest that nothing was
+	// changed (P10).
+	if err != nil && r.Value.Count > 0 && !errors.Is(err, cluster.ErrOutcomeUnknown) {
 		err = fmt.Errorf("%w: %d names were freed, and then: %v", cluster.ErrOutcomeUnknown, r.Value.Count, err)
 	}
 	c.auditUnblock(req, r.Value, err)
 	return r, err
 }
 
+// addBlocks counts the blocks in the answer, and lists them as long as it has fewer than unblockedShown.
 func addBlocks(answer *wire.Unblocked, blocks []fsm.Block) {
 	answer.Count += uint64(len(blocks))
 	for _, b := range blocks[:min(len(blocks), unblockedShown-len(answer.Leases))] {
@@ -71,7 +83,10 @@ func addBlocks(answer *wire.Unblocked, blocks []fsm.Block) {
 // returns true if the outcome says that the request needs no further entry.
 func addUnblocked(answer *wire.Unblocked, found []fsm.Block, o *fsmpb.Outcome) (finished bool) {
 	total := o.Unblocking
-	if total == nil { // a member is older than log format 4, so the cluster remembers nothing
+	// total normally sums up all the request's entries so far. It is nil while a member is too old to support log
+	// format 4. The outcome then lists only this entry's names (o.Unblocked, sorted), so add their blocks to the
+	// answer.
+	if total == nil {
 		addBlocks(answer, slices.DeleteFunc(found, func(b fsm.Block) bool {
 			_, freed := slices.BinarySearch(o.Unblocked, b.Name)
 			return !freed
@@ -117,6 +132,7 @@ func (s *Service) eachBlocked(ctx context.Context, req wire.UnblockRequest, visi
 			return err
 		}
 		more := next != ""
+		// Skip an empty batch, unless it is the last.
 		if len(found) > 0 || !more {
 			if finished, err := visit(found, more); err != nil || finished || !more {
 				return err
@@ -148,19 +164,22 @@ func (c *Caller) auditUnblock(req wire.UnblockRequest, done *wire.Unblocked, err
 	}
 }
 
-// CheckNotBlocked refuses with lease_held if a lease from before a restore or recovery blocks the name.
-// It is for calls that find nothing to release, and must not pass that off as a free lease.
+// CheckNotBlocked refuses with lease_held if the name is blocked. A call that finds nothing to release uses it, so
+// that its answer does not suggest that the lease is free.
 func (s *Service) CheckNotBlocked(ctx context.Context, name string) error {
 	ms := s.blockedMS(ctx, name)
 	if ms == 0 {
 		return nil
 	}
 	var queued int
-	_, _ = s.node.Read(ctx, true, func(s *fsm.State) { queued = s.QueueLength(name) }) // as in blockedMS
+	_, _ = s.node.Read(ctx, true, func(s *fsm.State) { queued = s.QueueLength(name) }) // the error is ignored, as in blockedMS
+	// Like any lease_held refusal, it has the queue's length and the time waited, here 0. The block is shown as a
+	// grace.
 	return &problem.Error{Code: wire.CodeLeaseHeld, Detail: blockedDetail(name, ms), GraceMS: &ms, QueueLength: new(uint64(queued)), WaitedMS: new(uint64)}
 }
 
-// explainBlock adds to the refusal of an acquire that a restore is its cause.
+// explainBlock returns the refusal of an acquire. If a block caused the refusal, it first rewrites the detail to say
+// so. To the state machine, a block looks like a grace.
 func (s *Service) explainBlock(ctx context.Context, name string, refusal error) error {
 	if p, ok := errors.AsType[*problem.Error](refusal); ok && p.GraceMS != nil {
 		if ms := s.blockedMS(ctx, name); ms > 0 {
@@ -170,9 +189,10 @@ func (s *Service) explainBlock(ctx context.Context, name string, refusal error) 
 	return refusal
 }
 
-// blockedMS looks at this node's state, just after a read or an entry has proved that to be current.
+// blockedMS returns for how many more milliseconds a name is blocked, or 0. It uses a stale read, so call it just
+// after a linearizable read or an applied entry has proved that this node's state is current.
 func (s *Service) blockedMS(ctx context.Context, name string) (ms uint64) {
-	_, _ = s.node.Read(ctx, true, func(s *fsm.State) { ms = s.BlockedMS(name) }) // it fails only on a node that is going away
+	_, _ = s.node.Read(ctx, true, func(s *fsm.State) { ms = s.BlockedMS(name) }) // fails only on a removed or replaced node
 	return ms
 }
 

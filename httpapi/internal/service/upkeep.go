@@ -11,11 +11,21 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A DeletePrefix is one step of a deletion by prefix.
+// This file has two operations for operators: deleting keys by prefix, and recording that a backup was saved.
+//
+// Both call KeyAtLeader, which returns the request's idempotency key or makes one; its argument 0 means that the
+// request does not wait. On a follower it fails, and the request is forwarded. Both also call Service.Read with stale
+// set to false, for a linearizable read.
+
+// A DeletePrefix is a request for one step of a deletion by prefix. A step handles a limited number of keys, and its
+// answer says where the next step continues.
+//
+// The step begins behind the key After. It keeps the keys that were written after the log index AsOf ("as_of" in JSON).
+// By default, AsOf is the current index.
 type DeletePrefix struct {
 	Attempt
 	wire.DeletePrefixRequest
-	AsOfGiven bool
+	AsOfGiven bool // whether the request has the field as_of, so that an explicit 0 can be refused
 }
 
 // DeletePrefix performs one step of a deletion by prefix, whichever leases own the keys. Only admins may call it. A
@@ -68,7 +78,7 @@ func (l *Limits) checkDeletePrefix(req DeletePrefix) error {
 // deletedPrefix converts the outcome of a step to its answer or refusal. keys are the keys that a dry run has found.
 // info identifies the request, for the wording of a refusal.
 func deletedPrefix(info requestInfo, o *fsmpb.Outcome, keys []*fsm.Key, dryRun bool) (*wire.DeletedPrefix, error) {
-	if o.Field == "as_of" {
+	if o.Field == "as_of" { // the state machine has refused this field
 		return nil, problem.Invalid("as_of", "must be an index that this cluster has reached since its last restore: start with a new dry run")
 	}
 	if p := info.refusal(o, 0); p != nil { // 0: the request has not waited

@@ -11,17 +11,22 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A KeyWrite is a guarded write of one key.
+// This file serves guarded writes. Each request embeds an Attempt: its arrival time, its idempotency key, and whether
+// it arrived at the leader. A Result is an operation's value together with its Meta, which has the log index and the
+// idempotency key of the answer.
+
+// A KeyWrite is a request for a guarded write of one key: a put, a delete or a fence.
 type KeyWrite struct {
 	Attempt
-	Name  string
-	Fence Fence
-	// Only a put has these:
+	Name  string // the key
+	Fence Fence  // the fencing token and the other conditions of the write
+	// Value and ContentType are set only for a put.
 	Value       []byte
 	ContentType string
 }
 
-// CheckContentType says what is wrong with the Content-Types of a put.
+// CheckContentType validates the Content-Type headers of a put. There may be at most one, and it must be storable: at
+// most MaxContentType bytes of printable ASCII.
 func CheckContentType(given ...string) error {
 	if len(given) == 1 && len(given[0]) > MaxContentType {
 		return problem.TooLong("Content-Type", len(given[0]), MaxContentType)
@@ -83,14 +88,14 @@ func (s *Service) writeOne(ctx context.Context, c *Caller, req *KeyWrite, op *fs
 	return r, r.Value.Ops[0], nil
 }
 
-// A Write is any guarded write, in the log's form, but without its principal and identity.
+// A Write is a request for any guarded write, of one key or several, that has been converted to a command.
 type Write struct {
 	Attempt
-	Name    string // that the request is about; "": it is a transaction
-	Command *fsmpb.Write
-	Digest  Digest
+	Name    string       // the name that the request is about; "" for a transaction
+	Command *fsmpb.Write // without Principal and Request, which Service.Write fills in
+	Digest  Digest       // the parts of the request that a retry must repeat exactly
 
-	ifExists bool
+	ifExists bool // If-Match: *, which means that the key must have a value (see ifexists.go)
 }
 
 // Write checks the permissions for a write, and proposes it. On success, the outcome has a result for each operation.
@@ -152,7 +157,7 @@ func (s *Service) Write(ctx context.Context, c *Caller, req Write) (r Result[*fs
 // The caller must also be allowed to know of each lease that the write names, because the state machine's refusal could
 // reveal facts about it. That is so if it may read or acquire the lease, or if the lease is called name.
 func mayWrite(c *Caller, name string, command *fsmpb.Write) error {
-	if err := c.Known(); err != nil {
+	if err := c.Known(); err != nil { // refuses a caller that has yet to authenticate
 		return err
 	}
 	for _, t := range command.Tokens {
@@ -165,8 +170,9 @@ func mayWrite(c *Caller, name string, command *fsmpb.Write) error {
 		if op.Kind == fsmpb.WriteOp_KIND_CHECK {
 			action = access.Read
 		}
+		// A key that stores a Terraform state has the permissions of that state's name. Other keys have their own.
 		err := c.May(action, PermissionName(op.Key))
-		if err == nil && op.Force {
+		if err == nil && op.Force { // a forced move needs the admin permission, which applies to no particular name ("")
 			err = c.May(access.Admin, "")
 		}
 		if err != nil {

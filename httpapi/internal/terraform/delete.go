@@ -13,8 +13,15 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file deletes states, and the remains of interrupted uploads. A writer changes a name's keys with one lock's
+// token. An inventory lists those keys at one moment, and inv.runs has the slots of the kept states, newest first.
+//
+// A name also has two marker keys. lastKey (inv.last) is written with every head. nextKey (inv.next) exists while an
+// upload has written parts, but no head yet. The second argument of deleteOp is the version that the key must have.
+
 const (
-	// ownLockTTL is for a lock that fencepost takes itself. It runs out only if the leader fails meanwhile.
+	// ownLockTTL is the TTL of a lock that fencepost takes for itself. Such a lock expires only if the leader fails
+	// before it has released the lock.
 	ownLockTTL = 10 * time.Second
 	// cleanupTimeout bounds a cleanup that continues even if the client has disconnected.
 	cleanupTimeout = 5 * time.Second
@@ -43,7 +50,7 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, req Request, lo
 		w       = writer{Request: req, backend: b, caller: c}
 		digest  = service.NewDigest("DELETE " + req.Name).Text(lock).Text(strconv.FormatBool(onlyEarlier))
 		holder  *fsm.Holder
-		decided *fsmpb.Outcome
+		decided *fsmpb.Outcome // the outcome of an earlier attempt of this request, if any
 	)
 	r.Meta, err = b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) { // false: linearizable, not stale
 		holder, decided = s.LastHolder(req.Name), s.Decided(c.Principal, digest.Request(req.Key))
@@ -51,7 +58,7 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, req Request, lo
 	switch {
 	case err != nil:
 		return r, err
-	case len(decided.GetOps()) > 0: // a repetition must not delete what was saved since
+	case len(decided.GetOps()) > 0: // an earlier attempt succeeded; a retry must not delete what was saved since
 		r.Value = deletedAnswer(req.Name, decided)
 		return r, nil
 	case lock == "":
@@ -59,7 +66,7 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, req Request, lo
 			return r, err
 		}
 		defer w.release(ctx)
-	case checkLock(holder, lock) != nil:
+	case checkLock(holder, lock) != nil: // the last holder has another lock ID, or there is none
 		return r, lockEnded(holder, lock)
 	default:
 		w.token = holder.Token
@@ -75,7 +82,8 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, req Request, lo
 	return r, nil
 }
 
-// deleteStates is remembered under the request's Idempotency-Key.
+// deleteStates proposes the write that deletes the states. The cluster remembers it under the request's idempotency
+// key.
 func (w writer) deleteStates(ctx context.Context, d service.Digest, onlyEarlier bool) (r service.Result[*fsmpb.Outcome], err error) {
 	inv, err := w.inventory(ctx)
 	if err != nil {
@@ -83,7 +91,8 @@ func (w writer) deleteStates(ctx context.Context, d service.Digest, onlyEarlier 
 	}
 	lastKeyOp := deleteOp(w.Name+lastKey, versionOf(inv.last))
 	if onlyEarlier {
-		// If the newest state is damaged, the earlier ones are all that is left.
+		// Read the newest state (0 runs back). Refuse if it is damaged, because the earlier ones are then all that is
+		// left.
 		if _, err := w.backend.read(ctx, w.Request, 0); err != nil && codeOf(err) != wire.CodeNotFound {
 			return r, err
 		}
@@ -104,8 +113,8 @@ func deletedAnswer(name string, o *fsmpb.Outcome) *wire.Deleted {
 	return d
 }
 
-// dropUnfinished deletes the parts of an upload that has no head. It is safe even if that head is
-// still on its way: of the two writes, the later one fails.
+// dropUnfinished deletes the parts that an unfinished upload has written without a head. That is safe even if the
+// write of that head is still in flight: both writes demand the same version of nextKey, so the later one fails.
 func (w writer) dropUnfinished(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
@@ -123,7 +132,8 @@ func (w writer) inventory(ctx context.Context) (inv *inventory, err error) {
 	return inv, err
 }
 
-// acquire takes the lock for fencepost itself.
+// acquire takes the lock for fencepost itself, and stores its token in w. purpose appears in the holder's label.
+// The acquire is unremembered: it has no idempotency key, so each call is a new request.
 func (w *writer) acquire(ctx context.Context, purpose string) error {
 	acquired, err := w.backend.service.Acquire(ctx, w.caller, service.Acquire{Attempt: w.unremembered(), Name: w.Name, AcquireRequest: wire.AcquireRequest{
 		Holder: "fencepost (" + purpose + ")", TTLMS: uint64(ownLockTTL.Milliseconds()), Slots: 1, Take: 1,
@@ -134,6 +144,7 @@ func (w *writer) acquire(ctx context.Context, purpose string) error {
 	return err
 }
 
+// release releases the lock that acquire took, even if ctx is done.
 func (w writer) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()

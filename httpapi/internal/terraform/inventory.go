@@ -8,7 +8,15 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// stored is a key of a state; nil if there is none. A key of another lease is none, whatever its name.
+// This file finds out which keys a name has (format.go defines them), chooses the slot for a new state and the earlier
+// states to keep, and builds the operations of the writes.
+//
+// A name has eleven slots (the constant slots). Slot 3 of tf/NAME has its head in the key tf/NAME/3, and its other
+// parts in tf/NAME/3.1, tf/NAME/3.2 and so on. There are also two marker keys: lastKey is written with every head, and
+// nextKey exists while an upload is unfinished. A key's version is a log index, so a greater version is newer.
+
+// stored returns the record of a key, if the key has a value and its owner is the lease called name. Otherwise it
+// returns nil: a key of another lease is never part of a state, whatever it is called.
 func stored(s *fsm.State, name, key string) *fsm.Key {
 	if k, ok := s.Key(key); ok && k.Present && k.Lease == name {
 		return k
@@ -16,7 +24,8 @@ func stored(s *fsm.State, name, key string) *fsm.Key {
 	return nil
 }
 
-// versionOf is what a write expects of a key that may be missing.
+// versionOf returns k's version, for use as the condition of a write. If k is nil, that is version 0, which demands
+// that the key has no value.
 func versionOf(k *fsm.Key) *uint64 {
 	if k == nil {
 		return new(uint64)
@@ -24,7 +33,7 @@ func versionOf(k *fsm.Key) *uint64 {
 	return new(k.Version)
 }
 
-// runsOf lists the head of the last state of each run, the newest first.
+// runsOf returns the head of each run's last state, newest first. Heads written with the same token are from one run.
 func runsOf(s *fsm.State, name string) (heads []*fsm.Key) {
 	for i := range slots {
 		if k := stored(s, name, headKey(name, i)); k != nil {
@@ -35,41 +44,45 @@ func runsOf(s *fsm.State, name string) (heads []*fsm.Key) {
 	return slices.CompactFunc(heads, func(a, b *fsm.Key) bool { return a.Token == b.Token })
 }
 
-// An inventory is all keys of a name at one moment.
+// An inventory lists all keys of a name at one moment.
 type inventory struct {
 	name       string
 	slots      [slots]slot
-	runs       []*slot // those of runsOf
-	last, next *fsm.Key
+	runs       []*slot  // the slots with the last state of each run, newest first
+	last, next *fsm.Key // the marker keys lastKey and nextKey; nil if missing
 }
 
+// A slot lists the keys that one slot has at that moment.
 type slot struct {
-	key     string
-	head    *fsm.Key   // nil: it has no state
-	parts   []*fsm.Key // beside the head
-	bytes   int
-	foreign string // a key in it that belongs to another lease
+	key     string     // the key of the head, such as tf/NAME/3
+	head    *fsm.Key   // nil if the slot holds no complete state
+	parts   []*fsm.Key // the parts other than the head
+	bytes   int        // the stored size of the head and the other parts
+	foreign string     // a key of this slot that another lease owns, which makes the slot unusable; "" if there is none
 }
 
+// takeInventory lists the keys that the name has in s.
 func takeInventory(s *fsm.State, name string) *inventory {
 	inv := &inventory{name: name, last: stored(s, name, name+lastKey), next: stored(s, name, name+nextKey)}
 	for i := range inv.slots {
 		inv.slots[i] = readSlot(s, name, headKey(name, i))
 	}
+	// For each run's head, find the slot that holds it.
 	for _, head := range runsOf(s, name) {
 		inv.runs = append(inv.runs, &inv.slots[slices.IndexFunc(inv.slots[:], func(sl slot) bool { return sl.key == head.Key })])
 	}
 	return inv
 }
 
+// readSlot lists the keys of the slot whose head has the given key.
 func readSlot(s *fsm.State, name, key string) slot {
 	sl := slot{key: key}
 	for part := range maxParts {
 		switch k, ok := s.Key(partKey(key, part)); {
-		case !ok:
+		case !ok: // the key does not exist
 		case k.Lease != name:
 			sl.foreign = k.Key
-		case !k.Present:
+		case !k.Present: // the key has no value, as after a deletion
 		case part == 0:
 			sl.head, sl.bytes = k, len(k.Value)
 		default:

@@ -12,7 +12,14 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// LockedError has the lock of whoever has it, as Terraform shows it.
+// This file serves Terraform's LOCK and UNLOCK requests.
+//
+// Terraform sends no idempotency keys, so this package derives them, in order to recognize retries: for an acquire from
+// the lock's ID and the request's body, and for a release from the token (unlockKey). findLock looks up the requests
+// that the cluster remembers under them. Its lockRecord has the token that the lock was granted (0 if none), and an
+// unused idempotency key for the next acquire. All reads here are linearizable (stale is false).
+
+// LockedError refuses a LOCK. It describes the lock that is in the way, in the form that Terraform shows to its user.
 type LockedError struct{ Lock wire.TerraformLock }
 
 func (e *LockedError) Error() string { return "locked by " + e.Lock.Who }
@@ -46,9 +53,9 @@ func (b *Backend) Lock(ctx context.Context, c *service.Caller, req Request, lock
 func (b *Backend) tryLock(ctx context.Context, c *service.Caller, req Request, lock *wire.TerraformLock, body []byte, acquireRequest wire.AcquireRequest) (service.Meta, error) {
 	var (
 		record      lockRecord
-		last        *fsm.Holder
-		held        *problem.Error
-		alreadyHeld bool // the caller already holds a live lock with this ID
+		last        *fsm.Holder    // the last holder, or nil
+		held        *problem.Error // the refusal that an acquire would get now, if any
+		alreadyHeld bool           // the caller already holds a live lock with this ID
 	)
 	meta, err := b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) {
 		record, last, held = findLock(s, c, req.Name, lock.ID, body), s.LastHolder(req.Name), service.Held(s, c, req.Name)
@@ -58,9 +65,11 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, req Request, l
 	switch {
 	case err != nil:
 		return meta, err
-	case record.ended(last):
+	case record.ended(last): // this very lock was granted before, and has ended
 		return meta, &LockedError{wire.TerraformLock{ID: lock.ID + " (this lock has ended: a new one needs another ID, or another time in Created)", Who: lock.Who}}
 	case alreadyHeld:
+		// The lock was granted, but the answer was lost. Retry the acquire under its original idempotency key, or else the
+		// leader would cancel the grant as undelivered.
 		var ok bool
 		if req.Key, ok = grantKey(last, lock.ID); !ok { // a leader of an older version granted it, without a derived idempotency key
 			return b.confirm(ctx, c, req, last.Token)
@@ -86,6 +95,8 @@ func (b *Backend) confirm(ctx context.Context, c *service.Caller, req Request, t
 	return service.Meta{Index: result.Index}, err
 }
 
+// lockedBy returns the *LockedError for a lease that is not free. last is its last holder, or nil, and held is the
+// refusal that an acquire would get.
 func lockedBy(last *fsm.Holder, held *problem.Error) error {
 	var other wire.TerraformLock
 	if held.Holder != nil {
@@ -94,7 +105,9 @@ func lockedBy(last *fsm.Holder, held *problem.Error) error {
 	if last != nil && last.Token == held.HolderToken {
 		other.ID, other.Operation = metadataOf(last, lockID), metadataOf(last, lockOperation)
 	}
-	other.ID = cmp.Or(other.ID, "none") + " (" + held.Detail + ")" // Terraform shows nothing else; people copy the ID
+	// Of this answer, Terraform shows its user only the ID, so append the explanation to it. The ID comes first,
+	// because people copy it.
+	other.ID = cmp.Or(other.ID, "none") + " (" + held.Detail + ")"
 	return &LockedError{other}
 }
 
@@ -108,21 +121,23 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, req Request, id
 		return notReleased, err
 	}
 	var (
-		h               *fsm.Holder
+		h               *fsm.Holder // the last holder, or nil
 		record          lockRecord
 		alreadyUnlocked bool // an earlier UNLOCK by the caller has released this lock
 	)
 	if _, err := b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) {
 		h, record = s.LastHolder(req.Name), findLock(s, c, req.Name, id, body)
 		token := record.token
-		if token == 0 && checkLock(h, id) != nil { // the body may have only the ID
+		// An UNLOCK's body may contain only the ID, and then findLock finds no grant. If the last holder does not have
+		// this ID either, take the token of the caller's latest remembered lock with this ID.
+		if token == 0 && checkLock(h, id) != nil {
 			token = newestToken(s, c, req.Name, id)
 		}
 		alreadyUnlocked = token != 0 && service.ReleasedUnder(s, c, req.Name, unlockKey(token))
 	}); err != nil {
 		return notReleased, err
 	}
-	if h == nil {
+	if h == nil { // nothing to release; that is an error only if a lease from before a restore or recovery blocks the name
 		return notReleased, b.service.CheckNotBlocked(ctx, req.Name)
 	}
 	req.Key = unlockKey(h.Token)
@@ -147,7 +162,7 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, req Request, id
 	return b.service.Release(ctx, c, service.Release{Attempt: req.Attempt, Name: req.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}, Forced: id == ""})
 }
 
-// checkLock is nil if the lock with this ID is the last one.
+// checkLock returns nil if the last holder h has the lock with the given ID, and a refusal otherwise. h may be nil.
 func checkLock(h *fsm.Holder, id string) error {
 	if h != nil && metadataOf(h, lockID) == id {
 		return nil
@@ -155,7 +170,7 @@ func checkLock(h *fsm.Holder, id string) error {
 	return lockEnded(h, id)
 }
 
-// lockEnded is the refusal of a lock that is not that of the last holder, which may be nil.
+// lockEnded returns the lease_lost refusal for a lock ID that is not that of the last holder h. h may be nil.
 func lockEnded(h *fsm.Holder, id string) error {
 	p := &problem.Error{Code: wire.CodeLeaseLost, Reason: wire.ReasonEnded, LastToken: new(uint64), Detail: "lock " + shownID(id) + " has ended"}
 	if h != nil {

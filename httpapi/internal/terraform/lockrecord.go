@@ -13,29 +13,32 @@ import (
 	"fencepost/httpapi/internal/service"
 )
 
-// A lock is acquired under an Idempotency-Key made from its ID and the body of its LOCK. So the state
-// machine grants it once, and knows its token until ten minutes after its end. A script may use an ID
-// again: with another body, such as a new time in Created, that is another lock.
+// This file derives the idempotency keys of locks, and uses the cluster's remembered requests to find out what has
+// become of a lock.
 //
-// But a refusal is remembered too, and Terraform tries again with the same body. That is why a lock
-// has several keys, and only uses one if the lease is free.
+// A lock is acquired under an idempotency key that is derived from its ID and from the body of its LOCK. So the state
+// machine grants it only once, and remembers its token until ten minutes after it has ended. A script may use an ID
+// again: with another body, such as one with a new time in the field Created, that is another lock.
 //
-// A body without a time does not identify a lock, because a script may send it in every run. Such a
-// lock gets a new key each time.
+// The state machine remembers refusals too, and Terraform repeats a refused LOCK with the same body. So each lock has
+// several numbered idempotency keys. Each acquire uses up one, so a LOCK proposes one only if the lease appears free.
+//
+// A body without a Created time does not identify a lock, because a script may send the same body in every run.
+// Such a lock gets a new idempotency key each time.
 const (
-	// lockKeys is how many Idempotency-Keys a lock has.
+	// lockKeys is how many numbered idempotency keys a lock has.
 	lockKeys = 8
-	// locksSearched bounds the search for the locks of an ID.
+	// locksSearched is the most remembered requests that newestToken examines.
 	locksSearched = 256
 )
 
-// idPrefix begins the keys of all locks with an ID.
+// idPrefix returns the prefix that the idempotency keys of all locks with this ID share.
 func idPrefix(name, id string) string {
 	sum := sha256.Sum256([]byte(name + "\x00" + id))
 	return fmt.Sprintf("terraform-%x-", sum[:16])
 }
 
-// lockPrefix begins the keys of one lock.
+// lockPrefix returns the prefix that the idempotency keys of one lock share. body is the body of its LOCK.
 func lockPrefix(name, id string, body []byte) string {
 	sum := sha256.Sum256(body)
 	return fmt.Sprintf("%s%x-", idPrefix(name, id), sum[:16])
@@ -53,27 +56,30 @@ func unlockKey(token uint64) service.IdempotencyKey { return keyOf("terraform-",
 
 // A lockRecord is what the cluster remembers of a lock.
 type lockRecord struct {
-	token     uint64                 // of its newest grant; 0: none is on record
+	token     uint64                 // the token of the lock's newest grant; 0 if none is remembered
 	unusedKey service.IdempotencyKey // for the next acquire; if all are used up, that acquire has none (Unremembered)
 
-	reusable bool // its body has no time, so its grants are not looked up
+	reusable bool // the body has no time, so it may be used for many locks, and its grants are not looked up
 
 	// A leader of an older version grants locks without these idempotency keys, so such a grant can't be looked up.
 	// But Terraform's UNLOCK has the same body as its LOCK. So such a lock is released under the idempotency key
 	// firstUnlock, and that remembered release shows that the lock has ended.
 	firstUnlock service.IdempotencyKey
-	unlocked    bool // firstUnlock has been used
+	unlocked    bool // whether a release is remembered under firstUnlock
 }
 
+// findLock returns what the cluster remembers of the caller's lock with this ID and body.
 func findLock(s *fsm.State, c *service.Caller, name, id string, body []byte) lockRecord {
 	prefix := lockPrefix(name, id, body)
 	r := lockRecord{unusedKey: service.Unremembered(), firstUnlock: keyOf(prefix, "unlock")}
+	// ReleasedUnder and AcquiredUnder look up the caller's remembered release or acquire with an idempotency key.
 	r.unlocked = service.ReleasedUnder(s, c, name, r.firstUnlock)
 	if !hasTime(body) {
 		r.reusable = true
 		r.unusedKey = keyOf(prefix+"at-", s.Index()) // new each time, because every acquire raises the index
 		return r
 	}
+	// Count down, so that unusedKey ends up as the unused idempotency key with the lowest number.
 	for i := lockKeys - 1; i >= 0; i-- {
 		switch o := service.AcquiredUnder(s, c, name, keyOf(prefix, i)); {
 		case o == nil:
@@ -85,7 +91,7 @@ func findLock(s *fsm.State, c *service.Caller, name, id string, body []byte) loc
 	return r
 }
 
-// hasTime says whether the body of a LOCK or UNLOCK has a time in Created, other than a zero value.
+// hasTime reports whether the body of a LOCK or UNLOCK has a time in its field Created, other than a zero value.
 func hasTime(body []byte) bool {
 	var lock struct {
 		Created time.Time `json:"Created"`
@@ -93,11 +99,12 @@ func hasTime(body []byte) bool {
 	return json.Unmarshal(body, &lock) == nil && lock.Created.Unix() > 0
 }
 
-// ended says that the lock was granted, and can no longer save a state. last may be nil.
+// ended reports whether the lock was granted, but can no longer save a state. last is the lease's last holder, or nil.
 func (r lockRecord) ended(last *fsm.Holder) bool {
 	if r.reusable {
 		return false
 	}
+	// The lock has ended if its release is remembered, or if it was granted and its token is not the last holder's.
 	return r.unlocked || r.token != 0 && (last == nil || last.Token != r.token)
 }
 
@@ -107,8 +114,8 @@ func grantKey(h *fsm.Holder, id string) (service.IdempotencyKey, bool) {
 	return keyOf(h.AcquireKey(), ""), strings.HasPrefix(h.AcquireKey(), idPrefix(h.Lease, id))
 }
 
-// newestToken is that of the last lock with this ID; 0: none is on record. Beyond locksSearched, it may
-// be that of an earlier one.
+// newestToken returns the token of the caller's latest lock with this ID, or 0 if none is remembered. If the ID has
+// more than locksSearched remembered requests, it may return the token of an earlier lock.
 func newestToken(s *fsm.State, c *service.Caller, name, id string) (token uint64) {
 	for _, o := range service.AcquiredByPrefix(s, c, name, keyOf(idPrefix(name, id), ""), locksSearched) {
 		if o.Code == fsmpb.Code_CODE_OK {

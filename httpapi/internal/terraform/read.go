@@ -15,24 +15,30 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file reads a state from its keys, detects damage, and sends the state to a client.
+//
+// The head of a compressed state has a header in its Content-Type, with the state's size, number of parts and checksum
+// (headerOf). The head of a plain state has the Content-Type plainType. With every head, an upload also writes the
+// marker key lastKey, whose value is that head's key.
+
 const (
-	// stepBytes is how much is compressed or sent before other work gets a turn.
+	// stepBytes is how many bytes are compressed or sent before other goroutines get to run.
 	stepBytes = 64 << 10
 	// SendBytes is the memory that Send needs for its buffers.
 	SendBytes = 2 * stepBytes
 )
 
-// A State is a stored state. Its parts were read at one moment, and never change.
+// A State is one stored Terraform state. Its parts were all read at the same moment, and never change.
 type State struct {
-	Size        int // as uploaded
-	StoredBytes int
-	Compressed  bool // with gzip
+	Size        int  // the size in bytes, as uploaded
+	StoredBytes int  // the total size of the parts
+	Compressed  bool // whether the parts form a gzip stream
 
-	parts []*fsm.Key
-	sum   uint32
+	parts []*fsm.Key // in order, beginning with the head
+	sum   uint32     // the checksum from the header, if Compressed
 }
 
-// Version is that of the state's head.
+// Version returns the version of the state's head key.
 func (s *State) Version() uint64 { return s.parts[0].Version }
 
 // Get returns the last state of a run. back counts the runs backwards: 0 is the newest, 1 the one before it. A damaged
@@ -67,15 +73,22 @@ func (b *Backend) read(ctx context.Context, req Request, back int) (r service.Re
 // findState returns the state from back runs ago. It returns nil if there is no such state, and an error if a part is
 // missing or was overwritten. It does not verify the checksum.
 func findState(s *fsm.State, name string, back int) (*State, error) {
+	// runs has the head of each run's last state, newest first. stored returns nil if a key has no value, or another
+	// owner.
 	runs, last := runsOf(s, name), stored(s, name, name+lastKey)
+	// If lastKey is newer than every head, the newest head was deleted. That state keeps number 0, and is damaged. So
+	// number 1 is runs[0], and back is lowered to match.
 	if last != nil && (len(runs) == 0 || runs[0].Version < last.Version) {
 		if back == 0 {
+			// Name the deleted head. Cut the value to the length of the longest head key, NAME/10.
 			return nil, fmt.Errorf("its part %q was deleted", last.Value[:min(len(last.Value), len(name)+len("/10"))])
 		}
 		back--
 	}
 	if last == nil && len(runs) > 0 {
-		// An interrupted deletion by prefix takes lastKey first, and perhaps the newest states.
+		// A compressed state is always written with lastKey, so somebody has deleted lastKey. An interrupted deletion
+		// by prefix does that first, and may have deleted the newest states too. So report number 0 as damaged, and
+		// count runs[0] as number 1.
 		if _, compressed := headerOf(runs[0]); compressed {
 			back--
 			if back < 0 {
@@ -87,6 +100,8 @@ func findState(s *fsm.State, name string, back int) (*State, error) {
 		return nil, nil
 	}
 	head := runs[back]
+	// If the name has a lastKey, a head must have a header or the plain type. Otherwise some other write has replaced
+	// it.
 	if _, compressed := headerOf(head); !compressed && head.ContentType != plainType && last != nil {
 		return nil, fmt.Errorf("its part %q was overwritten", head.Key)
 	}
@@ -97,13 +112,14 @@ func findState(s *fsm.State, name string, back int) (*State, error) {
 func collectParts(s *fsm.State, head *fsm.Key) (*State, error) {
 	h, compressed := headerOf(head)
 	state := &State{Size: h.size, StoredBytes: len(head.Value), Compressed: compressed, parts: []*fsm.Key{head}, sum: h.sum}
+	// A compressed state's header gives the number of parts. A plain state ends with the first part that is not full.
 	for k := head; compressed && len(state.parts) < h.parts || !compressed && len(k.Value) == plainPartBytes; {
 		key := partKey(head.Key, len(state.parts))
 		k = stored(s, head.Lease, key)
 		switch {
 		case k == nil:
 			return nil, fmt.Errorf("its part %q was deleted", key)
-		case !compressed && k.Version > head.Version: // it has no checksum
+		case !compressed && k.Version > head.Version: // the head is written last, so a newer part was changed afterwards
 			return nil, fmt.Errorf("its part %q was overwritten", key)
 		}
 		state.parts, state.StoredBytes = append(state.parts, k), state.StoredBytes+len(k.Value)
@@ -114,6 +130,7 @@ func collectParts(s *fsm.State, head *fsm.Key) (*State, error) {
 	return state, nil
 }
 
+// verify compares the checksum of a compressed state with that in its header. A plain state has no checksum.
 func (s *State) verify() error {
 	if !s.Compressed {
 		return nil
@@ -128,8 +145,11 @@ func (s *State) verify() error {
 	return nil
 }
 
-// Send writes a state as it was uploaded, or else as it is stored. Its parts take no extra memory
-// while the cluster keeps them. If they are dropped meanwhile, Send calls reserve with their size.
+// Send writes a state to w. It decompresses a compressed state, unless asStored is true.
+//
+// Send shares the parts with the fsm.State, so they normally take no extra memory. But if the state is deleted during
+// the download, Send alone keeps them in memory. It then calls reserve to charge that memory to the request, and stops
+// if that fails.
 func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool, reserve func(bytes int) error) (err error) {
 	parts := make([]io.Reader, len(s.parts))
 	for i, k := range s.parts {
@@ -140,7 +160,7 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 		if source, err = gzip.NewReader(source); err != nil {
 			return err
 		}
-		left = s.Size // and no more, whatever the stream has
+		left = s.Size // send no more than the header says, whatever the gzip stream contains
 	}
 	buffer, reserved := make([]byte, min(left, stepBytes)), false
 	for {
@@ -158,7 +178,7 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 		if _, err := w.Write(step); err != nil || left == 0 {
 			return err
 		}
-		b.yield()
+		b.yield() // let other goroutines run
 		if !reserved && !b.stillStored(ctx, s) {
 			if err := reserve(SendBytes + s.StoredBytes); err != nil {
 				return err
@@ -171,7 +191,8 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 // stillStored reports whether this node still stores the state.
 func (b *Backend) stillStored(ctx context.Context, state *State) (kept bool) {
 	head := state.parts[0]
-	_, _ = b.node.Read(ctx, true, func(s *fsm.State) { // it fails on a node that keeps nothing
+	// A stale read is enough. versionOf gives 0 if the head no longer exists.
+	_, _ = b.node.Read(ctx, true, func(s *fsm.State) { // fails only on a removed or replaced node
 		kept = *versionOf(stored(s, head.Lease, head.Key)) == head.Version
 	})
 	return kept

@@ -17,6 +17,13 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file serves Terraform's requests to save a state: it finds the lock's token, recognizes retries, and refuses
+// states whose lock has ended. upload.go then writes the keys.
+//
+// An inventory (inv) lists the name's keys at one moment, and inv.runs has the slots of the kept states, newest first.
+// The request digest is a hash of the name, the lock ID and the state. A write is unremembered if it has no idempotency
+// key, so that the cluster does not keep its outcome.
+
 const (
 	// maxTries is how often a request is tried, if other requests keep changing what it has read.
 	maxTries = 3
@@ -24,7 +31,8 @@ const (
 	nameLockTimeout = 30 * time.Second
 	// forwardedTimeout is the time that the leader gets to admit, receive and save a forwarded state.
 	forwardedTimeout = 5 * time.Minute
-	// forgottenToken stands for the token of a lock that is no longer on record. The first entry of a log grants nothing.
+	// forgottenToken is used in place of a lock's token that the cluster no longer remembers. It is never a valid
+	// token, because the first entry of a log grants no lease.
 	forgottenToken = 1
 )
 
@@ -53,6 +61,7 @@ func (b *Backend) Put(ctx context.Context, c *service.Caller, req Request, lock 
 	s.plainID = &fsmpb.Request{Key: s.id.Key + "-plain", Path: s.id.Path, Digest: s.id.Digest}
 	for range maxTries {
 		r, err = s.try(ctx)
+		// Try again only if another request has changed the keys or the lock since try read them.
 		if code := codeOf(err); code != wire.CodeVersionMismatch && code != wire.CodeStaleToken {
 			break
 		}
@@ -65,10 +74,10 @@ func (b *Backend) Put(ctx context.Context, c *service.Caller, req Request, lock 
 	return r, retryable(err)
 }
 
-// saving is one request to save a state.
+// saving holds the progress of one request to save a state.
 type saving struct {
 	writer
-	lock   string
+	lock   string // the lock's ID
 	state  []byte
 	digest service.Digest
 	// lockValid is true if the lock's token can still write. If not, writer.token is the token of the latest lock with
@@ -77,17 +86,22 @@ type saving struct {
 	// refusalCounted is true once the state machine has refused a write of this request as stale. That refusal is then
 	// in the metrics, so reportLate need not cause another.
 	refusalCounted bool
-	// id is that of the write that puts the head. An older leader uses it too, and fails on an outcome
-	// with other operations than its own. So while there is one, this leader uses plainID.
+	// id and plainID identify the write of the head among the remembered requests: id for a compressed state, and
+	// plainID for a plain one. States are plain while the cluster has a member of an older version. As leader, that
+	// member would look up id, and fail on an outcome with other operations than its own. plainID avoids that.
 	id, plainID *fsmpb.Request
 }
 
+// try reads the lock and the name's keys, and saves the state, unless an earlier attempt has saved it or the lock has
+// ended. If another request interferes, it fails with version_mismatch or stale_token, and Put calls it again.
 func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err error) {
 	var (
 		holder                *fsm.Holder
 		inv                   *inventory
-		decided, plainDecided *fsmpb.Outcome
+		decided, plainDecided *fsmpb.Outcome // the remembered outcomes of id and plainID, or nil
 	)
+	// This read is linearizable (stale is false). newestToken returns the token of the caller's latest remembered lock
+	// with this ID, or 0.
 	if r.Meta, err = s.backend.service.Read(ctx, s.Attempt, false, func(state *fsm.State) {
 		holder, inv, decided = state.LastHolder(s.Name), takeInventory(state, s.Name), state.Decided(s.caller.Principal, s.id)
 		s.token, plainDecided = newestToken(state, s.caller, s.Name, s.lock), state.Decided(s.caller.Principal, s.plainID)
@@ -126,8 +140,10 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 	written, err := u.save(ctx, s.state, s.id.Key, headAttempt, s.digest)
 	r.Index = written.Index
 	if err != nil {
+		// If the upload has begun to write parts, delete them. Leave them after the two errors for which Put tries
+		// again.
 		if code := codeOf(err); u.began && code != wire.CodeVersionMismatch && code != wire.CodeStaleToken {
-			_ = s.dropUnfinished(context.WithoutCancel(ctx)) // or the next upload does, or the sweeper
+			_ = s.dropUnfinished(context.WithoutCancel(ctx)) // if this fails, the next upload or the periodic cleanup does it
 		}
 		return r, err
 	}
@@ -147,8 +163,12 @@ func (s *saving) savedBefore(inv *inventory, decided ...*fsmpb.Outcome) *wire.Pu
 			return &wire.Put{Key: sl.key, Version: sl.head.Version, Watermark: sl.head.Watermark}
 		}
 	}
-	// A plain state has no header, and a later state of the same run may have replaced this one.
-	// It counts under a newer lock, too, once that has saved: a late copy would replace that state for good.
+	// A plain state has no header, and a later state of the same run may have replaced this one. So check the
+	// remembered outcomes too. In each, ops[0] is the put of the head, and its watermark is the writer's token. An
+	// outcome counts if that write succeeded, the newest stored state is at least as new, and one of these holds:
+	//   - The write was made under the current lock.
+	//   - It was made under an earlier lock with the same ID, and the current lock has saved the newest state. Saving
+	//     this late duplicate would replace that state for good.
 	for _, o := range decided {
 		if ops := o.GetOps(); len(ops) > 0 && len(inv.runs) > 0 && inv.runs[0].head.Version >= ops[0].Version &&
 			(ops[0].Watermark >= s.token || s.lockValid && inv.runs[0].head.Token == s.token) {
@@ -166,6 +186,7 @@ func (s *saving) reportLate(ctx context.Context, inv *inventory, why error) {
 	if s.refusalCounted {
 		return
 	}
+	// Aim the write at the head of the newest state or, if there is none, at the head of slot 0.
 	late, key := s.writer, headKey(s.Name, 0)
 	late.token = cmp.Or(s.token, forgottenToken)
 	if len(inv.runs) > 0 {
@@ -175,7 +196,7 @@ func (s *saving) reportLate(ctx context.Context, inv *inventory, why error) {
 	_, _ = late.write(ctx, expectOp(key, new(uint64(fsm.MaxToken))))
 }
 
-// A writer changes the keys of a name under its lock.
+// A writer changes the keys of a name, with the fencing token of its lock.
 type writer struct {
 	Request
 	backend *Backend
@@ -183,14 +204,16 @@ type writer struct {
 	token   uint64
 }
 
+// write proposes the operations as one guarded write, which the cluster does not remember.
 func (w writer) write(ctx context.Context, ops ...*fsmpb.WriteOp) (service.Result[*fsmpb.Outcome], error) {
 	return w.writeOnce(ctx, w.unremembered(), service.Digest{}, ops)
 }
 
-// writeOnce is write under an Idempotency-Key.
+// writeOnce is like write, but uses the idempotency key in a and the request digest d, so that a retry is applied only
+// once. It first waits until fewer than partsInFlight writes are in flight.
 func (w writer) writeOnce(ctx context.Context, a service.Attempt, d service.Digest, ops []*fsmpb.WriteOp) (r service.Result[*fsmpb.Outcome], err error) {
 	select {
-	case w.backend.writing <- struct{}{}:
+	case w.backend.writing <- struct{}{}: // a semaphore that all uploads share
 		defer func() { <-w.backend.writing }()
 	case <-ctx.Done():
 		return r, problem.New(wire.CodeOverloaded, "too many others are saving their states")
@@ -199,7 +222,7 @@ func (w writer) writeOnce(ctx context.Context, a service.Attempt, d service.Dige
 	return w.backend.service.Write(ctx, w.caller, service.Write{Attempt: a, Name: w.Name, Command: command, Digest: d})
 }
 
-// codeOf is the code of a refusal; "" for other errors.
+// codeOf returns the code of a refusal, or "" for any other error.
 func codeOf(err error) wire.Code {
 	if p, ok := errors.AsType[*problem.Error](err); ok {
 		return p.Code
@@ -207,7 +230,8 @@ func codeOf(err error) wire.Code {
 	return ""
 }
 
-// retryable turns a conflict between two requests into an error after which Terraform retries.
+// retryable turns a conflict between two requests into an error after which Terraform retries. It returns other errors
+// unchanged.
 func retryable(err error) error {
 	if codeOf(err) == wire.CodeVersionMismatch {
 		return problem.New(wire.CodeOverloaded, "other requests are changing this state: try again")
@@ -215,13 +239,15 @@ func retryable(err error) error {
 	return err
 }
 
-// nameLocks lets one request at a time change a state, or two uploads would keep overtaking each other.
-// Safety does not depend on it. The zero value is ready.
+// nameLocks is a mutex for each name, in this node's memory; it is unrelated to Terraform's locks. It lets one request
+// at a time change a name's states, because two uploads would keep making each other fail. Safety does not depend on
+// it. The zero value is ready to use.
 type nameLocks struct {
 	mu   sync.Mutex               // guards busy
-	busy map[string]chan struct{} // closed when the name is free
+	busy map[string]chan struct{} // for each locked name, a channel that is closed when it is unlocked
 }
 
+// lock locks the name's mutex. It waits for at most nameLockTimeout.
 func (l *nameLocks) lock(ctx context.Context, name string) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, nameLockTimeout)
 	defer cancel()
@@ -243,6 +269,8 @@ func (l *nameLocks) lock(ctx context.Context, name string) (unlock func(), err e
 	}
 }
 
+// take locks the name's mutex if that is unlocked, and reports whether it did. In either case, freed is closed when
+// the mutex is next unlocked.
 func (l *nameLocks) take(name string) (freed chan struct{}, taken bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

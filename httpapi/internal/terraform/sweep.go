@@ -13,9 +13,9 @@ import (
 // sweepEvery is how often the leader looks for abandoned uploads.
 const sweepEvery = time.Minute
 
-// A sweeper deletes the parts of uploads that were cut off and never repeated.
+// A sweeper periodically deletes the parts of abandoned uploads: those that were interrupted and never retried.
 type sweeper struct {
-	cancel context.CancelFunc
+	cancel context.CancelFunc // interrupts a running sweep, and prevents further ones
 
 	mu    sync.Mutex // guards timer, and is held during a sweep, so that stop waits for it
 	timer *time.Timer
@@ -44,7 +44,9 @@ func (s *sweeper) stop() {
 	s.timer.Stop()
 }
 
-// sweep leaves a name alone for as long as a holder, even an expired one, may still save.
+// sweep deletes the parts of abandoned uploads, if this node is the leader. An upload writes the marker key nextKey
+// before its parts, and deletes it with its last write. So an upload is abandoned if that marker still exists, and the
+// lease has no last holder. A name is left alone as long as a holder, even an expired one, can still save.
 func (b *Backend) sweep(ctx context.Context, c *service.Caller) {
 	if !b.node.Status().IsLeader {
 		return
@@ -52,16 +54,18 @@ func (b *Backend) sweep(ctx context.Context, c *service.Caller) {
 	for _, name := range b.allNames(ctx) {
 		abandoned := func(s *fsm.State) bool { return stored(s, name, name+nextKey) != nil && s.LastHolder(name) == nil }
 		var found bool
+		// Check with a cheap stale read (true) first.
 		if _, err := b.node.Read(ctx, true, func(s *fsm.State) { found = abandoned(s) }); err != nil || !found {
 			continue
 		}
-		// A new leader's state may be behind.
+		// The stale read may be outdated, for example on a new leader, so confirm it with a linearizable read.
 		if _, err := b.node.Read(ctx, false, func(s *fsm.State) { found = abandoned(s) }); err != nil || !found {
 			continue
 		}
+		// Deleting the parts needs a fencing token, so take the lock. "cleaning up" appears in the holder's label.
 		w := writer{Request: Request{Attempt: service.Attempt{Received: time.Now(), AtLeader: true}, Name: name}, backend: b, caller: c}
 		if w.acquire(ctx, "cleaning up") != nil {
-			continue // until the next sweep
+			continue // try again in the next sweep
 		}
 		if err := w.dropUnfinished(ctx); err != nil {
 			b.log.Warn("deleting the parts of an unfinished Terraform state failed", "name", name, "error", err)
@@ -70,7 +74,8 @@ func (b *Backend) sweep(ctx context.Context, c *service.Caller) {
 	}
 }
 
-// allNames lists the leases that have keys where states are. It reads this node's state, a page at a time.
+// allNames returns the names that may have states: the leases under "tf/" that own keys under "tf/". It uses stale
+// reads, one page of keys at a time. If a read fails, it returns the names found so far.
 func (b *Backend) allNames(ctx context.Context) (names []string) {
 	const pageKeys = 256
 	seen := map[string]bool{}

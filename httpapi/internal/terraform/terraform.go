@@ -1,7 +1,19 @@
-// Package terraform is the backend "http" of Terraform and OpenTofu, on top of package service.
+// Package terraform implements the "http" backend of Terraform and OpenTofu, on top of package service.
 //
-// It locks a state with the lease tf/NAME, and keeps it in keys of that lease. Requests have no fencing
-// token, but the ID of the lock, which is in the lease's metadata: so the token is looked up here.
+// In this package, a state is a Terraform state, the JSON file that Terraform saves. The cluster's replicated state is
+// always called the fsm.State. These words are used throughout:
+//   - A name, such as tf/network, identifies a state with its earlier versions. It is also the name of a lease, which
+//     owns the keys that store them.
+//   - A lock is one acquisition of that lease. Terraform takes it with a LOCK request, and releases it with UNLOCK.
+//     Terraform's requests carry no fencing token, but a lock ID that Terraform chooses. The ID is stored in the
+//     lease's metadata, and this package looks up the token by it.
+//   - A run is the work under one lock. It may save many states, and the last state of each recent run is kept.
+//   - An upload saves one state. It splits the state into parts, with one key for each. The first part is the head. It
+//     is written last, and makes the state visible.
+//   - A slot is the set of keys that can hold one state (format.go). It has nothing to do with the slots of a lease.
+//   - A state is stored compressed or, while a member of the cluster is too old to read that, plain.
+//   - The last holder is the holder to which the lease was granted last, provided that its token can still write. It
+//     may have expired (fsm.State.LastHolder).
 package terraform
 
 import (
@@ -14,35 +26,38 @@ import (
 )
 
 const (
-	// LockTTL is for locks without ?ttl=. Terraform can't renew, but each upload of a state does.
+	// LockTTL is the TTL of a lock, unless the lock URL has the parameter ?ttl=. Terraform can't renew a lock, so each
+	// upload renews it.
 	LockTTL = time.Hour
-	// StateRuns is how many states are kept at most: the last one of each run that changed it.
+	// StateRuns is the most states that are kept for a name: the last state of each run that saved one.
 	StateRuns = 10
-	// StateBytes is the size of the largest upload. It has room for a state of 32 MiB that OpenTofu
-	// has encrypted, which adds a third.
+	// StateBytes is the size limit of an upload. It allows for a state of 32 MiB that OpenTofu has encrypted, which
+	// adds a third.
 	StateBytes = 43 << 20
-	// PlainStateBytes takes its place until all members can read compressed states.
+	// PlainStateBytes is the size limit of an upload until all members can read compressed states.
 	PlainStateBytes = 4 << 20
-	// EarlierBytes is how much the earlier states of a name may take, as stored. The largest state fits.
+	// EarlierBytes limits the total stored size of a name's states other than the newest. It is large enough for one
+	// state of the maximum size.
 	EarlierBytes = 64 << 20
 
-	prefix = "tf/" // of all names
+	prefix = "tf/" // every name begins with it
 
-	lockID, lockOperation = "lock", "operation" // in the metadata of the lease
+	// The names under which the lease's metadata stores the lock's ID and Terraform's operation.
+	lockID, lockOperation = "lock", "operation"
 )
 
-// A Backend is safe for concurrent use; the caller must Close it.
+// A Backend locks, saves, reads and deletes states. It is safe for concurrent use, and must be closed.
 type Backend struct {
 	node    service.Node
 	service *service.Service
 	limits  *service.Limits
 	log     hclog.Logger
-	yield   func() // between two steps of long work
+	yield   func() // called between the steps of long work, to let other goroutines run
 
-	names   nameLocks
-	writing chan struct{} // holds one for each part that is in flight
-	sizes   sizeCache
-	sweeper sweeper
+	names   nameLocks     // lets one request at a time change the states of a name
+	writing chan struct{} // a semaphore that limits the writes in flight to partsInFlight
+	sizes   sizeCache     // caches the size of the largest state, for the status
+	sweeper sweeper       // the background cleanup, which deletes the parts of abandoned uploads
 }
 
 // New returns a Backend, and starts its background cleanup. The Backend calls yield between the steps of long work.
@@ -52,21 +67,23 @@ func New(node service.Node, s *service.Service, authorizer *service.Authorizer, 
 	return b
 }
 
-// Close ends the work in the background, and waits for it.
+// Close stops the background cleanup, and waits for it.
 func (b *Backend) Close() { b.sweeper.stop() }
 
-// compresses says whether every member, and so every future leader, can read a compressed state.
+// compresses reports whether new states are stored compressed. They are once every member, and so every future leader,
+// can read that format.
 func (b *Backend) compresses() bool {
 	// SinceLargeStates is the version of the log format that introduced compressed states.
 	return b.node.AllUnderstand(fsm.SinceLargeStates)
 }
 
-// A Request is about the state of a name, which begins with tf/. Terraform sends no Idempotency-Key.
+// A Request holds what all of Terraform's requests have in common. Terraform sends no idempotency key, so this package
+// derives its own.
 type Request struct {
 	service.Attempt
-	Name string
+	Name string // begins with "tf/"
 
-	Disconnected func() bool // says that the client of a Lock has gone; may be nil
+	Disconnected func() bool // reports whether the client of a LOCK has disconnected; may be nil
 }
 
 // unremembered returns the request's Attempt for a call that the cluster must not remember. If such a call is made

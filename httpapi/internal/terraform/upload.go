@@ -5,7 +5,7 @@
 // Before an upload writes other parts, it claims the state's name by writing a marker, nextKey. Its later writes expect
 // that key's version, so they fail if another upload has begun since.
 //
-// format.go defines the keys, and inventory.go the inventory: the keys under that name before the upload.
+// A second marker, lastKey, is written with each head. If its version has changed, another upload has finished first.
 
 package terraform
 
@@ -21,25 +21,29 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// The last argument of putOp, deleteOp and expectOp is the version that the key must have, or else the whole write
+// fails. nil means any version, and new(uint64), which is version 0, means that the key must have no value. expectOp
+// only makes that check, and changes no value.
+
 const (
-	// partsInFlight is how many writes all uploads together have at Raft. Renewals queue behind them.
+	// partsInFlight is the most writes that all uploads together have in flight. Renewals have to queue behind them.
 	partsInFlight = 2
-	// SaveBytes is the memory that Put needs beside the state, for its compressor and parts.
+	// SaveBytes is the memory that Put needs in addition to the state, for its compressor and parts.
 	SaveBytes = 2 << 20
 )
 
-// An upload writes one state into a slot. Each write fails if another upload or a deletion has come
-// between, even at another leader. So the parts of two states never mix.
+// An upload writes one state into a slot. Each of its writes fails if another upload or a deletion has come in
+// between, even under another leader. So the parts of two states never mix.
 type upload struct {
 	writer
 	inv      *inventory // the name's keys before the upload; inv.last and inv.next are the two markers
-	slot     *slot
+	slot     *slot      // the slot that is being written
 	compress bool
 
-	head           []byte
-	parts          int    // so far, with the head
-	sum            uint32 // of them
-	began          bool   // it has tried to write nextKey
+	head           []byte // the first part, which is written last
+	parts          int    // the number of parts so far, including the head
+	sum            uint32 // the checksum of those parts
+	began          bool   // whether begin has tried to write nextKey
 	nextKeyVersion uint64 // the version of nextKey that begin wrote; 0 until then
 }
 
@@ -53,7 +57,7 @@ func newUpload(w writer, inv *inventory, size int) (*upload, error) {
 		p := problem.TooLarge("body", int64(size), PlainStateBytes)
 		p.Detail += ", because older members can't read more: upgrade all members first"
 		return nil, p
-	case u.slot == nil:
+	case u.slot == nil: // every candidate has a key that another lease owns (foreign); name one of those keys
 		i := slices.IndexFunc(inv.slots[:], func(sl slot) bool { return sl.foreign != "" })
 		return nil, &problem.Error{
 			Code: wire.CodeWrongLease, Token: w.token, Key: inv.slots[i].foreign, Detail: "keys of other leases are where the state would be stored: use another name",
@@ -62,7 +66,9 @@ func newUpload(w writer, inv *inventory, size int) (*upload, error) {
 	return u, nil
 }
 
-// save writes the state. Its last write, which puts the head, is remembered under the attempt's key.
+// save writes the state. A compressed state's head gets a header as its Content-Type, in which id identifies the
+// request. The last write puts the head. It uses the idempotency key in a and the request digest d, so that a retry is
+// applied only once.
 func (u *upload) save(ctx context.Context, state []byte, id string, a service.Attempt, d service.Digest) (r service.Result[*fsmpb.Outcome], err error) {
 	contentType := plainType
 	if u.compress {
@@ -77,6 +83,7 @@ func (u *upload) save(ctx context.Context, state []byte, id string, a service.At
 	return u.writeOnce(ctx, a, d, u.commitOps(contentType))
 }
 
+// addPlain splits the state into parts. If the last part is full, an empty one follows, to mark the end.
 func (u *upload) addPlain(ctx context.Context, state []byte) error {
 	for at := 0; at <= len(state); at += plainPartBytes {
 		if err := u.add(ctx, state[at:min(at+plainPartBytes, len(state))]); err != nil {
@@ -86,6 +93,7 @@ func (u *upload) addPlain(ctx context.Context, state []byte) error {
 	return nil
 }
 
+// addCompressed compresses the state step by step, and adds each part as soon as it is full.
 func (u *upload) addCompressed(ctx context.Context, state []byte) error {
 	// The errors are ignored, because the level is valid and writing to a buffer can't fail. Higher levels take
 	// several times as long, and gain nothing on encrypted states.
@@ -96,7 +104,7 @@ func (u *upload) addCompressed(ctx context.Context, state []byte) error {
 		if err := u.addFullParts(ctx, &compressed); err != nil {
 			return err
 		}
-		u.backend.yield()
+		u.backend.yield() // let other goroutines run
 	}
 	_ = z.Close()
 	if err := u.addFullParts(ctx, &compressed); err != nil {
@@ -115,7 +123,7 @@ func (u *upload) addFullParts(ctx context.Context, compressed *bytes.Buffer) err
 	return nil
 }
 
-// add writes the next part. The head is kept for the end.
+// add writes the next part. The first part, the head, is only kept in memory, for the last write.
 func (u *upload) add(ctx context.Context, part []byte) error {
 	number := u.parts
 	u.parts, u.sum = u.parts+1, addToSum(u.sum, part)
@@ -129,14 +137,15 @@ func (u *upload) add(ctx context.Context, part []byte) error {
 		}
 	}
 	ops := []*fsmpb.WriteOp{putOp(partKey(u.slot.key, number), part, nil), expectOp(u.Name+nextKey, new(u.nextKeyVersion))}
-	if !u.compress { // an older leader ignores nextKey
+	if !u.compress { // a leader of an older version ignores nextKey, so also check that the slot still has no head
 		ops = append(ops, expectOp(u.slot.key, new(uint64)))
 	}
 	_, err := u.write(ctx, ops...)
 	return err
 }
 
-// begin takes over nextKey, empties the slot, and drops what unfinished uploads have left.
+// begin claims the name by writing nextKey. The same write empties the slot, and deletes the parts that unfinished
+// uploads have left.
 func (u *upload) begin(ctx context.Context) error {
 	u.began = true
 	// Both markers must be unchanged since the inventory. So must the slot's head: if there is one, deleteOps checks
@@ -156,7 +165,7 @@ func (u *upload) commitOps(contentType string) []*fsmpb.WriteOp {
 	head, next := putOp(u.slot.key, u.head, new(uint64)), deleteOp(u.Name+nextKey, new(u.nextKeyVersion))
 	head.ContentType = contentType
 	ops := []*fsmpb.WriteOp{head, next, putOp(u.Name+lastKey, []byte(u.slot.key), versionOf(u.inv.last))}
-	if !u.began { // so it does the work of begin, too
+	if !u.began { // the state has only one part, so begin has not run: empty the slot in this write
 		head.IfVersion, next.IfVersion = versionOf(u.slot.head), versionOf(u.inv.next)
 		for _, k := range u.slot.parts {
 			ops = append(ops, deleteOp(k.Key, nil))

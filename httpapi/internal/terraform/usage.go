@@ -8,22 +8,23 @@ import (
 	"fencepost/fsm"
 )
 
-// Sizes describes the newest states of all names.
+// Sizes summarizes the sizes of the newest states of all names, to show how close they are to the size limit.
 type Sizes struct {
-	Largest     string // the name of the largest,
-	Bytes       int    // and its size as uploaded
-	StoredBytes int    // the most that any takes
-	Limit       int    // of an upload: StateBytes, or PlainStateBytes
+	Largest     string // the name whose state is the largest
+	Bytes       int    // the size of that state, as uploaded
+	StoredBytes int    // the largest stored size of any of these states
+	Limit       int    // the size limit of an upload, which is lower until all members can read compressed states
 }
 
-// sizeCache keeps a node with very many keys from spending more than 1% of its time on sizes.
+// sizeCache keeps the result of measure. The result is kept for 100 times as long as measuring took, but never for
+// more than a minute. So a node with very many keys spends only about 1% of its time on measuring.
 type sizeCache struct {
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	sizes Sizes
-	until time.Time
+	until time.Time // when sizes must be measured again
 }
 
-// Sizes may be out of date by up to a minute.
+// Sizes returns the sizes of the newest states. They may be out of date by up to a minute.
 func (b *Backend) Sizes() Sizes {
 	c := &b.sizes
 	c.mu.Lock()

@@ -10,12 +10,16 @@ import (
 	"fencepost/httpapi/internal/document"
 )
 
+// This file describes the bodies of requests and answers for the OpenAPI document. An object is a JSON object, as a
+// map. A body is given as an example, which is nil (no body), a media type as a string, or a "document": a struct of
+// package wire. d.schema returns a reference to such a struct's JSON schema, and d.json encodes a value.
+
 const (
 	anyMedia    = "*/*"
 	binaryMedia = "application/octet-stream"
 )
 
-// content describes a body, from an example or from a media type.
+// content returns OpenAPI's content object for a body, which maps each media type to a schema.
 func (d *description) content(example any) object {
 	if example == nil {
 		return nil
@@ -28,7 +32,7 @@ func (d *description) content(example any) object {
 
 // documentBody describes a document of package wire.
 func (d *description) documentBody(example any) object {
-	encoded := new(document.Encoder).Append(nil, example)
+	encoded := new(document.Encoder).Append(nil, example) // the JSON encoder that the server uses
 	return object{"schema": d.schema(reflect.TypeOf(example)), "example": json.RawMessage(encoded)}
 }
 
@@ -43,7 +47,8 @@ func plainBody(media string) object {
 	return object{"schema": object{"type": "string", "format": "binary"}}
 }
 
-// requestContent describes a request's body.
+// requestContent is like content, for a request. A body that may have any media type is listed as binaryMedia, and then
+// as anyMedia.
 func (d *description) requestContent(example any) any {
 	if media, _ := example.(string); media != anyMedia {
 		return d.content(example)
@@ -53,7 +58,8 @@ func (d *description) requestContent(example any) any {
 	return json.RawMessage(fmt.Sprintf("{%q:%s,%q:%s}", binaryMedia, body, anyMedia, body))
 }
 
-// keyContent describes the answer to a read of a key: the bare value, or the document about it.
+// keyContent describes the answer to a read of a key. That is the bare value, with any media type, or a JSON document
+// about the key. A JSON answer can be either, because the bare value may itself be JSON.
 func (d *description) keyContent(example any) object {
 	asJSON := d.documentBody(example)
 	bareValue := object{"description": "Without Accept: application/json: the bare value, if it was stored with this type."}

@@ -16,12 +16,16 @@ import (
 	"fencepost/scripts/testkit/markdown"
 )
 
+// This file writes the page of limits. It takes each number from the constant or default setting that enforces it, and
+// the first cell of its row says what the number means. The show functions at the end format the numbers.
+
 // limitsReference makes docs/reference/limits.md.
 func limitsReference(src *source) (string, error) {
-	server, err := src.serverLimits()
+	server, err := src.serverLimits() // unexported constants of package httpapi, read from its source
 	if err != nil {
 		return "", err
 	}
+	// New takes the page's title, and where the page says that it is generated from.
 	p := markdown.New("Limits", "httpapi/internal/apidocs/generate/limits.go")
 	listRequestLimits(p, service.DefaultLimits())
 	listQuotas(p, service.DefaultLimits(), cluster.DefaultConfig())
@@ -55,6 +59,7 @@ func listRequestLimits(p *markdown.Page, l service.Limits) {
 	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values")
 	p.Row("Terraform state", showBytes(terraform.StateBytes), "as uploaded, which fits an encrypted state of 32 MiB; without a Content-Length, a larger one is buffered up to the limit before it is refused")
 	p.Row("Terraform lock", showBytes(l.MetadataBytes), "the whole body of a LOCK or UNLOCK")
+	// StateRuns also counts the newest state.
 	p.Row("earlier Terraform states of a name", showCount(terraform.StateRuns-1), "and "+showBytes(terraform.EarlierBytes)+" together, compressed; the oldest are dropped")
 	p.Row("token, version or index", showCount(uint64(wire.MaxNumber)), "exact in every JSON parser")
 }
@@ -84,6 +89,7 @@ func listQuotas(p *markdown.Page, l service.Limits, c cluster.Config) {
 }
 
 func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
+	// Each constant that ends in Places is the number of admission slots for one class of requests.
 	p.Text("## Admission control\n\nA node works on this many requests at once, and on fewer with a single core. Others wait for " +
 		showTime(admission.WaitBound) + " to " + showTime(2*admission.WaitBound) + ", and then get `overloaded`. Waiting for a lease doesn't count.")
 	p.Table("requests", "at once")
@@ -95,6 +101,7 @@ func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
 	p.Row("large batches of renewals", showCount(admission.BatchPlaces))
 	p.Row("others", showCount(admission.CommonPlaces))
 	p.Row("lines of all [streams](stream.md) that have been read, and have not begun", showCount(multiplex.MaxStarting))
+	// The longest delay of a refusal is RefusalQueue, plus a random time of up to half of that.
 	p.Text("A node sends " + showCount(admission.RefusalsPerSecond) + " refusals a second without delay, shared evenly among its clients. A client's further refusals wait for up to " +
 		showTime(admission.RefusalQueue*3/2) + ". That applies to unknown paths, and to every 4xx status but 404, 409 and 412.")
 
@@ -116,6 +123,7 @@ func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
 	p.Row("concurrent uploads of backups", showCount(admission.Uploads))
 }
 
+// listClientLimits lists limits whose constants are unexported. It reads them by type-checking their packages.
 func listClientLimits(p *markdown.Page) error {
 	p.Text("## Clients")
 	p.Table("what", "limit")
@@ -138,6 +146,7 @@ func listClientLimits(p *markdown.Page) error {
 	return nil
 }
 
+// showCount formats n with commas between the thousands.
 func showCount[T int | int64 | uint64](n T) string {
 	if n < 1000 {
 		return fmt.Sprint(n)
@@ -145,6 +154,7 @@ func showCount[T int | int64 | uint64](n T) string {
 	return fmt.Sprintf("%s,%03d", showCount(n/1000), n%1000)
 }
 
+// showBytes formats n in the largest unit that divides it exactly.
 func showBytes[T int | int64 | uint64](n T) string {
 	units := []string{"bytes", "KiB", "MiB", "GiB"}
 	for len(units) > 1 && n%1024 == 0 {

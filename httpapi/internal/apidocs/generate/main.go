@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	repository  = "../../../.."
+	repository  = "../../../.." // the repository's root, relative to this directory
 	openAPIPath = "httpapi/openapi.json"
 	apiPath     = "docs/reference/http-api.md"
 	limitsPath  = "docs/reference/limits.md"
 )
 
-// A generator makes the text of a file.
+// A generator returns the text of one output file. The source has what was read from the repository's Go files.
 type generator func(*source) (string, error)
 
 func main() {

@@ -15,9 +15,14 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file builds the OpenAPI document. A description, d, has the API's calls, and collects the schemas and responses
+// that the document refers to, and the errors. A call's Request and Answer are its example bodies, or nil if it has
+// none. Its Problems are its own error codes, and its Tag is its section in the reference.
+
 type object = map[string]any
 
-// otherMethods has the operations whose methods OpenAPI 3.1 doesn't know. In 3.2 it has no "x-".
+// otherMethods is the field for operations whose methods OpenAPI 3.1 doesn't know. OpenAPI 3.2 has it without the
+// "x-".
 const otherMethods = "x-additionalOperations"
 
 // openAPI makes openapi.json.
@@ -27,6 +32,7 @@ func openAPI(src *source) (string, error) {
 	return text, errors.Join(d.errs...)
 }
 
+// document returns the whole OpenAPI document as JSON.
 func (d *description) document() string {
 	paths := object{}
 	for _, o := range d.calls {
@@ -42,10 +48,12 @@ func (d *description) document() string {
 		}
 		paths[o.Path].(object)[otherMethods].(object)[o.Method] = d.operation(o)
 	}
+	// Register the schemas of the messages in watches and streams, which are no call's body.
 	d.schema(reflect.TypeFor[wire.Event]())
 	d.schema(reflect.TypeFor[wire.Compacted]())
 	d.schema(reflect.TypeFor[wire.StreamRequest]())
 	d.schema(reflect.TypeFor[wire.StreamAnswer]())
+	// all gets the parameters of requests, and answered gets the headers of answers.
 	all, answered := object{}, object{}
 	for _, p := range apidocs.Parameters() {
 		all[p.Name] = object{"name": p.Name, "in": p.In, "required": p.In == "path", "description": p.Description, "schema": json.RawMessage(p.Schema)}
@@ -57,10 +65,12 @@ func (d *description) document() string {
 	info := object{"title": "fencepost", "version": "v1", "summary": "Replicated leases with fencing tokens, and guarded keys.", "description": apidocs.Conventions}
 	document := fmt.Sprintf(`{"openapi":"3.1.0","info":%s,"servers":[{"url":"/"}],"security":%s,"paths":%s,"components":{"schemas":%s,"responses":%s,"parameters":%s,"headers":%s,"securitySchemes":%s}}`,
 		d.json(info), d.json(alternatives), d.lines(paths), d.lines(d.schemas), d.lines(d.responses), d.lines(all), d.lines(answered), d.lines(schemes))
+	// The schema library refers to schemas under $defs, but OpenAPI keeps them under components.
 	return strings.ReplaceAll(document, "#/$defs/", "#/components/schemas/") + "\n"
 }
 
-// security returns the schemes, and the alternatives of which a call needs one.
+// security returns the ways to authenticate, by name, and OpenAPI's list of alternatives, of which a request must
+// satisfy one. The last alternative is empty, because a cluster without permissions needs no credentials.
 func security() (schemes object, alternatives []object) {
 	schemes = object{}
 	for _, scheme := range apidocs.SecuritySchemes() {
@@ -71,7 +81,7 @@ func security() (schemes object, alternatives []object) {
 	return schemes, append(alternatives, withoutPermissions)
 }
 
-// lines has each member in a line of its own, so that differences can be read.
+// lines encodes o as JSON with each member on its own line, so that diffs are readable.
 func (d *description) lines(o object) string {
 	var members []string
 	for _, name := range slices.Sorted(maps.Keys(o)) {
@@ -90,27 +100,29 @@ func (d *description) json(v any) string {
 	return strings.TrimSpace(b.String())
 }
 
+// operation returns the OpenAPI operation object for a call, with its parameters, body and possible responses.
 func (d *description) operation(o call) object {
 	made := object{"operationId": o.ID, "tags": []string{o.Tag}, "summary": o.Summary, "parameters": d.parametersOf(o)}
 	if o.Description != "" {
 		made["description"] = o.Description
 	}
 	if o.permission == "everybody" {
-		made["security"] = []object{}
+		made["security"] = []object{} // the call needs no credentials
 	}
 	if o.Request != nil {
 		optional := o.ID == "transfer" || o.ID == "cancel" || o.ID == "putState"
 		made["requestBody"] = object{"required": !optional, "content": d.requestContent(o.Request)}
 	}
-	if o.Answer == nil && o.ID != "stream" {
+	if o.Answer == nil && o.ID != "stream" { // the calls that only redirect to the web page
 		made["responses"] = object{"307": object{"description": "To /ui/.", "headers": headersOf("307")}}
 		return made
 	}
 	answer := d.content(o.Answer)
 	if o.ID == "getKey" {
-		answer = d.keyContent(o.Answer)
+		answer = d.keyContent(o.Answer) // the bare value, or a JSON document about it
 	}
 	responses := object{"200": object{"description": "Done.", "headers": headersOf("200"), "content": answer}}
+	// Every call can fail with these codes, in addition to its own.
 	codes := append([]wire.Code{wire.CodeInvalidRequest, wire.CodeUnauthenticated, wire.CodeForbidden, wire.CodeInternal, wire.CodeNoLeader, wire.CodeShuttingDown, wire.CodeOverloaded, wire.CodeNotReady, wire.CodeTooManyRequests}, o.Problems...)
 	if o.Method != http.MethodGet {
 		codes = append(codes, wire.CodeTooLarge, wire.CodeOutcomeUnknown)
@@ -137,6 +149,8 @@ func (d *description) operation(o call) object {
 	for status, codes := range byStatus {
 		responses[strconv.Itoa(status)] = d.problem(status, codes)
 	}
+	// A follower may redirect the calls that need the leader: all changes, and the reads that take the parameter
+	// consistency, except those of the history.
 	if o.Method != http.MethodGet || strings.Contains(o.query, " consistency ") && o.Tag != "History" {
 		responses["307"] = object{"description": "With Fencepost-Route: local, at a follower: the leader has the answer.", "headers": headersOf("307")}
 	}
@@ -144,10 +158,13 @@ func (d *description) operation(o call) object {
 	return made
 }
 
+// parametersOf returns references to a call's parameters: those that its path or its list of query parameters names,
+// and the headers that apply to it.
 func (d *description) parametersOf(o call) []object {
 	uses := []object{}
 	for _, p := range apidocs.Parameters() {
 		used := strings.Contains(o.Path, "{"+p.Name+"}") || strings.Contains(o.query, " "+p.Name+" ")
+		// p.Users lists the calls that take a header, as pairs of a method and a path prefix.
 		for user := range slices.Chunk(strings.Fields(p.Users), 2) {
 			used = used || user[0] == o.Method && strings.HasPrefix(o.Path, user[1])
 		}
@@ -158,6 +175,7 @@ func (d *description) parametersOf(o call) []object {
 	return uses
 }
 
+// headersOf returns references to the headers that an answer with this status can have.
 func headersOf(status string) object {
 	has := object{}
 	for _, h := range apidocs.Headers() {
@@ -168,12 +186,12 @@ func headersOf(status string) object {
 	return has
 }
 
-// problem is an answer with one of several codes of a status.
+// problem registers the error response for codes, which all have this status, and returns a reference to it.
 func (d *description) problem(status int, codes []wire.Code) object {
 	var names, titles []string
 	var schemas []object
 	for _, c := range codes {
-		name := ""
+		name := "" // the code in camel case: lease_held becomes LeaseHeld
 		for word := range strings.SplitSeq(string(c), "_") {
 			name += strings.ToUpper(word[:1]) + word[1:]
 		}

@@ -19,7 +19,9 @@ import (
 	"fencepost/scripts/testkit/markdown"
 )
 
-// apiPage generates the API reference, from the same sources as the OpenAPI document.
+// apiPage generates the API reference, from the same sources as the OpenAPI document. The Page provides Text, Table,
+// Row and Code, which append Markdown. The description has the API's calls and package wire's constants, and collects
+// the schemas that the page refers to, and the errors (errs).
 type apiPage struct {
 	*markdown.Page
 	*description
@@ -27,6 +29,7 @@ type apiPage struct {
 
 // apiReference makes docs/reference/http-api.md.
 func apiReference(src *source) (string, error) {
+	// New takes the page's title, and where the page says that it is generated from.
 	p := apiPage{markdown.New("HTTP API", "httpapi/internal/apidocs"), newDescription(src)}
 	p.Text("[Conventions](#conventions) · [Error codes](#error-codes) · [Events](#events) · [Parameters](#parameters) · " +
 		"[Response headers](#response-headers) · [Documents](#documents) · [Limits](limits.md)")
@@ -34,7 +37,7 @@ func apiReference(src *source) (string, error) {
 	p.Text("## Conventions\n\n" + apidocs.Conventions)
 	p.Text("The examples use `URL=http://127.0.0.1:7001`. Replace token 41 with the one that your acquire returned with status 200. Start with the [guide](../guide/http.md).")
 	p.errorCodes()
-	var tags []string
+	var tags []string // the sections, in the order of their first calls
 	for _, o := range p.calls {
 		if !slices.Contains(tags, o.Tag) {
 			tags = append(tags, o.Tag)
@@ -56,13 +59,16 @@ func apiReference(src *source) (string, error) {
 	return p.String(), errors.Join(p.errs...)
 }
 
-// index lists the calls.
+// index writes the table of all calls, with the permission that each needs.
 func (p apiPage) index() {
+	// o.permission is the name of an action, such as Read, or of a function of httpapi that decides who may make the
+	// call. words translates the lower-cased names of those functions for the reader.
 	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "backingup", "backup, or admin", "lookingback", "read, or watch", "releasing", "acquire, or admin", "nodes", "a node, or admin")
 	punctuation := regexp.MustCompile(`[^a-z0-9-]`)
 	seen := map[string]int{}
 	p.Table("call", "purpose", "[permission](permissions.md#what-a-principal-may-do)")
 	for _, o := range p.calls {
+		// Build the anchor that GitHub gives the call's heading. Repeated anchors get -1, -2 and so on.
 		anchor := punctuation.ReplaceAllString(strings.ToLower(o.Method+"-"+o.Path), "")
 		seen[anchor]++
 		if seen[anchor] > 1 {
@@ -70,6 +76,7 @@ func (p apiPage) index() {
 		}
 		function := strings.ToLower(o.permission)
 		permission := words.Replace(function)
+		// A name that words has not translated must be an action.
 		if permission == function && !slices.Contains(access.Actions(), access.Action(function)) {
 			p.errs = append(p.errs, fmt.Errorf("%s %s needs %s, which is no permission: add words for it above", o.Method, o.Path, o.permission))
 		}
@@ -100,6 +107,8 @@ func (p apiPage) errorCodes() {
 	p.constantTable("reason", "Reason")
 }
 
+// constantTable writes a table of the constants of package wire whose names begin with prefix. column is the heading
+// above their values.
 func (p apiPage) constantTable(column, prefix string) {
 	p.Table(column, "meaning")
 	for _, c := range p.constants {
@@ -109,14 +118,17 @@ func (p apiPage) constantTable(column, prefix string) {
 	}
 }
 
+// call writes the section of one call: its description, an example, and a list of its bodies, parameters and errors.
 func (p apiPage) call(o call) {
 	p.Text("### `" + o.Method + " " + o.Path + "`")
+	// End the summary with a full stop, unless it is a question.
 	p.Text(strings.TrimSpace(strings.Replace(o.Summary+". ", "?.", "?", 1) + o.Description))
 	if o.ID == "stream" {
 		p.Text("See [Streams](stream.md), " + p.link(wire.StreamRequest{}) + " and " + p.link(wire.StreamAnswer{}) + ".")
 	}
 	p.Code("console", o.Example().Transcript())
 	var facts, names, codes []string
+	// parametersOf returns OpenAPI references. List their names, except those that the path already shows.
 	for _, use := range p.parametersOf(o) {
 		name := strings.TrimPrefix(use["$ref"].(string), "#/components/parameters/")
 		if !strings.Contains(o.Path, "{"+name+"}") {
@@ -137,7 +149,8 @@ func (p apiPage) call(o call) {
 	p.Text(strings.Join(facts, "\n"))
 }
 
-// link names a body's media type, or links to its document and has that listed.
+// link returns Markdown for a body, which is nil (no body), a media type as a string, or a struct of package wire. For
+// a struct, it returns a link to its schema, and registers that schema, so that the section "Documents" lists it.
 func (p apiPage) link(body any) string {
 	switch body := body.(type) {
 	case nil:
@@ -172,6 +185,7 @@ func (p apiPage) parametersAndHeaders() {
 	}
 }
 
+// documents writes a table of fields for each schema that link has registered.
 func (p apiPage) documents() {
 	p.Text("## Documents\n\nFields in **bold** are required in requests, and always present in responses.")
 	for _, name := range slices.Sorted(maps.Keys(p.schemas)) {
@@ -188,7 +202,8 @@ func (p apiPage) documents() {
 			}
 			kind, meaning := describeSchema(field.Value), field.Value.Description
 			switch {
-			case field.Key == "reason" && len(field.Value.Enum) > 0 && name != "Gap": // a gap has reasons of its own
+			// Reasons and event kinds have their own tables, so link to those. The reasons of wire.Gap are other ones.
+			case field.Key == "reason" && len(field.Value.Enum) > 0 && name != "Gap":
 				kind, meaning = "string", "See the [reasons](#error-codes)."
 			case name == "Event" && field.Key == "kind":
 				kind, meaning = "string", "See the [events](#events)."
@@ -201,6 +216,7 @@ func (p apiPage) documents() {
 	}
 }
 
+// describeSchema returns the text for a table's column "type".
 func describeSchema(s *jsonschema.Schema) string {
 	text := s.Type
 	switch {
@@ -214,7 +230,7 @@ func describeSchema(s *jsonschema.Schema) string {
 			values = append(values, fmt.Sprintf("`%v`", v))
 		}
 		text = strings.Join(values, ", ")
-	case s.Maximum != "" && s.Maximum.String() != strconv.Itoa(wire.MaxNumber):
+	case s.Maximum != "" && s.Maximum.String() != strconv.Itoa(wire.MaxNumber): // a range narrower than that of all numbers
 		text = fmt.Sprintf("%s to %s", s.Minimum, s.Maximum)
 	}
 	if s.Default != nil {

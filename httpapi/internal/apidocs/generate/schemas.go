@@ -12,12 +12,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A description collects the schemas and responses that one document refers to.
+// A description is the state of generating one file. It collects the schemas and responses that the file refers to.
 type description struct {
-	*source
+	*source   // the API's calls, and the constants and comments of package wire
 	reflector jsonschema.Reflector
-	schemas   object
-	responses object
+	schemas   object  // by name; an object is a map that becomes a JSON object
+	responses object  // the error responses, by name
 	errs      []error // what makes the document incomplete
 }
 
@@ -30,7 +30,8 @@ func newDescription(src *source) *description {
 	}
 }
 
-// wholeNumbers are below 2^53, so that every JSON reader has them exactly.
+// wholeNumbers returns the schema for uint64, and nil for other types. Its maximum is below 2^53, so that every JSON
+// parser reads the numbers exactly.
 func wholeNumbers(t reflect.Type) *jsonschema.Schema {
 	if t.Kind() != reflect.Uint64 {
 		return nil
@@ -38,7 +39,9 @@ func wholeNumbers(t reflect.Type) *jsonschema.Schema {
 	return &jsonschema.Schema{Type: "integer", Format: "int64", Minimum: "0", Maximum: json.Number(strconv.Itoa(wire.MaxNumber))}
 }
 
-// problemOf is the schema of a problem with a code: of the fields of wire.Problem, those that it has.
+// problemOf returns the schema of wire.Problem, the body of an error answer, for one error code. The struct tag "codes"
+// says which codes have a field. For example, with codes:"a b?" the field is required for the code a, optional for b,
+// and absent for all others. A field without that tag belongs to all codes.
 func (d *description) problemOf(code wire.Code) *jsonschema.Schema {
 	problem := reflect.TypeFor[wire.Problem]()
 	s := d.reflect(problem)
@@ -53,11 +56,12 @@ func (d *description) problemOf(code wire.Code) *jsonschema.Schema {
 			s.Properties.Value(name).Enum = []any{code}
 		}
 	}
-	_, s.Description = code.HTTP()
+	_, s.Description = code.HTTP() // the code's title
 	return s
 }
 
-// schema refers to the schema of a struct of package wire, and makes it and those of the structs in it.
+// schema returns a reference to the schema of a struct of package wire. It registers that schema, and those of nested
+// structs.
 func (d *description) schema(t reflect.Type) object {
 	if d.schemas[t.Name()] == nil {
 		d.schemas[t.Name()] = d.reflect(t)
@@ -74,14 +78,15 @@ func (d *description) schema(t reflect.Type) object {
 	return object{"$ref": "#/components/schemas/" + t.Name()}
 }
 
+// reflect returns a new schema for the struct t, without registering it.
 func (d *description) reflect(t reflect.Type) *jsonschema.Schema {
 	s := d.reflector.ReflectFromType(t).Definitions[t.Name()]
 	d.addConstants(t, s)
 	return s
 }
 
-// addConstants lists the values of fields that have a tag enum: the constants of package wire
-// whose names begin so.
+// addConstants lists the allowed values of each field with the struct tag "enum": the constants of package wire whose
+// names begin with the tag's value. It also makes the fields that have a default optional.
 func (d *description) addConstants(t reflect.Type, s *jsonschema.Schema) {
 	for f := range t.Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")

@@ -18,20 +18,21 @@ import (
 
 const apiPackage = "fencepost/httpapi"
 
-// A source has what the documents take from Go sources, because no program can import it:
-// comments, and what package httpapi does not export.
+// A source holds what the generator reads from Go source files because it can't be imported: comments, and the
+// unexported parts of package httpapi.
 type source struct {
 	calls     []call
 	constants []apidocs.Constant // of package wire
 	comments  map[string]string  // of the types and fields of package wire
-	api       *types.Package
+	api       *types.Package     // package httpapi, type-checked
 }
 
-// A call is a description, with what the table of operations says of it.
+// A call is the description of one API operation (apidocs.Call), with the details from its row in
+// httpapi/operations.go. A row is a literal of the struct httpapi.operation.
 type call struct {
 	apidocs.Call
-	query      string // names of its parameters, with a space around each
-	permission string // name of the function or action that decides who may call it
+	query      string // the names of its query parameters, with a space around each
+	permission string // the name of the function or action in the row's field "need", which decides who may call it
 }
 
 // readSource reads the repository whose top is the working directory.
@@ -55,6 +56,7 @@ func readSource() (*source, error) {
 	return &source{calls: calls, constants: constants, comments: comments, api: api}, nil
 }
 
+// readComments returns the comments of package wire's types and fields, by qualified name, each on one line.
 func readComments() (map[string]string, error) {
 	var reader jsonschema.Reflector
 	module := strings.TrimSuffix(apiPackage, "httpapi")
@@ -115,7 +117,7 @@ func stringValue(info *types.Info, expr ast.Expr) string {
 	return constant.StringVal(info.Types[expr].Value)
 }
 
-// lastName is "admin" for admin, and "Read" for may(access.Read).
+// lastName returns the last identifier in expr: "admin" for admin, and "Read" for may(access.Read).
 func lastName(expr ast.Expr) (name string) {
 	if expr == nil {
 		return ""
@@ -137,7 +139,8 @@ func integerConstant(pkg *types.Package, name string) (int64, error) {
 	return 0, fmt.Errorf("package %s has no integer constant %s", pkg.Name(), name)
 }
 
-// serverLimits are the constants of these names in package httpapi.
+// serverLimits are the constants of these names in package httpapi. They limit the size of a request's headers, and how
+// slow a client may be: in sending headers or a body, between requests, and in reading a watch.
 type serverLimits struct {
 	maxHeaderBytes, leastBytesPerSecond                    int64
 	readHeaderBound, bodyPause, idleBound, watchWriteBound time.Duration

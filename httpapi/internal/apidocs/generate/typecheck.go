@@ -38,6 +38,7 @@ func checkTypes(path string) (*types.Package, *types.Info, error) {
 		}
 		files = append(files, file)
 	}
+	// The imported packages are not parsed: their types come from the files that 'go list' has compiled.
 	open := func(imported string) (io.ReadCloser, error) { return os.Open(packages[imported].Export) }
 	config := types.Config{Importer: importer.ForCompiler(positions, "gc", open)}
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
