@@ -12,6 +12,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file acquires a lease and hands it to the keeper, the part of the client that renews leases (keep.go).
+//
+// An acquisition (acq) has the options and the state of one call of Acquire. ownIdempotencyKey returns the idempotency
+// key that the application has put into a context, or "". WithIdempotencyKey(ctx, "") hides that key from other calls.
+// A lease's deadline here is the client's own, which is earlier than the cluster's by the margin.
+
 // Acquire acquires a lease, and renews it in the background until it is released or lost, or the client is closed.
 // It returns [ErrHeld] if somebody else holds the lease, and still does after the [Wait].
 //
@@ -20,13 +26,13 @@ import (
 // see [Client.Cancel].
 //
 // A waiter loses its place if it reaches no node for several seconds, or if the cluster is restored from a backup.
-// And an answer can take so long that its lease has already run out. In these cases, Acquire queues again for
-// the rest of the wait. If none is left, it returns [ErrCancelled] or [ErrLost].
+// A grant can also arrive so late that the lease has already expired. In these cases, Acquire queues again for
+// the rest of the wait. If no time is left, it returns [ErrCancelled] or [ErrLost].
 //
-// Leases are not reentrant. If ctx comes from the same lease, as inside [Client.Do], a waiting Acquire logs a
+// Leases are not reentrant. If ctx is derived from this lease's context, as in [Client.Do], a waiting Acquire logs a
 // warning, and waits until that lease is released.
 func (c *Client) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Lease, error) {
-	if c.caller.Tasks.Stopped() {
+	if c.caller.Tasks.Stopped() { // Close was called
 		return nil, callError("acquire "+name, ErrClosed)
 	}
 	acq, err := newAcquisition(name, c.config.holder, opts)
@@ -45,14 +51,15 @@ func (c *Client) Acquire(ctx context.Context, name string, opts ...AcquireOption
 	return l, err
 }
 
-// untilGranted calls acquire, and again for the rest of the wait whenever that has lost its place in the queue,
-// or its lease. Under the application's own key it does not, since the application may have cancelled it.
+// untilGranted calls acquire. If that fails because the waiter lost its place in the queue, or because the lease
+// expired before the grant arrived, it calls acquire again with the rest of the wait. It does not do so if the
+// application chose the idempotency key, because the application may have cancelled the acquire on purpose.
 func (a *acquisition) untilGranted(ctx context.Context, acquire func() error) (err error) {
 	wait := a.wait
 	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
 	loop.Until(ctx, func() bool {
 		if loop.Attempts > 1 {
-			a.waitFor(max(wait-loop.Elapsed(), 0))
+			a.waitFor(max(wait-loop.Elapsed(), 0)) // sets a.wait to the rest of the wait
 		}
 		err = acquire()
 		// Stop after a success, if the margin is at least the TTL, if the application chose the idempotency key,
@@ -62,11 +69,13 @@ func (a *acquisition) untilGranted(ctx context.Context, acquire func() error) (e
 	return err
 }
 
-// lostPlace reports whether an acquire has ended before its wait was over, and another one may succeed.
+// lostPlace reports whether err means that an acquire lost its place in the queue, or its grant, so that a new
+// acquire may succeed. wait is the whole wait that the application asked for.
 func lostPlace(err error, wait time.Duration) bool {
 	switch {
 	case errors.Is(err, ErrHeld):
-		// One request can't ask for the whole wait, and the cluster got no repeat of it for minutes.
+		// One request can wait for at most five minutes (LongestWait), so a longer wait depends on retries. If none
+		// reaches the cluster for minutes, it times the waiter out, although the application wants to wait longer.
 		return wait > call.LongestWait
 	case errors.Is(err, ErrClosed):
 		return false
@@ -103,10 +112,12 @@ func (c *Client) acquire(ctx context.Context, name string, acq *acquisition) (*L
 	return l, nil
 }
 
-// renewIfNearlyOver renews a grant that has little time left, as after the process was frozen in the queue.
-// Work that started under it might be stopped at once. If the renewal fails, the grant counts as run out.
+// renewIfNearlyOver renews a new lease that has little time left, as when the process was paused while its grant
+// arrived. Otherwise the work under the lease might be stopped as soon as it starts. If the renewal fails, the
+// lease's deadline is set to now, so that keeper.add treats the lease as lost.
 func (c *Client) renewIfNearlyOver(ctx context.Context, l *Lease) {
 	left := c.caller.Now().Until(l.deadline)
+	// Do nothing if the lease is already lost, or if more than a third (1/renewParts) of its usable time is left.
 	if left <= 0 || left > (l.ttl-l.margin)/renewParts {
 		return
 	}
@@ -117,17 +128,21 @@ func (c *Client) renewIfNearlyOver(ctx context.Context, l *Lease) {
 	answer, err := c.post(bounded, "renew "+l.Name(), &req, wire.RenewRequest{Token: l.Token()}, &renewed)
 	switch {
 	case err == nil:
-		l.granted(answer.Sent, duration(renewed.ExpiresInMS))
-	case ctx.Err() == nil:
+		l.granted(answer.Sent, duration(renewed.ExpiresInMS)) // moves the deadline
+	case ctx.Err() == nil: // the renewal has failed, and not because the caller gave up
 		l.deadline = c.caller.Now()
 		l.renewal.lastErr = err
 	}
 }
 
+// newLease returns the Lease for a grant, without starting its renewals. sent is when the granted request was sent.
+// The first deadline counts from sent, so the time that the request waited in the queue (WaitedMS) is added.
+// l.writes.life is a context whose cancellation stops the writes that are in flight under the lease.
 func newLease(ctx context.Context, c *Client, g *Grant, sent clock.Instant) *Lease {
 	l := &Lease{c: c, grant: g.Acquired, ttl: duration(g.TTLMS), lost: make(chan struct{})}
+	// Use the margin from WithMargin, or else a tenth of the TTL, but at least 10 ms (minMargin).
 	l.margin = cmp.Or(c.config.margin, max(l.ttl/10, minMargin))
-	// Not with the key of the acquire, which is for that call alone.
+	// The lease's context keeps the values of ctx, except the idempotency key, which belongs to the acquire alone.
 	l.ctx, l.cancel = context.WithCancelCause(WithIdempotencyKey(context.WithoutCancel(ctx), ""))
 	l.writes.life, l.writes.stop = context.WithCancelCause(context.Background())
 	l.granted(sent, duration(g.ExpiresInMS+g.WaitedMS))
@@ -153,27 +168,28 @@ func (c *Client) Do(ctx context.Context, name string, f func(context.Context, *L
 	}()
 	work, cancel := c.workContext(ctx, l)
 	defer cancel(nil)
-	return f(leaseContext{work, l}, l)
+	return f(leaseContext{work, l}, l) // leaseContext makes the context's Err check the lease's deadline
 }
 
-// workContext returns a child of ctx that also ends with any of the leases, and does so before Lost is closed.
+// workContext returns the context for the application's work under the given leases. It is a child of ctx that is also
+// cancelled when any of the leases ends. That happens before the lease's Lost channel is closed.
 func (c *Client) workContext(ctx context.Context, leases ...*Lease) (context.Context, context.CancelCauseFunc) {
 	work, cancel := context.WithCancelCause(WithIdempotencyKey(ctx, ""))
 	c.keeper.mu.Lock()
 	defer c.keeper.mu.Unlock()
 	for _, l := range leases {
-		l.stopWork = cancel
-		if l.ended != nil {
+		l.stopWork = cancel // the keeper calls it when the lease ends
+		if l.ended != nil { // it has ended already, and l.ended says why
 			cancel(l.ended)
 		}
 	}
 	return work, cancel
 }
 
-// releaseAfterWork releases a lease after its work, also if the caller's context has
-// ended. It returns a *LostError if the lease was lost during the work.
+// releaseAfterWork releases a lease after the work under it has returned, even if ctx is done.
+// It returns a *LostError if the lease was lost during the work. A failed release is only logged.
 func (l *Lease) releaseAfterWork(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound) // five seconds
 	defer cancel()
 	held := l.Err() == nil
 	endedEarly, err := l.release(ctx)
@@ -191,8 +207,8 @@ func (l *Lease) releaseAfterWork(ctx context.Context) error {
 	return nil
 }
 
-// cleanUp cancels or releases what an acquire can't return, in the background. On a closed
-// client it blocks, since nobody would wait for a goroutine.
+// cleanUp runs undo in the background, to cancel a failed acquire or to release a lease that can't be returned.
+// If the client is closed, cleanUp runs undo before it returns, because nothing would wait for a new goroutine.
 func (c *Client) cleanUp(what string, undo func(context.Context) error) {
 	run := func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, releaseBound)
@@ -203,6 +219,7 @@ func (c *Client) cleanUp(what string, undo func(context.Context) error) {
 		}
 	}
 	tasks := c.caller.Tasks
+	// Start refuses new goroutines after Close. CleanupContext lasts for up to a second after Close was called.
 	started := tasks.Start(func() { run(tasks.CleanupContext()) })
 	if !started {
 		run(context.Background())

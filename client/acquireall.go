@@ -14,13 +14,13 @@ import (
 	"fencepost/client/internal/retry"
 )
 
-// releasesAtOnce bounds the requests of one LeaseSet.Release.
+// releasesAtOnce is how many leases of a set are released concurrently.
 const releasesAtOnce = 32
 
 // A LeaseSet is several leases that are held together. It is safe for concurrent use.
 type LeaseSet struct {
-	leases []*Lease // by name
-	ctx    context.Context
+	leases []*Lease        // sorted by name
+	ctx    context.Context // is cancelled when any of the leases ends
 	cancel context.CancelCauseFunc
 }
 
@@ -29,8 +29,8 @@ type LeaseSet struct {
 // The options apply to each lease, but a [Wait] is for all of them together.
 //
 // It returns all leases or none. If one is refused, if ctx ends, or if an earlier one is lost
-// during the wait, it releases those that it has before it returns the error. That takes at most
-// five seconds; a lease that it can't release ends by its TTL. If an earlier lease has only run out, as in an
+// during the wait, it releases those that it has acquired before it returns the error. That takes at most
+// five seconds; a lease that it can't release ends by its TTL. If an earlier lease has merely expired, as in an
 // outage or while the process was frozen, AcquireAll starts again for the rest of the wait.
 // It makes several requests, so it refuses a context with [WithIdempotencyKey].
 func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*LeaseSet, error) {
@@ -65,12 +65,13 @@ func lostByExpiry(err error) bool {
 	return ok && (lost.Reason == LostDeadline || lost.Reason == ReasonExpired)
 }
 
-// acquireSet makes one attempt to get all leases, and releases them if it fails. It always returns the set.
+// acquireSet tries once to acquire all leases. If that fails, it releases those that it has acquired.
+// It returns the set even with an error, so that the caller can check whether one of its leases was lost.
 func (c *Client) acquireSet(ctx context.Context, names []string, wait time.Duration, opts []AcquireOption) (*LeaseSet, error) {
 	s := new(LeaseSet)
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	if err := s.acquire(ctx, c, names, wait, opts); err != nil {
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound) // five seconds
 		defer cancel()
 		if failed := s.Release(bounded); failed != nil {
 			c.config.log.Warn("releasing after a failed AcquireAll failed, so the leases end by their TTL", "error", failed)
@@ -80,17 +81,19 @@ func (c *Client) acquireSet(ctx context.Context, names []string, wait time.Durat
 	return s, nil
 }
 
+// acquire acquires the named leases in order, and adds them to the set. wait is for all of them together.
+// It stops waiting as soon as a lease that is already in the set ends.
 func (s *LeaseSet) acquire(ctx context.Context, c *Client, names []string, wait time.Duration, opts []AcquireOption) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
+	defer context.AfterFunc(s.ctx, cancel)() // until this function returns, the set's end cancels ctx
 	began := time.Now()
 	for _, name := range names {
 		left := Wait(max(wait-time.Since(began), 0))
 		l, err := c.Acquire(ctx, name, append(slices.Clip(opts), left)...)
 		if err != nil {
 			if lost := s.Err(); lost != nil {
-				return fmt.Errorf("acquire %s: %w", brief(name), lost)
+				return fmt.Errorf("acquire %s: %w", brief(name), lost) // brief shortens a long name
 			}
 			return err
 		}
@@ -108,12 +111,13 @@ func (c *Client) DoAll(ctx context.Context, names []string, f func(context.Conte
 		return err
 	}
 	defer func() {
+		// releaseAfterWork returns an error only for a lease that was lost during f. It logs a failed release.
 		lost := s.each(func(l *Lease) error { return l.releaseAfterWork(ctx) })
 		if lost != nil && !isLost(err) {
 			err = errors.Join(err, lost)
 		}
 	}()
-	work, cancel := c.workContext(ctx, s.leases...)
+	work, cancel := c.workContext(ctx, s.leases...) // a child of ctx that is cancelled when any of the leases ends
 	defer cancel(nil)
 	return f(leaseSetContext{work, s}, s)
 }
@@ -156,8 +160,10 @@ func (s *LeaseSet) Err() error {
 
 // Release calls [Lease.Release] for every lease, even if some fail. After an error, you may call it again.
 func (s *LeaseSet) Release(ctx context.Context) error {
+	// The context of a Lease, or of a LeaseSet, returns that lease or set under these context keys.
 	if l, _ := ctx.Value(leaseInContext{}).(*Lease); ctx.Value(leaseSetInContext{}) == s || slices.Contains(s.leases, l) {
-		// This call is about to end that context.
+		// ctx is derived from the context of this set or of one of its leases, which the release cancels.
+		// Detach ctx, so that the release does not cancel its own requests.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
 		defer cancel()
@@ -167,8 +173,10 @@ func (s *LeaseSet) Release(ctx context.Context) error {
 	}
 	var unanswered atomic.Bool
 	return s.each(func(l *Lease) error {
-		if ctx.Err() != nil && unanswered.Load() { // or the last attempts would add up in an outage
-			return l.Release(call.Abandoned())
+		// Lease.Release makes one last attempt even if ctx is done. In an outage, those attempts would add up to a
+		// long delay. So once a release has got no answer, the others only stop renewing, and send nothing.
+		if ctx.Err() != nil && unanswered.Load() {
+			return l.Release(call.Abandoned()) // a special cancelled context, under which nothing is sent
 		}
 		err := l.Release(ctx)
 		if errors.Is(err, ErrUnknown) || errors.Is(err, ErrUnavailable) {
@@ -178,7 +186,7 @@ func (s *LeaseSet) Release(ctx context.Context) error {
 	})
 }
 
-// each calls f for all leases, several at once, and joins the errors.
+// each calls f for all leases, up to releasesAtOnce concurrently, and joins the errors.
 func (s *LeaseSet) each(f func(*Lease) error) error {
 	errs := make([]error, len(s.leases))
 	semaphore := make(chan struct{}, releasesAtOnce)
@@ -194,9 +202,11 @@ func (s *LeaseSet) each(f func(*Lease) error) error {
 	return errors.Join(errs...)
 }
 
+// leaseSetInContext is the context key for the *LeaseSet whose context this is.
 type leaseSetInContext struct{}
 
-// leaseSetContext looks at the clocks when it is asked.
+// A leaseSetContext is the context of a LeaseSet. Its Err method checks the deadlines of the leases,
+// so a process that was paused sees a loss before any timer has fired.
 type leaseSetContext struct {
 	context.Context
 	set *LeaseSet

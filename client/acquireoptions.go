@@ -14,14 +14,19 @@ import (
 // An invalid value makes the call fail with an *[Error] that has [CodeInvalidRequest].
 type AcquireOption func(*acquisition) error
 
-// acquisition is what Acquire and Grant ask for.
+// An acquisition has the options and the state of one call of Acquire or Grant. If that call loses its place in the
+// lease's queue, it queues again with the same acquisition.
 type acquisition struct {
 	wire.AcquireRequest
-	wait          time.Duration
+	wait          time.Duration // how long to wait for the lease; may be longer than one request can ask for in WaitMS
 	marginTooLong bool          // the client's margin is at least the TTL, so every grant is lost on arrival
-	stretch       retry.Stretch // outlasts a lost place, or a slow waiter would lose each new one, too
-	began         time.Time
-	hooks         *hookQueue // of the lease to come; set if there is a hook Waiting
+
+	// stretch lengthens the attempts' timeouts after slow answers. It is kept when the call queues again.
+	// Otherwise a waiter that lost its place to a timeout would lose each new place in the same way.
+	stretch retry.Stretch
+
+	began time.Time  // when Acquire was called
+	hooks *hookQueue // queues the calls of the application's Hooks for this lease; nil unless Hooks.Waiting may be called
 }
 
 // TTL sets how long the lease lasts after its last renewal: from 100 ms to 24 hours, and 10 seconds by default.
@@ -29,7 +34,7 @@ type acquisition struct {
 func TTL(d time.Duration) AcquireOption {
 	return func(a *acquisition) error {
 		if d <= 0 {
-			return invalid("ttl_ms", "a TTL must be positive, not %s", d)
+			return invalid("ttl_ms", "a TTL must be positive, not %s", d) // ttl_ms is the field's name in the HTTP API
 		}
 		a.TTLMS = milliseconds(d)
 		return nil
@@ -43,7 +48,8 @@ const Forever time.Duration = math.MaxInt64
 // Waiters get the lease in the order in which they came. They keep their place if a connection breaks, or a node fails.
 //
 // Make the wait a few seconds shorter than the deadline of your context. Then [ErrHeld] means that the lease is held,
-// and an *[OutcomeError] that the cluster is down. If the deadline ends the wait, you get [ErrUnknown] for a held lease, too.
+// and an *[OutcomeError] that the cluster is down. Otherwise the deadline ends the wait, and you get [ErrUnknown]
+// even if the cluster is up and the lease is merely held.
 func Wait(d time.Duration) AcquireOption {
 	return func(a *acquisition) error {
 		if d < 0 {
@@ -54,6 +60,7 @@ func Wait(d time.Duration) AcquireOption {
 	}
 }
 
+// waitFor sets the wait to d. The request itself asks for no more than the cluster allows, five minutes.
 func (a *acquisition) waitFor(d time.Duration) {
 	a.wait = d
 	a.WaitMS = milliseconds(min(d, call.LongestWait))
@@ -118,7 +125,7 @@ func Metadata(m map[string]string) AcquireOption {
 	}
 }
 
-// newAcquisition returns what the options ask for.
+// newAcquisition returns an acquisition with the options applied. name is only used in errors.
 func newAcquisition(name, defaultHolder string, opts []AcquireOption) (acquisition, error) {
 	a := acquisition{AcquireRequest: wire.AcquireRequest{Holder: defaultHolder}}
 	for _, option := range opts {
@@ -129,8 +136,10 @@ func newAcquisition(name, defaultHolder string, opts []AcquireOption) (acquisiti
 	return a, nil
 }
 
-// request returns the request for a lease, without its body. While it waits, each attempt asks for what is left of the wait.
+// request returns the acquire request for the named lease. The caller adds the body. For an acquire that waits,
+// WaitBody encodes a new body for each attempt, which asks only for the rest of the wait.
 func (a *acquisition) request(name string) call.Request {
+	// Short names the operation and its lease. The HTTP method and path are derived from it.
 	req := call.Request{Short: call.Short{Op: wire.StreamOpAcquire, Name: name}, Wait: a.wait, Stretch: a.stretch}
 	if a.wait > 0 {
 		body := a.AcquireRequest

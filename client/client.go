@@ -21,14 +21,14 @@ import (
 	"fencepost/client/internal/transport"
 )
 
-// closeGrace is how long Close lets background releases run.
+// closeGrace is how long Close waits for releases that are running in the background.
 const closeGrace = time.Second
 
 // A Client calls a cluster through any of its nodes, and renews the leases that it has acquired.
 // It is safe for concurrent use. Close it when you no longer need it.
 type Client struct {
 	config config
-	caller *call.Caller // makes calls
+	caller *call.Caller // sends requests, with retries and failover
 	keeper *keeper      // renews leases
 }
 
@@ -73,17 +73,17 @@ func newCaller(bases []string, config config) (*call.Caller, error) {
 	if err != nil {
 		return nil, err
 	}
-	source, err := credentials.Open(config.credentials, config.log)
+	source, err := credentials.Open(config.credentials, config.log) // supplies the current auth token and TLS settings
 	if err != nil {
 		return nil, err
 	}
 	warnOfClearText(bases, config)
-	tasks := background.New()
+	tasks := background.New() // tracks the client's goroutines, for Close
 	nodes := endpoints.NewSet(bases, transport.Config{Credentials: source, TLS: config.credentials.TLS, Custom: config.transport, Wrapper: wrapper}, tasks)
 	return &call.Caller{
 		Config:      config.calls,
 		Nodes:       nodes,
-		Discovery:   endpoints.NewDiscovery(nodes, tasks),
+		Discovery:   endpoints.NewDiscovery(nodes, tasks), // keeps nodes up to date with DNS and the member list
 		Credentials: source,
 		Tasks:       tasks,
 		Log:         config.log,
@@ -91,8 +91,8 @@ func newCaller(bases []string, config config) (*call.Caller, error) {
 	}, nil
 }
 
-// warnOfClearText names the endpoints without TLS, if the other settings show that the program wants TLS.
-// A token alone does not show that, since a sidecar may encrypt the requests.
+// warnOfClearText logs a warning that names the http endpoints, if TLS settings or an https endpoint show that the
+// program wants TLS. An auth token alone does not show that, since a sidecar may encrypt the requests.
 func warnOfClearText(bases []string, config config) {
 	wantsTLS := config.hasTLSSettings()
 	var plain []string
@@ -118,8 +118,8 @@ func (c config) hasTLSSettings() bool {
 // Close stops renewing. Every lease that the client holds is reported as lost, with an error that
 // matches [ErrClosed], and a new [Client.Acquire] fails.
 //
-// Close ends no wait. A call that is waiting for a lease, such as a standby's [Election.Run], stays in the queue
-// until its turn, and fails only then. To end it sooner, cancel its context.
+// Close does not interrupt a call that is waiting for a lease, such as an [Election.Run] that does not lead yet.
+// That call stays in the queue until its turn, and fails only then. To end it sooner, cancel its context.
 //
 // Close releases no lease, because it can't know whether the work under it has stopped. Each lease ends
 // when its TTL runs out, or when you release it, which also works after Close. Other calls keep working, too.
@@ -135,16 +135,16 @@ func (c *Client) Close() error {
 
 // config is what the options set.
 type config struct {
-	calls       call.Config
-	credentials credentials.Config
-	transport   http.RoundTripper // nil: our own
-	margin      time.Duration     // 0: by the TTL
-	holder      string            // for acquires that give none
+	calls       call.Config        // timeouts and retries
+	credentials credentials.Config // the auth token and the TLS settings
+	transport   http.RoundTripper  // from WithTransport; nil means the client's own transport
+	margin      time.Duration      // from WithMargin; 0 means the default, which depends on each lease's TTL
+	holder      string             // the holder label of acquires without the option Holder
 	log         *slog.Logger
 	hooks       Hooks
-	wrappers    []func(http.RoundTripper) http.RoundTripper
+	wrappers    []func(http.RoundTripper) http.RoundTripper // from WithTransportWrapper
 
-	patienceGiven bool // by WithPatience
+	patienceGiven bool // the application has called WithPatience, so calls.Patience is not just the default
 }
 
 func defaultConfig() config {
@@ -155,8 +155,8 @@ func defaultConfig() config {
 	}
 }
 
-// defaultHolder returns a label that tells processes apart, even in containers
-// that all are process 1 of a host of the same name.
+// defaultHolder returns the label HOST/PID-RANDOM. The random part tells containers apart that have the same
+// host name, and all run as process 1.
 func defaultHolder() string {
 	host, err := os.Hostname()
 	if err != nil || host == "" {

@@ -2,10 +2,13 @@ package client
 
 import "fencepost/httpapi/wire"
 
+// This file repeats constants of the HTTP API (package wire), so that applications need to import only this package.
+
 // A Code is a string, such as "lease_held", that says why the cluster refused a call. Each has a constant, such as [CodeLeaseHeld].
 type Code = wire.Code
 
-// The codes of an [Error]. For the common ones, [errors.Is] with a variable such as [ErrHeld] is shorter.
+// The codes of an [Error]. Where a comment names a variable such as [ErrHeld], you can instead test for
+// that variable with [errors.Is].
 const (
 	CodeInvalidRequest  = wire.CodeInvalidRequest  // an argument is invalid; Error.Field names it
 	CodeUnauthenticated = wire.CodeUnauthenticated // the bearer token or client certificate is missing or unknown
@@ -19,7 +22,7 @@ const (
 	CodeQueueFull       = wire.CodeQueueFull       // too many are waiting; retry later
 	CodeNameInUse       = wire.CodeNameInUse       // a healthy member has the joining node's name or address
 	CodeOtherCluster    = wire.CodeOtherCluster    // the backup is of another cluster; see RestoreOptions.Force
-	CodeUnproven        = wire.CodeUnproven        // the member does not answer at its new addresses
+	CodeUnproven        = wire.CodeUnproven        // a member that has moved does not answer at its new addresses
 	CodeRemoved         = wire.CodeRemoved         // the joining node was removed from the cluster
 	CodeWrongCluster    = wire.CodeWrongCluster    // the joining node's data belongs to another cluster
 	CodeLosesQuorum     = wire.CodeLosesQuorum     // ErrQuorum
@@ -30,7 +33,7 @@ const (
 	CodeTooLarge        = wire.CodeTooLarge        // the request or a value is too large
 	CodeTokenNotIssued  = wire.CodeTokenNotIssued  // ErrNotIssued
 	CodeKeyReused       = wire.CodeKeyReused       // a different request has used this idempotency key
-	CodeKeyExpired      = wire.CodeKeyExpired      // ErrUnknown: the idempotency key is too old to tell what became of its call
+	CodeKeyExpired      = wire.CodeKeyExpired      // ErrUnknown: the idempotency key is too old, so the outcome is forgotten
 	CodeTokenRequired   = wire.CodeTokenRequired   // the write has no fencing token
 	CodeQuotaReached    = wire.CodeQuotaReached    // the cluster is at the limit that Error.Detail names
 	CodeTooManyRequests = wire.CodeTooManyRequests // this client sends too much, or the node has too many watches or backups
@@ -44,7 +47,7 @@ const (
 	CodeShuttingDown   = wire.CodeShuttingDown   // the node is stopping
 	CodeOverloaded     = wire.CodeOverloaded     // the node has too much to do
 	CodeNotReady       = wire.CodeNotReady       // the node is catching up, or a member must be upgraded first
-	CodeNotLive        = wire.CodeNotLive        // the node must be restarted
+	CodeNotLive        = wire.CodeNotLive        // the node fails its liveness check, and must be restarted
 	CodeOutcomeUnknown = wire.CodeOutcomeUnknown // the node can't tell whether the change was applied
 )
 
@@ -55,13 +58,13 @@ const (
 	ReasonSuperseded     = wire.ReasonSuperseded     // somebody else has acquired the lease
 	ReasonRestored       = wire.ReasonRestored       // the cluster was restored from a backup
 	ReasonEnded          = wire.ReasonEnded          // the lease ended too long ago to tell how
-	ReasonWrongLease     = wire.ReasonWrongLease     // the token is of another lease
+	ReasonWrongLease     = wire.ReasonWrongLease     // the token belongs to another lease
 	ReasonBelowWatermark = wire.ReasonBelowWatermark // a newer token has written or fenced the key
 	ReasonNewerIssued    = wire.ReasonNewerIssued    // the lease has a newer token
 	ReasonNotOnRecord    = wire.ReasonNotOnRecord    // the cluster does not remember the token
 	ReasonNotHeld        = wire.ReasonNotHeld        // the write has the guard Held, and the lease has ended
-	ReasonTimeout        = wire.ReasonTimeout        // the wait was over
-	ReasonCancelled      = wire.ReasonCancelled      // the acquire was cancelled, or its client was revoked or disconnected
+	ReasonTimeout        = wire.ReasonTimeout        // the wait timed out
+	ReasonCancelled      = wire.ReasonCancelled      // the acquire was cancelled, or its client lost access or disconnected
 )
 
 // The operations of a [TxnOp].
@@ -94,12 +97,12 @@ const (
 	EventMoved    = wire.EventMoved    // a key was given to another lease, or opened to all
 	EventRefused  = wire.EventRefused  // a write was refused
 	EventRestored = wire.EventRestored // a backup has replaced all keys, and ended all leases: read them again
-	EventGap      = wire.EventGap      // only with Watch.Since: the events up to this one are no longer kept
+	EventGap      = wire.EventGap      // Watch.Since is too long ago: the events up to this index are no longer kept
 )
 
-// The states of a [Tenure].
+// The states of a [Tenure], which is the time during which one token held a lease.
 const (
-	TenureHeld     = wire.TenureHeld     // it goes on
+	TenureHeld     = wire.TenureHeld     // the token still holds the lease
 	TenureReleased = wire.TenureReleased // the holder released the lease, or cancelled its acquire
 	TenureForced   = wire.TenureForced   // an admin released the lease
 	TenureExpired  = wire.TenureExpired  // the lease was not renewed in time
@@ -107,11 +110,11 @@ const (
 	TenureUnknown  = wire.TenureUnknown  // it ended during a gap in the history
 )
 
-// The reasons for a [HistoryGap].
+// The reasons for a [HistoryGap], which is a period for which [Client.History] may lack records.
 const (
 	GapNotRecorded = wire.GapNotRecorded // no node that answered has recorded the period
 	GapDropped     = wire.GapDropped     // the records were deleted to make room for newer ones
-	GapLimit       = wire.GapLimit       // the records are kept, but exceed Past.Limit
+	GapLimit       = wire.GapLimit       // the records are kept, but there are more than the call asked for (Past.Limit)
 )
 
 // What is missing in a [HistoryGap].

@@ -24,7 +24,7 @@
 // background. If somebody else holds the lease, both return [ErrHeld] at once, unless you pass [Wait].
 // To renew a lease yourself, use [Client.Grant], [Client.Renew] and [Client.Release].
 //
-// Work under [Lease.Context]. It is cancelled when the lease is lost, before anybody else can acquire it.
+// Do your work under [Lease.Context]. It is cancelled when the lease is lost, before anybody else can acquire it.
 // A lost lease never comes back. If you acquire the name again, you get a new lease.
 //
 // Choose the [TTL] by how long others may wait if a holder dies. It is also how long a holder keeps
@@ -63,8 +63,9 @@
 //   - No answer: the error is an *[OutcomeError]. It matches [ErrUnavailable] if nothing was changed,
 //     and [ErrUnknown] if the change may have been applied.
 //
-// The client sends no write under a lease that has ended. It returns a *[LostError], which matches ErrLost, or
-// [ErrReleased]. If the lease is lost while a write is under way, the error is an OutcomeError that also matches ErrLost.
+// A lease has ended once it is released or lost. The client sends no write under such a lease.
+// It returns a *[LostError], which matches ErrLost, or [ErrReleased].
+// If the lease is lost while a write is in flight, the error is an OutcomeError that also matches ErrLost.
 //
 // # Retries
 //
@@ -82,7 +83,7 @@
 //
 // # Connections
 //
-// The client keeps using a node that answers, and avoids one that was silent for a while. Requests carry your
+// The client keeps using a node that answers, and for a while avoids one that did not. Requests carry your
 // credentials, so it sends them only to the endpoints given to [New], and to the members of their cluster.
 // It looks up DNS names in the background and keeps the last good addresses, so no renewal waits for DNS.
 //
@@ -114,14 +115,17 @@
 //
 // The clocks of client and cluster are never compared. The client counts a TTL from when it sent the
 // request. It uses both the monotonic clock, which may stand still while a laptop sleeps, and the wall clock,
-// which can be set back, and believes the one that runs out first. It reports the lease as lost a tenth
-// of the TTL before that ([WithMargin]), so that your work can stop in time. After a shorter sleep, it renews
-// within a second of waking. A virtual machine that is paused may stop both clocks. Then the client learns of
-// the loss only at its next renewal, and until then only the fencing token protects your data.
+// which can be set back, and goes by the one that reaches the deadline first. It reports the lease as lost a tenth
+// of the TTL before that, so that your work can stop in time. That tenth is called the margin ([WithMargin]).
+// If the machine sleeps but the lease outlasts the sleep, the client renews within a second of waking.
 //
-// The client renews a lease after a third of its TTL. If it has no answer after a sixth of the TTL, or after
-// the attempt timeout if that is shorter, it also asks another node. So with three nodes, a lease survives two
-// that hang. A late answer still counts, so a lease also survives renewals that each take half the TTL, up to 30 seconds.
+// A virtual machine that is paused may stop both clocks. Then the client learns of the loss only at its next
+// renewal, and until then only the fencing token protects your data.
+//
+// The part of the client that renews leases is called the keeper. It renews a lease after a third of its TTL.
+// If it has no answer after a sixth of the TTL, or after the attempt timeout if that is shorter, it also asks
+// another node. So with three nodes, a lease survives two that hang. A late answer still counts, so a lease also
+// survives renewals that each take half the TTL, up to 30 seconds.
 //
 // # Closing
 //

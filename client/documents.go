@@ -6,8 +6,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// The documents of the API, under names of this package. go doc does not show the fields of an alias, so
-// each comment lists them. TestTheReferenceNeedsNoSecondImport keeps the lists complete.
+// This file has aliases for the JSON bodies of the HTTP API (package wire), so that applications need to import only
+// this package. go doc does not show the fields of an alias, so each comment lists them.
+// TestTheReferenceNeedsNoSecondImport keeps the lists complete.
+//
+// After a restore or recovery, a lease from before it "blocks" its name: nobody can acquire that name until the
+// lease's TTL and grace would have ended, because the former holder may still be working. Client.Unblock ends that early.
 
 // Acquired describes a lease that was just granted. Its fields are:
 //
@@ -54,7 +58,7 @@ type RenewResult = wire.RenewResult
 //   - QueueLength uint64: how many wait for it
 //   - Waiters []LeaseWaiter: the first 100 of them, in order; [Client.ListLeases] leaves it empty
 //   - GraceMS uint64: for how many more milliseconds nobody can acquire it, because it has expired; see [Grace]
-//   - Blocked bool: GraceMS is left from before a restore; see [Client.Unblock]
+//   - Blocked bool: GraceMS is due to a lease from before a restore, which blocks the name; see [Client.Unblock]
 type LeaseStatus = wire.Lease
 
 // A LeaseHolder is one holder of a lease. Its fields are:
@@ -106,7 +110,7 @@ type FenceResult = wire.Fenced
 //
 //   - Ops []TxnOp: 1 to 128 operations, in which no key occurs twice
 //   - Token uint64: the fencing token of all operations
-//   - Lease string: if set, Token must be one of this lease
+//   - Lease string: if set, Token must belong to this lease
 //   - Tokens map[string]uint64: a token for each of several leases, by name; each operation then names its Lease
 //   - Guard string: string([Held]) or string([Latest]), the default
 type TxnRequest = wire.TxnRequest
@@ -138,7 +142,8 @@ type TxnDone = wire.Txn
 //   - Watermark uint64: the key refuses tokens below this
 type TxnResult = wire.TxnResult
 
-// DeletedPrefix is what [Client.DeletePrefix], or one step of it, has deleted or would delete. Its fields are:
+// DeletedPrefix is what [Client.DeletePrefix] has deleted, or in a dry run would delete. That call works in steps of
+// one request each, and a DeletedPrefix describes one step or the total. Its fields are:
 //
 //   - Count, Bytes uint64: the number of keys, and the size of their values
 //   - AsOf, Kept uint64: keys that were written after the index AsOf are kept; Kept counts them
@@ -175,9 +180,9 @@ type EventData = wire.Event
 
 // A History is the result of [Client.History]. Its fields are:
 //
-//   - Name string: of the lease
+//   - Name string: the name of the lease
 //   - Holders []Tenure: the oldest first
-//   - Refusals []EventData: refused writes with its tokens or to its keys, the oldest first
+//   - Refusals []EventData: refused writes that had this lease's tokens or went to its keys, the oldest first
 //   - Gaps []HistoryGap: empty if nothing is missing
 type History = wire.History
 
@@ -208,13 +213,13 @@ type HistoryGap = wire.Gap
 //   - ClusterID string: empty if the answering node has not joined a cluster yet
 //   - Leader string, Term uint64: the name of the leader, if known, and the Raft term
 //   - Index uint64: the last change that the answering node has applied
-//   - ClockMS uint64: the clock by which the cluster measures TTLs, in milliseconds; it is no time of day
+//   - ClockMS uint64: the clock by which the cluster measures TTLs, in milliseconds; it is not a time of day
 //   - Nodes []NodeStatus: the members
 //   - Floor uint64: every key refuses tokens up to this, so the cluster can forget deleted keys with such
 //     watermarks
 //   - FloorLease *[FloorLease]: the lease that keeps Floor from rising, if any
 //   - Removed bool: the answering node is no longer a member, so the other fields are out of date
-//   - ReplacedBy string: the cluster that a recovery has put in the place of this one, whose node no longer serves
+//   - ReplacedBy string: the cluster that replaced this one in a recovery; the answering node no longer serves
 //   - Limits []NodeLimit: how close the nodes are to their limits
 //   - RejectedFiles []RejectedFile: configuration that nodes could not reload
 //   - Problems []string: what is wrong and what to do, for people
@@ -230,7 +235,7 @@ type ClusterStatus = wire.Cluster
 //   - Healthy bool: it is up, and has caught up with the leader
 //   - AppliedIndex uint64: the last change that it has applied; 0 if not known
 //   - LastContactMS uint64: how many milliseconds ago it heard from the leader
-//   - Version string: of its program
+//   - Version string: the version of its program
 //   - Permissions string: a fingerprint that is equal on all nodes with the same permissions
 type NodeStatus = wire.Node
 
@@ -238,14 +243,14 @@ type NodeStatus = wire.Node
 // remember the watermarks of keys that were deleted since. Its fields are:
 //
 //   - Name string, Token uint64: the lease
-//   - Watermarks int: at least this many are kept because of it
+//   - Watermarks int: at least this many watermarks of deleted keys are kept because of this lease
 type FloorLease = wire.FloorLease
 
 // A NodeLimit says how much of one limit a node uses. Its fields are:
 //
 //   - Node string: the name of the node
 //   - Name, Unit string: the server flag that sets the limit, and what it counts
-//   - Used, Max uint64: the current use, and where refusals begin
+//   - Used, Max uint64: the current use, and the use at which the node begins to refuse requests
 //   - Full bool: the limit is reached, or has just refused a request
 //   - By string: the lease, user or client that uses this much, if each has its own limit; only admins see it
 //   - Remedy string: what to do, for people, if the limit is close
@@ -266,7 +271,7 @@ type RejectedFile = wire.RejectedFile
 //   - Version string, Understands uint32: its program version, and the newest log format that it can apply;
 //     optional
 //   - ClusterID string: if set, another cluster refuses the node
-//   - Member bool: the node has been a member before, so it is refused if it was removed since
+//   - Member bool: set it if the node has been a member before; the cluster then refuses it if it was removed since
 type JoinRequest = wire.JoinRequest
 
 // Restored is the result of [Client.Restore]. Its fields are:

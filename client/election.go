@@ -14,7 +14,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-const valueKey = "value" // of the metadata of a leader's lease
+// valueKey is the entry of the lease's metadata in which the elected candidate publishes its value.
+const valueKey = "value"
 
 // An Election chooses a leader among your processes: whoever holds its lease leads. Candidates lead in the order
 // in which they came. Each Election value is one candidate, also within one process. It is safe for concurrent use.
@@ -25,9 +26,9 @@ type Election struct {
 	name string
 	opts []AcquireOption
 
-	mu          sync.Mutex // guards what follows
-	lease       *Lease     // of the last campaign that was won
-	campaigning bool
+	mu          sync.Mutex // guards the fields below
+	lease       *Lease     // from the last campaign that was won; nil before the first
+	campaigning bool       // Campaign or Run is in progress
 }
 
 // A Leader is the winner of an [Election]. The zero Leader means that nobody leads.
@@ -107,7 +108,8 @@ func withContextError(ctx context.Context, err error) error {
 // Resign releases the lease if this candidate leads, so that the next one does.
 // After an error, you may call it again.
 //
-// Under [Election.Run], it does not wait until lead has returned. To step down in order, end the context of Run.
+// Under [Election.Run], it does not wait until the leader's function has returned. To let that function finish
+// first, cancel the context of Run instead.
 func (e *Election) Resign(ctx context.Context) error {
 	e.mu.Lock()
 	l := e.lease
@@ -118,8 +120,9 @@ func (e *Election) Resign(ctx context.Context) error {
 	return l.Release(ctx)
 }
 
-// Observe yields the current leader, and then each change, in order. During an outage it yields nothing, so its last
-// answer stands. Afterwards it may skip leaders that came and went meanwhile. It ends with an error when ctx ends, or if the cluster refuses it.
+// Observe yields the current leader, and then each change, in order. During an outage it yields nothing, so the last
+// leader that it yielded may be outdated. Afterwards it may skip leaders that came and went meanwhile.
+// It ends with an error when ctx ends, or if the cluster refuses its requests.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		o := &observer{e: e, yield: yield}
@@ -127,6 +130,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 		loop := retry.Loop{Backoff: retry.DefaultBackoff()}
 		loop.Until(ctx, func() bool {
 			err = o.followAcrossGaps(ctx)
+			// If the cluster gave no answer, and ctx is not done, log the error of the last attempt.
 			if failure, ok := errors.AsType[*OutcomeError](err); ok && failure.Last != nil && ctx.Err() == nil {
 				e.c.caller.WarnOfOutage(failure.Last)
 			}
@@ -138,6 +142,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	}
 }
 
+// An observer tracks the election's leader for one call of Observe.
 type observer struct {
 	e           *Election
 	yield       func(Leader, error) bool
@@ -156,7 +161,7 @@ func (o *observer) yieldIfChanged() bool {
 	return o.yield(leader, nil)
 }
 
-// followAcrossGaps follows until the caller's loop is left, or a call fails.
+// followAcrossGaps repeats follow until the application leaves its range loop, or a call fails.
 func (o *observer) followAcrossGaps(ctx context.Context) error {
 	for {
 		again, err := o.follow(ctx)
@@ -166,8 +171,9 @@ func (o *observer) followAcrossGaps(ctx context.Context) error {
 	}
 }
 
-// follow reads who leads, and watches from there. again: some events are not kept
-// any more, or the cluster is a new one, so that has to be read anew.
+// follow reads and yields the current leader, and then watches the lease for changes from that index on.
+// It returns again == true if the leader must be read again: the nodes no longer keep the next events, or the
+// cluster was restored or replaced. It returns false and no error if the application has left its range loop.
 func (o *observer) follow(ctx context.Context) (again bool, err error) {
 	index, cluster, err := o.read(ctx)
 	if err != nil {
@@ -176,15 +182,17 @@ func (o *observer) follow(ctx context.Context) (again bool, err error) {
 	if !o.yieldIfChanged() {
 		return false, nil
 	}
+	// Make the watch fail with ErrOtherCluster if it reaches another cluster, where index would mean nothing.
 	ctx = events.WithinCluster(ctx, cluster)
 	for e, err := range o.e.c.Watch(ctx, Watch{Prefix: o.e.name, Kinds: []string{wire.WatchLease}, From: index + 1}) {
 		switch {
+		// The events are no longer kept, another cluster answers, or a backup was restored.
 		case isAny(err, ErrCompacted, events.ErrOtherCluster), err == nil && e.Kind == wire.EventRestored:
 			return true, nil
 		case err != nil:
 			return false, err
 		}
-		if e.Name == o.e.name {
+		if e.Name == o.e.name { // the prefix also matches longer names
 			o.apply(e)
 		}
 		// One log entry can release the lease and grant it to the next candidate, so yield only after its last event.
@@ -207,14 +215,16 @@ func (o *observer) apply(e *Event) {
 	}
 }
 
-// read is who leads, and as of which index of which cluster.
+// read reads the lease, and sets the current leader. It returns the index that the answer reflects, and the id of the
+// cluster that answered.
 func (o *observer) read(ctx context.Context) (index uint64, cluster string, err error) {
 	var l wire.Lease
 	what := "get lease " + o.e.name
 	req := call.Get(call.LeasePath(o.e.name), nil)
-	answer, err := o.e.c.do(ctx, what, &req, &l)
+	answer, err := o.e.c.do(ctx, what, &req, &l) // decodes the answer into l
 	var refusal *Error
 	switch {
+	// The lease does not exist, so nobody leads. The refusal has the index from which to watch.
 	case errors.Is(err, ErrNotFound) && errors.As(err, &refusal) && refusal.index > 0:
 		o.current = Leader{}
 		return refusal.index, refusal.cluster, nil
@@ -225,7 +235,7 @@ func (o *observer) read(ctx context.Context) (index uint64, cluster string, err 
 	if l.Held {
 		o.current = Leader{Holder: l.Holder, Token: l.Token, Value: l.Metadata[valueKey]}
 	}
-	if answer.Index == 0 {
+	if answer.Index == 0 { // the header is missing, so there is no index from which to watch
 		return 0, "", callError(what, answer.Malformed(errors.New("it has no "+wire.HeaderIndex)))
 	}
 	return answer.Index, answer.Cluster, nil

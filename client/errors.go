@@ -28,8 +28,8 @@ var (
 	ErrNotFound   = errors.New("not found")                    // there is no such lease, key or member
 	ErrWrongLease = errors.New("key belongs to another lease") // only a token of that lease can change the key
 	ErrMismatch   = errors.New("version differs")              // the condition of Write.If or Write.IfAbsent is not met
-	ErrQuorum     = errors.New("quorum would be lost")         // the cluster could not go on without this member
-	ErrCompacted  = errors.New("events are not kept any more") // list again, and watch from there
+	ErrQuorum     = errors.New("quorum would be lost")         // without this member, the cluster would have no majority
+	ErrCompacted  = errors.New("events are not kept any more") // read the current state, and watch from there
 )
 
 // The reasons why your own program has ended a lease.
@@ -55,24 +55,24 @@ type Error struct {
 	Field  string // the part of the request that is invalid
 
 	Holder      string        // who holds the lease
-	Token       uint64        // for ErrHeld, somebody else's token, never to write with; otherwise the token that was refused
+	Token       uint64        // for ErrHeld, the holder's token (never write with it); otherwise the refused token
 	LastToken   uint64        // the newest token of the lease
 	Watermark   uint64        // the key refuses tokens below this
 	Version     uint64        // the key's current version; 0 if it has no value
 	Key         string        // for ErrWrongLease, the key that may not be written
-	Lease       string        // for ErrWrongLease, the lease that the key, or else the token, belongs to
+	Lease       string        // for ErrWrongLease, the lease that owns the key, or else the token's lease
 	OpIndex     *int          // which operation of a transaction was refused; nil if none in particular
 	ExpiresIn   time.Duration // when the holder's lease ends, unless it is renewed
-	Grace       time.Duration // how much longer an expired lease is kept from everybody; see Grace
+	Grace       time.Duration // for how much longer nobody can acquire the expired lease; see Grace
 	QueueLength uint64        // how many wait for the lease
 	Leader      string        // the URL of the leader, if the answering node knew it
 	Node        string        // the name of the node that answered
 	Oldest      uint64        // for ErrCompacted, the first index that can still be watched
 
-	index uint64        // that the answer reflects; 0: not told
-	lag   time.Duration // of a stale read that has found nothing
+	index uint64        // the index that the answer reflects; 0 if the node did not send it
+	lag   time.Duration // for a stale read that found nothing, how long ago the node last had all changes
 
-	cluster string // its id; "": not told
+	cluster string // the id of the cluster that answered; empty if the answer did not have it
 }
 
 // Error returns the code and the explanation.
@@ -83,7 +83,7 @@ func (e *Error) Error() string {
 	} else {
 		b.WriteString(string(e.Code))
 	}
-	if e.Reason != "" && e.Detail == "" { // which tells more
+	if e.Reason != "" && e.Detail == "" { // Detail says more than Reason, so Reason is only a fallback
 		fmt.Fprintf(&b, " (%s)", e.Reason)
 	}
 	switch {
@@ -100,6 +100,7 @@ func (e *Error) Error() string {
 // Is reports whether target is the variable that stands for the code, such as [ErrHeld] for [CodeLeaseHeld].
 func (e *Error) Is(target error) bool { return target != nil && target == sentinel(e.Code) }
 
+// sentinel returns the error variable that stands for a code, or nil if the code has none.
 func sentinel(code wire.Code) error {
 	switch code {
 	case wire.CodeLeaseHeld:
@@ -137,7 +138,7 @@ type OutcomeError struct {
 	// Unknown says that the change may have been applied: by this call, or by an earlier one with the
 	// same key from WithIdempotencyKey.
 	Unknown  bool
-	Attempts int // how many were made
+	Attempts int // how many attempts were made
 	// Key is the idempotency key of all attempts, or empty for a read. Repeat the call with
 	// WithIdempotencyKey and this key to complete it, or to learn its result.
 	Key string
@@ -145,8 +146,10 @@ type OutcomeError struct {
 	// errors.Is and errors.As don't see it, because one attempt does not tell the outcome of the call.
 	Last error
 
+	// outcome is Unknown in more detail: nothing was applied, this call may have been applied, or only an earlier
+	// call with the same idempotency key may have been.
 	outcome          retry.Outcome
-	cause            error
+	cause            error // the error of the context or lease that ended the call; nil if neither did
 	waitInterruption error // the context's error, if the context was done before the call's Wait had passed
 	contextCause     error // context.Cause of the call's context; nil if the context was not done
 
@@ -174,7 +177,7 @@ func (e *OutcomeError) Error() string {
 		what = "outcome unknown: it may have happened"
 	case interruption != nil:
 		what = "nothing was changed"
-	case e.Key == "": // a read
+	case e.Key == "": // only reads have no idempotency key
 		what = "unavailable"
 	}
 	s := fmt.Sprintf("%s: %s (attempts: %d)", e.Call, what, e.Attempts)
@@ -182,7 +185,7 @@ func (e *OutcomeError) Error() string {
 		s = fmt.Sprintf("%v: %s", interruption, s)
 	}
 	if e.Last != nil {
-		s += fmt.Sprintf("; last: %v", e.Last) // nothing follows: it may end in a URL or an id that is copied
+		s += fmt.Sprintf("; last: %v", e.Last) // at the end, because it may end in a URL or an id that users copy
 	}
 	return s
 }
@@ -198,21 +201,23 @@ func (e *OutcomeError) Is(target error) bool {
 // Unwrap returns the error of the context or lease that ended the call, or nil.
 func (e *OutcomeError) Unwrap() error { return e.cause }
 
-// callError turns an error of the internal packages into one of this package, and names the call.
+// callError converts an error of the internal packages to an error of this package. what names the call,
+// such as "acquire jobs/nightly". It returns nil if err is nil.
 func callError(what string, err error) error {
 	if err == nil {
 		return nil
 	}
 	what = brief(what)
 	switch e := err.(type) {
-	case *call.Failure:
+	case *call.Failure: // a call got no answer that decides it
 		return newOutcomeError(what, e.Reason, e.Key)
-	case *retry.Error:
+	case *retry.Error: // the same, from a retry loop without an idempotency key, such as that of a watch
 		return newOutcomeError(what, e, "")
 	}
 	return fmt.Errorf("%s: %w", what, attemptError(err))
 }
 
+// newOutcomeError converts the error of a retry loop that has given up. key is the call's idempotency key, or "".
 func newOutcomeError(what string, e *retry.Error, key string) *OutcomeError {
 	return &OutcomeError{
 		Call:     what,
@@ -230,7 +235,7 @@ func attemptError(err error) error {
 	switch e := err.(type) {
 	case *call.Refusal:
 		return newError(e)
-	case *events.CompactedError:
+	case *events.CompactedError: // a node has ended a watch, because it no longer keeps the next events
 		return &Error{Status: http.StatusGone, Code: wire.CodeCompacted, Oldest: e.Oldest, Detail: e.Error()}
 	}
 	return err
@@ -264,13 +269,14 @@ func newError(r *call.Refusal) *Error {
 	}
 }
 
-// invalid returns the error with which the cluster would refuse a bad argument.
+// invalid returns the error for an argument that the client itself finds invalid. It looks like the cluster's refusal.
+// field becomes Error.Field, and may be empty.
 func invalid(field, format string, args ...any) error {
 	status, title := wire.CodeInvalidRequest.HTTP()
 	return &Error{Status: status, Code: wire.CodeInvalidRequest, Title: title, Field: field, Detail: fmt.Sprintf(format, args...)}
 }
 
-// brief shortens a name that is too long for an error.
+// brief shortens a name that is too long for an error message.
 func brief(s string) string { return transport.Abbreviate(s) }
 
 // value returns what p points to, or zero.

@@ -10,6 +10,7 @@ import (
 // a lease or replaces its holder, the client then learns immediately what its next renewal would have told it.
 type fixtureKeeper struct{ keeper *keeper }
 
+// Revoke marks the lease as lost, as a refused renewal would.
 func (f fixtureKeeper) Revoke(name string, token uint64) {
 	f.withHeldLease(name, token, func(l *Lease) {
 		l.endConfirmed = true // the cluster has ended the lease, so Release need not send a request
@@ -17,6 +18,8 @@ func (f fixtureKeeper) Revoke(name string, token uint64) {
 	})
 }
 
+// Extend moves the lease's deadline, as a renewal for d would.
+// Lease.granted sets the deadline to d from now, less the margin.
 func (f fixtureKeeper) Extend(name string, token uint64, d time.Duration) {
 	f.withHeldLease(name, token, func(l *Lease) { l.granted(f.keeper.caller.Now(), d) })
 }
@@ -31,8 +34,8 @@ func (f fixtureKeeper) withHeldLease(name string, token uint64, change func(*Lea
 		if l.Name() != name || l.Token() != token {
 			continue
 		}
-		k.expire(l, k.caller.Now())
-		if l.ended == nil {
+		k.expire(l, k.caller.Now()) // marks the lease as lost if its deadline has passed
+		if l.ended == nil {         // it is still held
 			change(l)
 		}
 	}

@@ -10,11 +10,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Past selects a part of a history. The zero Past selects the newest 100 holders and refusals.
+// Past selects how much [Client.History] and [Client.Refusals] return.
+// The zero Past selects the newest 100 holders and refusals.
 type Past struct {
 	Since time.Time // leaves out what ended before this time
-	Limit int       // the most holders, and the most refusals, to return; up to 1,000, and 0 means 100
-	Stale bool      // lets a node answer with what it has, even if the cluster has no leader
+	Limit int       // how many holders, and how many refused writes, to return at most; up to 1,000, and 0 means 100
+	Stale bool      // lets a node answer from its own records, even if the cluster has no leader
 }
 
 func (p Past) query() url.Values {
@@ -31,7 +32,8 @@ func (p Past) query() url.Values {
 	return v
 }
 
-// History returns who held a lease, and which of its writes were refused. The result's Gaps say what may be missing.
+// History returns who held a lease, and which of its writes were refused.
+// The result's field Gaps lists the periods for which records may be missing.
 func (c *Client) History(ctx context.Context, name string, p Past) (*History, error) {
 	return get[History](ctx, c, "read the history of "+name, call.Get("/v1/history/"+call.Escape(name), p.query()))
 }

@@ -8,23 +8,23 @@ import (
 )
 
 // Hooks are functions that the client calls when something happens to a [Lease], such as for metrics. Any may be nil.
-// A lease gets Acquired, and in the end either Lost or Released.
+// For each lease, the client calls Acquired, and in the end either Lost or Released.
 //
 // The hooks of one lease run one at a time, in order, in a goroutine of their own. So a hook that is slow or blocks
 // delays neither renewals nor the report of a loss. If a hook panics, the client logs that, and keeps the lease.
-// Acquired, Lost and Released are never skipped, so one that blocks keeps a goroutine for each lease.
-// While 10,000 hooks have not returned, the client skips the other three, and logs a warning.
+// Acquired, Lost and Released are never skipped, so if one of them blocks, each lease keeps a goroutine.
+// While 10,000 hooks have not returned, the client skips Waiting, Renewed and RenewFailed, and logs a warning.
 type Hooks struct {
 	// Waiting is called once for an acquire with a [Wait] that has to queue. To find that out, the client first asks
-	// without waiting, so an acquire that queues takes one more request. With [WithIdempotencyKey] it can't,
-	// and calls Waiting only when the wait is over.
+	// without waiting, so an acquire that queues takes one more request. With [WithIdempotencyKey], the client
+	// can't make that extra request, and calls Waiting only after the wait.
 	Waiting func(name string)
 	// Acquired is called when the client has acquired a lease. [Lease.Waited] tells how long that took.
 	Acquired func(*Lease)
 	// Renewed is called after a renewal. It is skipped while an earlier hook of the lease is still running.
 	Renewed func(*Lease)
 	// RenewFailed is called after a failed renewal, which the client retries until the lease ends.
-	// It is skipped like Renewed.
+	// It, too, is skipped while an earlier hook of the lease is still running.
 	RenewFailed func(*Lease, error)
 	// Lost is called when a lease is lost. The error matches ErrLost.
 	Lost func(*Lease, error)
@@ -32,35 +32,36 @@ type Hooks struct {
 	Released func(*Lease)
 }
 
-// maxBlockedHooks is how many hooks may be running before those that can be skipped are.
+// maxBlockedHooks is the number of running hooks at which the client begins to skip Waiting, Renewed and RenewFailed.
 const maxBlockedHooks = 10_000
 
-// A hookRunner calls the application's functions away from the client's own work. It is safe for concurrent use.
+// A hookRunner calls the application's functions in separate goroutines, one for each hookQueue, so that they can't
+// block the client. It is safe for concurrent use.
 type hookRunner struct {
 	log        *slog.Logger
-	maxBlocked int
+	maxBlocked int // skippable hooks are dropped while this many hooks are running
 
-	mu      sync.Mutex // guards what follows, and each hookQueue
-	blocked int        // calls that have not returned
-	warned  bool       // since no call was blocked
+	mu      sync.Mutex // guards the fields below, and the fields pending and running of each hookQueue
+	blocked int        // how many hooks have been called and have not returned
+	warned  bool       // the warning about skipped hooks was logged; reset when blocked drops to 0
 }
 
 // A hookQueue has the hooks of one lease that are still to be called.
 type hookQueue struct {
 	pending []func() // the calls that have not begun, oldest first
-	running bool
+	running bool     // a goroutine is working through the queue
 
 	waitingReported bool // Hooks.Waiting was queued or skipped, so don't call it again; only the acquiring goroutine uses this
 }
 
-// add has f called after the hooks before it.
+// add appends f to the queue, and starts a goroutine for the queue if none is running.
 func (r *hookRunner) add(q *hookQueue, f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	q.pending = append(q.pending, f)
 	if !q.running {
 		q.running = true
-		go r.run(q) // not waited for: it may be what calls Close
+		go r.run(q) // Client.Close does not wait for this goroutine, because a hook may call Close
 	}
 }
 
@@ -72,6 +73,7 @@ func (r *hookRunner) acceptsSkippable(q *hookQueue) bool {
 	full := r.blocked >= r.maxBlocked
 	if full && !r.warned {
 		r.warned = true
+		// Log in a goroutine, because the application's logger may block.
 		go r.log.Warn("the hooks Waiting, Renewed and RenewFailed are skipped, because too many hooks have not returned", "limit", r.maxBlocked)
 	}
 	return !full && !q.running
@@ -84,10 +86,11 @@ func (r *hookRunner) backlog(q *hookQueue) int {
 	return len(q.pending)
 }
 
+// run calls the hooks of q in order, until the queue is empty.
 func (r *hookRunner) run(q *hookQueue) {
 	done := false
 	defer func() {
-		if !done { // a hook has ended this goroutine
+		if !done { // a hook has called runtime.Goexit, so another goroutine must call the rest
 			go r.run(q)
 		}
 	}()
@@ -97,7 +100,8 @@ func (r *hookRunner) run(q *hookQueue) {
 	done = true
 }
 
-// next takes the next hook, which the caller must call. It returns nil if there is none.
+// next removes the next hook from q and counts it as running, so the caller must pass it to call.
+// If q is empty, next marks it as idle, and returns nil.
 func (r *hookRunner) next(q *hookQueue) func() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -112,6 +116,7 @@ func (r *hookRunner) next(q *hookQueue) func() {
 	return f
 }
 
+// call calls a hook from next, logs its panic if it has one, and then stops counting it as running.
 func (r *hookRunner) call(f func()) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -120,7 +125,7 @@ func (r *hookRunner) call(f func()) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.blocked--
-		r.warned = r.warned && r.blocked > 0
+		r.warned = r.warned && r.blocked > 0 // allow a new warning once all hooks have returned
 	}()
 	f()
 }

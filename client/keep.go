@@ -8,11 +8,25 @@ import (
 	"fencepost/client/internal/clock"
 )
 
+// This file has the keeper, which tracks the leases that a client holds. It decides when a lease is due for renewal,
+// and ends a lease that is lost or released. The renewal requests are in renewals.go.
+//
+// A lease's deadline here is the client's own. It is earlier than the cluster's by the margin (see WithMargin).
+// It is a clock.Instant: a reading of both the monotonic clock (Mono) and the wall clock. It is reached as soon as
+// either clock says so.
+//
+// These fields of a Lease are used here:
+//
+//   - ended is why the lease has ended, or nil while it is held. lost is the channel of Lease.Lost.
+//   - endConfirmed is true once the cluster has answered that the token no longer holds the lease.
+//   - renewal.due is when the next renewal should start.
+//   - renewal.batch is the group of leases with which it is being renewed right now, or nil.
+//   - renewal.open has its renewal requests ("rounds") that are not answered yet.
+
 const (
+	// minMargin is the lower bound of the default margin, and of the interval between checks of the clocks.
 	minMargin = 10 * time.Millisecond
-	// renewParts and pullParts: a lease is renewed a third of its TTL after the
-	// last time, and from a sixth on together with one that is due, so that the
-	// leases of a client fall into step.
+	// A lease is due for renewal TTL/renewParts after its last renewal.
 	renewParts = 3
 	// When one lease is due, others with similar TTLs are renewed early, in the same request, if they would be due
 	// within TTL/earlyRenewParts anyway. So the leases of a client come to share their renewal requests.
@@ -23,21 +37,25 @@ const (
 	maxClockCheckInterval = time.Second
 )
 
-// keeper keeps the leases of a client. One goroutine, which ends when there are
-// none, sleeps until the next deadline or renewal; renewals run beside it.
+// A keeper renews the leases of one client, and reports their loss. While it has leases, one goroutine (run) sleeps
+// until the next deadline or renewal. The renewals run in goroutines of their own.
 type keeper struct {
-	caller *call.Caller
+	caller *call.Caller // sends requests; its Tasks are the client's goroutines, which Client.Close stops
 	hooks  Hooks
-	wake   chan struct{} // room for one
+	wake   chan struct{} // wakes the run goroutine; has a buffer of one
 
-	// Losses are logged apart from hooks, because either can block.
+	// A hookRunner calls queued functions in the background. The field hookRunner does so for the application's hooks,
+	// and logRunner for the warnings about lost leases in the queue lossesToLog. They are separate, so that a blocked
+	// hook does not delay the log, nor a blocked log the hooks.
 	hookRunner, logRunner hookRunner
 	lossesToLog           hookQueue
 
-	mu      sync.Mutex // guards what follows and the state of each lease; never held over I/O or user code
-	leases  map[*Lease]struct{}
-	running bool
-	wakesAt time.Time // of the running goroutine, at the latest
+	// mu guards the fields below, and the mutable state of each Lease. It is never held during I/O, or while
+	// the application's code runs.
+	mu      sync.Mutex
+	leases  map[*Lease]struct{} // the leases that have not ended
+	running bool                // the run goroutine is running
+	wakesAt time.Time           // when the run goroutine wakes next, at the latest
 }
 
 func newKeeper(caller *call.Caller, hooks Hooks) *keeper {
@@ -51,7 +69,7 @@ func newKeeper(caller *call.Caller, hooks Hooks) *keeper {
 	}
 }
 
-// find returns a kept lease that matches, or nil.
+// find returns one of the keeper's leases for which matches is true, or nil if there is none.
 func (k *keeper) find(matches func(*Lease) bool) *Lease {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -63,8 +81,8 @@ func (k *keeper) find(matches func(*Lease) bool) *Lease {
 	return nil
 }
 
-// add begins to keep a lease; an error, and the lease has ended, if there is
-// nothing left to keep.
+// add starts to renew a lease. If the client is closed, or the lease's deadline has already passed,
+// add ends the lease instead, and returns a *LostError.
 func (k *keeper) add(l *Lease) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -84,9 +102,10 @@ func (k *keeper) add(l *Lease) error {
 	k.queueLeaseHook(l, k.hooks.Acquired, false) // false: this hook is never skipped
 	if !k.running {
 		k.running = true
-		k.caller.Tasks.Start(k.run) // close stops the tasks under the mutex, so this starts
+		k.caller.Tasks.Start(k.run) // can't fail: the tasks were not stopped above, and keeper.close needs the mutex
 	}
-	// A step visits all leases, so one for each new lease would take quadratic time.
+	// Wake the run goroutine only if this lease needs it sooner than planned. Each time that it wakes, it visits
+	// all leases, so waking it for every new lease would take quadratic time.
 	if now := k.caller.Now(); now.Mono.Add(l.idleFor(now)).Before(k.wakesAt) {
 		k.wakeUp()
 	}
@@ -101,26 +120,32 @@ func (k *keeper) wakeUp() {
 	}
 }
 
-// check looks at the clocks, and tells why a lease has ended.
+// check returns nil if the lease is held, and otherwise the reason why it ended.
+// It reads the clocks itself, so it is right even if the run goroutine is late.
 func (k *keeper) check(l *Lease) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.caller.Now()
 	k.expire(l, now)
+	// The lease is held, and is not being renewed, although its renewal is due.
 	if l.ended == nil && l.renewal.batch == nil && now.Reached(l.renewal.due) {
 		k.wakeUp() // the keeper's timer may have stood still while the machine slept
 	}
 	return l.ended
 }
 
+// expire marks the lease as lost if its deadline has passed. The caller must hold the mutex.
 func (k *keeper) expire(l *Lease, now clock.Instant) {
 	if l.ended == nil && now.Reached(l.deadline) {
 		k.lose(l, l.lostError(LostDeadline))
 	}
 }
 
-// lose ends a lease that has not ended. The caller has the mutex: whoever sees
-// the end sees all of it. Cancelling calls nobody, it only wakes.
+// lose ends a lease as lost, and reports the loss through the log, the Lost channel and the hook Lost.
+// It does nothing if the lease has already ended.
+//
+// The caller must hold the mutex, so that other goroutines see all effects of the loss together. It is safe to cancel
+// the contexts under the mutex, because that only wakes goroutines, and runs none of the application's code.
 func (k *keeper) lose(l *Lease, cause error) {
 	if l.ended != nil {
 		return
@@ -133,15 +158,19 @@ func (k *keeper) lose(l *Lease, cause error) {
 	}
 }
 
+// drop ends a lease, whether it was lost or released: it stops the renewals, and cancels the lease's contexts with
+// cause. The caller must hold the mutex.
 func (k *keeper) drop(l *Lease, cause error) {
 	l.ended = cause
 	delete(k.leases, l)
 	l.renewal.batch = nil
+	// Detach the lease from all its unanswered renewal requests, and cancel those that no other lease needs.
 	l.renewal.closeRounds(0, len(l.renewal.open), (*round).endNow)
-	if l.stopWork != nil {
+	if l.stopWork != nil { // it cancels the work of Do, DoAll or Election.Run
 		l.stopWork(cause)
 	}
 	l.cancel(cause)
+	// A loss cancels the writes in flight under the lease. A release first gives them time to finish.
 	if cause != ErrReleased {
 		l.writes.stop(cause)
 	}
@@ -185,6 +214,7 @@ func (k *keeper) queueLeaseHook(l *Lease, f func(*Lease), skippable bool) {
 	}
 }
 
+// close stops the client's background tasks, and marks all leases as lost.
 func (k *keeper) close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -195,7 +225,7 @@ func (k *keeper) close() {
 	k.wakeUp()
 }
 
-// run keeps the leases until there are none.
+// run is the keeper's goroutine. It takes a step whenever something is due, and returns when no lease is left.
 func (k *keeper) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -204,7 +234,7 @@ func (k *keeper) run() {
 		if !more {
 			return
 		}
-		k.caller.Discovery.KeepWarm()
+		k.caller.Discovery.KeepWarm() // keeps the list of nodes fresh, and spare connections open for a failover
 		timer.Reset(next)
 		select {
 		case <-timer.C:
@@ -213,8 +243,8 @@ func (k *keeper) run() {
 	}
 }
 
-// step does what is due, deadlines first, and says how long there is nothing more
-// to do.
+// step ends the leases whose deadlines have passed, and then starts the renewals that are due.
+// It returns how long to sleep until the next step. more is false if no lease is left.
 func (k *keeper) step() (next time.Duration, more bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -226,7 +256,7 @@ func (k *keeper) step() (next time.Duration, more bool) {
 		k.running = false
 		return 0, false
 	}
-	k.startBatches(now)
+	k.startBatches(now) // groups the leases that are due, and renews each group in a goroutine
 	next = maxClockCheckInterval
 	for l := range k.leases {
 		next = min(next, l.idleFor(now))
@@ -235,7 +265,8 @@ func (k *keeper) step() (next time.Duration, more bool) {
 	return max(next, 0), true
 }
 
-// idleFor is how long the keeper has nothing to do for this lease.
+// idleFor returns the time until the keeper must next attend to this lease: for its deadline, its renewal,
+// or a check of the clocks. The caller must hold the keeper's mutex.
 func (l *Lease) idleFor(now clock.Instant) time.Duration {
 	idle := min(now.Until(l.deadline), max(l.ttl/clockCheckParts, minMargin))
 	if l.renewal.batch == nil {

@@ -11,6 +11,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file has the calls of the key-value store: guarded writes, reads, transactions, and moves of keys between leases.
+//
+// In a request, call.Short names an operation and its key. Such a request can travel on the client's multiplexed
+// connection, the stream, hence the names StreamOp…, or as an ordinary HTTP request. "what" names a call in errors,
+// and "document" receives the decoded JSON answer.
+
 // A Guard says how strictly the cluster checks the token of a write.
 type Guard string
 
@@ -26,12 +32,12 @@ const (
 type Write struct {
 	Token       uint64  // the fencing token; required
 	Guard       Guard   // empty means Latest
-	Lease       string  // if set, the token must be one of this lease
+	Lease       string  // if set, the token must belong to this lease
 	IfVersion   *uint64 // if set, the key must have this version; 0 means that it must have no value
 	ContentType string  // is stored with the value
 	Open        bool    // if the write creates the key, any lease may change it, not only this one
 
-	lease *Lease // from Lease.Guard: nothing is sent once it has ended
+	lease *Lease // set by Lease.Guard, so that the write is not sent once that lease has ended; may be nil
 }
 
 // If returns a copy of the write that is refused with [ErrMismatch] unless the key has this version.
@@ -43,16 +49,18 @@ func (w Write) If(version uint64) Write {
 // IfAbsent returns a copy of the write that is refused with [ErrMismatch] if the key has a value.
 func (w Write) IfAbsent() Write { return w.If(0) }
 
-// write makes a put, delete or fence, and returns its document.
+// write makes a put, delete or fence, and returns the decoded answer. If the write came from Lease.Guard, and the
+// cluster refuses its token because the lease has ended, write also marks that Lease as lost.
 func write[T any](ctx context.Context, c *Client, op, key string, value []byte, w Write) (*T, error) {
 	what := op + " " + key
-	if strings.Trim(w.Lease, " \t") != w.Lease { // HTTP would drop that
+	if strings.Trim(w.Lease, " \t") != w.Lease { // the name is sent in a header, and HTTP would strip the white space
 		return nil, callError(what, invalid(wire.HeaderFencingLease, "must not begin or end with a space"))
 	}
 	conditions := call.Write{Token: w.Token, Guard: string(w.Guard), Lease: w.Lease, IfVersion: w.IfVersion, ContentType: w.ContentType, Open: w.Open}
 	req := call.Request{Short: call.Short{Op: op, Name: key, Write: conditions}, Body: value}
 	document := new(T)
 	err := c.doUnderLease(ctx, w.lease, what, &req, document) // stops if w.lease ends
+	// The application may have changed w.Token. Then a refusal says nothing about w.lease.
 	if err != nil && w.lease != nil && w.Token == w.lease.Token() {
 		err = w.lease.loseIfStale(err)
 	}
@@ -99,6 +107,7 @@ func (c *Client) Get(ctx context.Context, key string) (*Key, error) {
 	return k, err
 }
 
+// getKey sends req, which is a linearizable or stale read of key, and decodes the key.
 func (c *Client) getKey(ctx context.Context, key string, req call.Request) (*Key, call.Answer, error) {
 	what := "get " + key
 	var document wire.Key
@@ -128,6 +137,7 @@ func (p Page) keysQuery(values bool) url.Values {
 	return query
 }
 
+// listKeys sends req, which is a linearizable or stale read of one page of keys, and decodes the page.
 func (c *Client) listKeys(ctx context.Context, req call.Request) (keys []*Key, next string, answer call.Answer, err error) {
 	const what = "list keys"
 	var page wire.Keys
@@ -156,13 +166,15 @@ func decodeKey(k *wire.Key) (*Key, error) {
 }
 
 // Txn applies several operations atomically: all of them, or none. If it is refused, the OpIndex of the
-// *[Error] says because of which operation. Under a single lease, [Lease.Txn] is more convenient.
+// *[Error] says which operation failed. Under a single lease, [Lease.Txn] is more convenient.
 //
-// If one of t.Tokens is refused because its lease has ended, and this client keeps that [Lease], the Lease is lost at once.
+// If one of t.Tokens is refused because its lease has ended, and this client is renewing that [Lease],
+// the client marks the Lease as lost at once.
 func (c *Client) Txn(ctx context.Context, t TxnRequest) (*TxnDone, error) {
 	return c.txn(ctx, t, nil)
 }
 
+// txn runs a transaction. l is the lease of Lease.Txn, whose loss stops the call. It is nil for Client.Txn.
 func (c *Client) txn(ctx context.Context, t TxnRequest, l *Lease) (*TxnDone, error) {
 	const what = "transaction"
 	body, err := call.Encode(t)
@@ -179,12 +191,13 @@ func (c *Client) txn(ctx context.Context, t TxnRequest, l *Lease) (*TxnDone, err
 		l = c.refusedLease(t, err)
 	}
 	if l != nil {
-		err = l.loseIfStale(err)
+		err = l.loseIfStale(err) // marks l as lost if the refusal shows that it has ended
 	}
 	return nil, err
 }
 
-// refusedLease returns the Lease whose token the transaction was refused for, or nil if the client keeps none.
+// refusedLease returns the Lease whose token in t.Tokens the cluster has refused as stale.
+// It returns nil if err is another error, or if this client does not hold that lease.
 func (c *Client) refusedLease(t TxnRequest, err error) *Lease {
 	refusal, ok := errors.AsType[*Error](err)
 	if !ok || refusal.Code != CodeStaleToken {
@@ -201,12 +214,13 @@ type LeaseToken struct {
 	Token uint64
 }
 
-// Move gives a key to another lease. Both tokens must hold their leases. If the key belongs to no lease, leave from empty.
+// Move gives a key to another lease. Both tokens must hold their leases. If the key belongs to no lease,
+// pass the zero LeaseToken as from.
 //
-// The token in to must not be below the key's watermark. If it is, release that lease and acquire it again.
+// to.Token must not be below the key's watermark. If it is, release that lease and acquire it again.
 func (c *Client) Move(ctx context.Context, key string, from, to LeaseToken) error {
 	if from.Lease == "" {
-		from = to
+		from = to // a key without an owner is moved under the receiving lease alone
 	}
 	return move(ctx, c, TxnOp{Key: key, Lease: from.Lease, To: to.Lease}, from, to)
 }
@@ -221,6 +235,7 @@ func (c *Client) ForceMove(ctx context.Context, key string, to LeaseToken) error
 	return move(ctx, c, TxnOp{Key: key, To: to.Lease, Force: true}, to)
 }
 
+// move runs a transaction whose only operation is the move op, with the given tokens.
 func move(ctx context.Context, c *Client, op TxnOp, tokens ...LeaseToken) error {
 	op.Op = OpMove
 	t := TxnRequest{Tokens: map[string]uint64{}, Ops: []TxnOp{op}}

@@ -12,27 +12,29 @@ import (
 )
 
 // A Lease is a lease that the client renews, until it is released or lost, or the client is closed.
-// Once it has ended, it stays ended: acquiring the same name again returns a new Lease. It is safe for concurrent use.
+// It is lost when the client can no longer count on it: the cluster says so, or it was not renewed by its deadline.
+// Once it is released or lost, it has ended for good: acquiring the same name again returns a new Lease.
+// It is safe for concurrent use.
 type Lease struct {
 	c      *Client
 	grant  wire.Acquired
 	ttl    time.Duration
-	margin time.Duration
-	ctx    context.Context
+	margin time.Duration   // how much earlier than the cluster the client counts the lease as lost
+	ctx    context.Context // is cancelled when the lease ends
 	cancel context.CancelCauseFunc
-	lost   chan struct{}
-	writes writes
-	waited time.Duration
+	lost   chan struct{} // is closed when the lease is lost, but not when it is released
+	writes writes        // the writes in flight under the lease
+	waited time.Duration // how long Acquire took
 
-	cluster     string       // the id of the one that has granted it; "": not told
-	lossWarning *lossWarning // set before lost is closed; nil if the loss is not logged
+	cluster     string       // the id of the cluster that granted the lease; empty if the answer did not have it
+	lossWarning *lossWarning // the queued log message about the loss; set before lost is closed; nil if none is logged
 
-	// Guarded by the keeper's mutex.
-	ended        error // nil while it is kept
-	deadline     clock.Instant
-	renewal      renewalState
-	stopWork     context.CancelCauseFunc // of the function of Do or DoAll; nil without one
-	hooks        *hookQueue              // nil before the first hook
+	// The mutex of the keeper, which renews the client's leases (keep.go), guards the fields below.
+	ended        error                   // why the lease ended: a *LostError or ErrReleased; nil while it is held
+	deadline     clock.Instant           // when the lease is lost, unless it is renewed first
+	renewal      renewalState            // when the next renewal is due, and the state of the current one
+	stopWork     context.CancelCauseFunc // cancels the work of Do, DoAll or Election.Run; nil if there is none
+	hooks        *hookQueue              // the hooks still to be called; nil before the first hook
 	endConfirmed bool                    // the cluster has answered that the token no longer holds the lease
 }
 
@@ -44,8 +46,8 @@ func (l *Lease) Name() string { return l.grant.Name }
 func (l *Lease) Token() uint64 { return l.grant.Token }
 
 // OldestToken returns the lowest token that held the lease when this one was granted. It is for leases with
-// several [Slots]. Storage that several holders write to should remember the greatest OldestToken that it has
-// seen, and refuse a Token below that.
+// several [Slots], whose holders have different tokens and must all be able to write. Their storage should remember
+// the greatest OldestToken that it has seen, and refuse a Token below that.
 func (l *Lease) OldestToken() uint64 { return l.grant.OldestToken }
 
 // PreviousToken returns the token that was issued for this name before, or 0 if the cluster remembers none.
@@ -81,18 +83,21 @@ func (l *Lease) Deadline() time.Time {
 	l.c.keeper.mu.Lock()
 	defer l.c.keeper.mu.Unlock()
 	now := l.c.caller.Now()
-	// The result is compared by the monotonic clock, which has missed the time that the machine slept.
+	// l.deadline and now each have a monotonic reading (Mono) and a wall clock reading. Until goes by the clock that
+	// reaches the deadline first. The monotonic clock stops while the machine sleeps, so after a sleep that is the wall
+	// clock, and slept is the difference. The result must allow for it, since timers use the monotonic clock.
 	slept := l.deadline.Mono.Sub(now.Mono) - now.Until(l.deadline)
-	if slept < minMargin {
+	if slept < minMargin { // under 10 ms counts as no sleep
 		return l.deadline.Mono
 	}
-	// Counted from now, because the deadline's own wall reading is right, and must not move.
+	// Build the result from now. A time.Time has both readings, too, and l.deadline.Mono.Add(-slept) would correct its
+	// monotonic reading, but spoil its wall clock reading.
 	return now.Mono.Add(now.Until(l.deadline))
 }
 
 // Guard returns a [Write] with the lease's token and name, for [Client.Put], [Client.Delete] and [Client.Fence].
-// The client sends no such write after the lease has ended. The cluster checks one that is already under way, as level says.
-// If its refusal shows that the lease is gone, the lease is lost at once, and the error also matches [ErrLost].
+// The client sends no such write after the lease has ended. level says how strictly the cluster checks the token.
+// If a refusal shows that the lease has ended, the lease is lost at once, and the error also matches [ErrLost].
 func (l *Lease) Guard(level Guard) Write {
 	return Write{Token: l.Token(), Lease: l.Name(), Guard: level, lease: l}
 }
@@ -102,12 +107,12 @@ func (l *Lease) Txn(ctx context.Context, level Guard, ops ...TxnOp) (*TxnDone, e
 	return l.c.txn(ctx, TxnRequest{Token: l.Token(), Lease: l.Name(), Guard: string(level), Ops: ops}, l)
 }
 
-// releaseBound is how long a Release takes at most that was called with the
-// context of the lease itself.
+// releaseBound is the timeout of a release or cancel that is detached from the caller's context, as when Release is
+// called with the lease's own context. It is five seconds.
 const releaseBound = call.CleanupTimeout
 
 // Release releases the lease. Stop the work under it first. The client stops renewing, ends the lease's Context,
-// and sends no new write under it. It waits up to five seconds for writes that are under way, because the cluster
+// and sends no new write under it. It waits up to five seconds for writes that are in flight, because the cluster
 // refuses writes with a released token.
 //
 // Release returns nil once the cluster has confirmed that the token no longer holds the lease. Releasing a
@@ -126,16 +131,19 @@ func (l *Lease) release(ctx context.Context) (endedEarly bool, err error) {
 	if isLeaseContext { // ctx is derived from the lease's context, which the release is about to cancel
 		ctx = context.WithoutCancel(ctx)
 	}
-	defer l.awaitLossLogged(ctx)
+	defer l.awaitLossLogged(ctx) // after a loss, wait briefly for its log message, since the program may exit next
+	// Stop renewing, and end the lease locally. True means that the cluster has already confirmed the end,
+	// so there is nothing to send.
 	if l.c.keeper.release(l) {
 		return false, nil
 	}
-	l.finishWrites(ctx)
+	l.finishWrites(ctx) // waits for the writes in flight, and cancels those that take too long
 	if isLeaseContext {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, releaseBound)
 		defer cancel()
 	}
+	// The empty idempotency key hides one that the application has put into ctx for another call.
 	released, err := l.c.Release(WithIdempotencyKey(ctx, ""), l.Name(), l.Token())
 	if err != nil {
 		return false, err
@@ -144,18 +152,23 @@ func (l *Lease) release(ctx context.Context) (endedEarly bool, err error) {
 	return !released && !expired, nil
 }
 
+// leaseInContext is the context key for the *Lease whose context this is.
 type leaseInContext struct{}
 
-// leadInContext tells the context of [Election.Run]'s lead from Lease.Context. A loss ends both with the same cause.
+// leadInContext is a context key for [Election.Run], which calls the application's function "lead" while it is the
+// leader. The context of lead has the election's *Lease under this key. A loss cancels both that context and
+// Lease.Context with the same cause, so only this key tells the two apart.
 type leadInContext struct{}
 
-// endedWithLead reports whether ctx comes from the context of lead, and has ended with its lease.
+// endedWithLead reports whether ctx is derived from the context of Election.Run's function lead, and was cancelled
+// by the loss of the election's lease.
 func endedWithLead(ctx context.Context) bool {
 	l, ok := ctx.Value(leadInContext{}).(*Lease)
 	return ok && isLost(l.Err()) && context.Cause(ctx) == l.Err()
 }
 
-// leaseContext looks at the clocks when it is asked.
+// A leaseContext is the context of a Lease, or of the work under it. Its Err method checks the lease's deadline,
+// so a process that was paused sees the loss before any timer has fired.
 type leaseContext struct {
 	context.Context
 	l *Lease
@@ -165,7 +178,7 @@ func (c leaseContext) Err() error {
 	if err := c.Context.Err(); err != nil {
 		return err
 	}
-	if c.l.Err() != nil {
+	if c.l.Err() != nil { // cancels the context if the deadline has passed
 		return c.Context.Err()
 	}
 	return nil
@@ -182,12 +195,12 @@ func (c leaseContext) Value(key any) any {
 const (
 	LostDeadline = "deadline" // it could not be renewed in time
 	LostClosed   = "closed"   // the client was closed
-	LostPanic    = "panic"    // no longer occurs: a hook that panics costs no lease
+	LostPanic    = "panic"    // never occurs: the client keeps a lease whose hook panics
 )
 
 // A LostError says that a lease was lost, and why. It matches [ErrLost], and after [Client.Close] also [ErrClosed].
 type LostError struct {
-	Name   string // of the lease
+	Name   string // the name of the lease
 	Token  uint64
 	Reason string // LostDeadline, LostClosed, or one of the cluster's, such as ReasonExpired
 	// Last is the error of the last renewal, if that failed. errors.Is and errors.As don't see it.
@@ -207,6 +220,7 @@ func (e *LostError) Error() string {
 	return s
 }
 
+// lossTexts explains each reason of a LostError in its message.
 var lossTexts = map[string]string{
 	LostDeadline:           "it could not be renewed in time",
 	LostClosed:             "the client was closed",

@@ -12,6 +12,11 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file has the plain calls on leases. Unlike Client.Acquire, they renew nothing in the background.
+//
+// c.post makes a call with a JSON body, and decodes the answer into its last argument. answer.Sent.Mono is when the
+// answered attempt was sent, by the monotonic clock. An acquisition has the options and the state of one acquire.
+
 // A Grant is a lease that you renew yourself. It has the fields of [Acquired], such as Name and Token.
 type Grant struct {
 	Acquired
@@ -73,7 +78,7 @@ func (c *Client) grant(ctx context.Context, name string, acq *acquisition) (*Gra
 	if err != nil {
 		return nil, answer, err
 	}
-	g.Until = answer.Sent.Mono.Add(duration(g.ExpiresInMS + g.WaitedMS))
+	g.Until = answer.Sent.Mono.Add(duration(g.ExpiresInMS + g.WaitedMS)) // the TTL began only after the wait in the queue
 	return g, answer, nil
 }
 
@@ -117,7 +122,7 @@ func (c *Client) RenewMany(ctx context.Context, leases []Renewal) (results []Ren
 // If ctx has already ended, Cancel still makes one attempt of up to a second.
 func (c *Client) Cancel(ctx context.Context, name, key string) (cancelled bool, err error) {
 	req := call.Post(call.LeasePath(name) + "/cancel")
-	req.Cleanup = true
+	req.Cleanup = true // allows the one attempt after ctx has ended
 	var r wire.Cancelled
 	_, err = c.post(WithIdempotencyKey(ctx, key), "cancel "+name, &req, wire.CancelRequest{}, &r)
 	return r.Cancelled, err
@@ -127,6 +132,7 @@ func (c *Client) Cancel(ctx context.Context, name, key string) (cancelled bool, 
 // which is not an error. For a [Lease], use [Lease.Release].
 // If ctx has already ended, Release still makes one attempt of up to a second.
 func (c *Client) Release(ctx context.Context, name string, token uint64) (released bool, err error) {
+	// Short names the operation and its lease. Cleanup allows the one attempt after ctx has ended.
 	req := call.Request{Short: call.Short{Op: wire.StreamOpRelease, Name: name}, Cleanup: true}
 	var r wire.Released
 	_, err = c.post(ctx, "release "+name, &req, wire.ReleaseRequest{Token: token}, &r)
@@ -166,8 +172,8 @@ func (c *Client) ListLeases(ctx context.Context, p Page) (*LeaseList, error) {
 	return get[LeaseList](ctx, c, "list leases", call.Get("/v1/leases", p.query()))
 }
 
-// milliseconds rounds up: a TTL below one millisecond is a mistake that the
-// cluster shall see, not a request for its default.
+// milliseconds converts d to milliseconds, rounding up. Rounding down would turn a TTL below one millisecond into 0,
+// which asks for the default TTL, and would so hide the mistake from the cluster.
 func milliseconds(d time.Duration) uint64 {
 	if d <= 0 {
 		return 0

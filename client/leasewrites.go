@@ -11,18 +11,22 @@ import (
 	"fencepost/client/internal/call"
 )
 
-// writesBound is how long Release waits for the writes under its lease.
+// This file ties the writes of Lease.Guard and Lease.Txn to their lease. No write starts after the lease has ended.
+// A loss cancels the writes in flight immediately, whereas a release first gives them time to finish.
+// The keeper is the part of the client that renews leases. Its mutex guards l.ended, which is nil while the lease l is
+// held, and then says why it ended.
+
+// writesBound is how long Release waits at most for the writes in flight under its lease.
 const writesBound = 5 * time.Second
 
-// writes are those that are under way under a lease. They stop when it is lost, and
-// may be finished when it is released.
+// writes tracks the writes that are in flight under one lease.
 type writes struct {
-	inFlight sync.WaitGroup // is incremented only under the keeper's mutex, and only while the lease is held
-	life     context.Context
-	stop     context.CancelCauseFunc
+	inFlight sync.WaitGroup          // is incremented only under the keeper's mutex, and only while the lease is held
+	life     context.Context         // is cancelled when the writes must stop: at a loss, or when Release stops waiting
+	stop     context.CancelCauseFunc // cancels life
 }
 
-// unsentWrite is the error of a write whose lease had ended already.
+// unsentWrite is the error of a write that was not sent, because its lease had already ended.
 type unsentWrite struct {
 	leaseErr     error // why the lease ended
 	contextCause error // context.Cause of the write's context; nil if the context was not done
@@ -62,7 +66,7 @@ func (l *Lease) beginWrite(ctx context.Context) (writeCtx context.Context, done 
 	k := l.c.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.expire(l, k.caller.Now())
+	k.expire(l, k.caller.Now()) // marks the lease as lost if its deadline has passed
 	if l.ended != nil {
 		return nil, nil, l.ended
 	}
@@ -72,17 +76,18 @@ func (l *Lease) beginWrite(ctx context.Context) (writeCtx context.Context, done 
 	return writeCtx, func() { unbind(); cancel(nil); l.writes.inFlight.Done() }, nil
 }
 
-// mayWrite is why a write that has begun must not be sent (again); nil: it may be,
-// since the lease is held, or its Release still waits.
+// mayWrite is called before each attempt of a write. It returns nil if the attempt may be sent: the lease is held,
+// or Release is still waiting for the writes in flight. Otherwise it returns why the lease ended.
 func (l *Lease) mayWrite() error {
-	if err := l.Err(); !errors.Is(err, ErrReleased) {
+	if err := l.Err(); !errors.Is(err, ErrReleased) { // the lease is held (nil) or lost
 		return err
 	}
-	return context.Cause(l.writes.life)
+	return context.Cause(l.writes.life) // released: nil until Release stops waiting
 }
 
-// loseIfStale ends the lease if a write with its token was refused because the lease is gone. It returns the
-// write's error, with the loss added. A token below a key's watermark may still hold its lease.
+// loseIfStale takes the error of a write under this lease. If the cluster refused the token because the lease has
+// ended, loseIfStale marks the lease as lost, and returns err with the *LostError added. Otherwise it returns err.
+// A token that is only below a key's watermark may still hold its lease, so that refusal is not a loss.
 func (l *Lease) loseIfStale(err error) error {
 	refusal, ok := errors.AsType[*Error](err)
 	if !ok || refusal.Code != CodeStaleToken || refusal.Reason == ReasonBelowWatermark {
@@ -92,14 +97,14 @@ func (l *Lease) loseIfStale(err error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.lose(l, l.lostError(cmp.Or(refusal.Reason, ReasonEnded)))
-	if !isLost(l.ended) { // it is being released
+	if !isLost(l.ended) { // the application had already released the lease
 		return err
 	}
 	return fmt.Errorf("%w; %w", err, l.ended)
 }
 
-// finishWrites waits for the writes under way, but not beyond the lease's time, and
-// stops what is left of them.
+// finishWrites waits for the writes in flight, until writesBound has passed, the lease's deadline is reached,
+// or ctx is done. Then it cancels the remaining writes, and waits for them to return.
 func (l *Lease) finishWrites(ctx context.Context) {
 	finished := make(chan struct{})
 	go func() {

@@ -2,8 +2,13 @@ package client
 
 import "time"
 
-// maxOnceMargin is how far apart the machines may start one scheduled run. Twice this is
-// less than a minute, so a job at 23:59 never counts for the next day.
+// This file decides which period a run of a job with Once.Per belongs to, and whether the job is due.
+//
+// Machines start the same scheduled run at slightly different times, perhaps on both sides of the boundary between
+// two periods. The period margin is the difference that is tolerated. It is unrelated to the margin of a lease.
+
+// maxOnceMargin is the largest period margin. A run can count for a period that begins up to two margins after the
+// run starts. That is less than a minute, so a job at 23:59 never counts for the next day.
 const maxOnceMargin = 20 * time.Second
 
 // A calendar divides time into periods of one length, by the wall clock of a zone.
@@ -12,15 +17,23 @@ type calendar struct {
 	zone   *time.Location
 }
 
+// margin returns the period margin: how far apart machines may start the same scheduled run.
 func (c calendar) margin() time.Duration { return min(maxOnceMargin, c.length/4) }
 
-// due returns the period that a start at now counts for, and whether that still needs a
-// run after last, which may be nil.
+// due returns the start of the period that a run beginning at now counts for, and whether that period still needs
+// a run. last is the last successful run (with Once.AtMostOnce, the last that started), or nil.
+// Its field Started is when it started, and Period is the start of the period that it was recorded for.
 //
-// Schedulers fire at the boundary, so a start up to one margin before it counts for the new
-// period. That alone would only move the problem to a schedule one margin before the
-// boundary. So no run follows another within a margin, which prevents a double, and after
-// an early run the next may be two margins early, which prevents a skip.
+// Schedulers usually fire at a boundary, so a run that starts up to one margin before a boundary counts for the new
+// period. That alone would only move the problem: with a schedule one margin before the boundary, some starts would
+// count for the old period and some for the new. So there are two more rules:
+//
+//   - No run is due within one margin of the last run's start. This prevents a double run.
+//   - If the last run started before its period began, the next may start up to two margins early.
+//     This prevents a skipped period.
+//
+// For example, a daily job is scheduled for 23:59:40, and the margin is 20 seconds. Monday's run starts at 23:59:41,
+// and counts for Tuesday. Tuesday's starts at 23:59:39. Only the second rule makes it count for Wednesday, and be due.
 func (c calendar) due(now time.Time, last *OnceRun) (period time.Time, due bool) {
 	period = c.start(now.Add(c.margin()))
 	if last == nil {
@@ -35,9 +48,10 @@ func (c calendar) due(now time.Time, last *OnceRun) (period time.Time, due bool)
 	return period, period.After(lastPeriod) && now.Sub(last.Started) >= c.margin()
 }
 
-// periodOf is the period of a run, which may have been recorded with another calendar.
+// periodOf returns the start of the period that a recorded run counts for. It computes that again, because the run may
+// have been recorded with another period length or time zone.
 func (c calendar) periodOf(r *OnceRun) time.Time {
-	if r.Period.After(r.Started) {
+	if r.Period.After(r.Started) { // the run started early, and counted for the coming period
 		return c.start(r.Period)
 	}
 	return c.start(r.Started)
@@ -49,7 +63,9 @@ func (c calendar) isInFuture(r *OnceRun, now time.Time) bool {
 	return c.periodOf(r).After(c.start(now.Add(3 * maxOnceMargin)))
 }
 
-// lateAt returns when a whole period will have passed without a success, after one that counts for period.
+// lateAt returns the time from which the job is late, because a whole period has passed without a success.
+// period is the start of the period that the last successful run counted for, and succeeded is when it succeeded.
+// Take the period that contains the later of these times: the job is late at the end of the period after that one.
 func (c calendar) lateAt(period, succeeded time.Time) time.Time {
 	if succeeded.After(period) {
 		period = succeeded
@@ -57,14 +73,17 @@ func (c calendar) lateAt(period, succeeded time.Time) time.Time {
 	return c.end(c.end(period)).UTC()
 }
 
-// end is the instant at which the period after that of t begins. Daylight saving makes some periods longer, and some shorter.
+// end returns the end of the period that contains t, which is the start of the next period.
+// Daylight saving time makes some periods longer and some shorter, so adding c.length is not enough.
 func (c calendar) end(t time.Time) time.Time {
 	start := c.start(t)
 	end := start
+	// Step forward until t is in a later period.
 	for !end.After(start) {
 		t = t.Add(c.length)
 		end = c.start(t)
 	}
+	// The steps may have skipped a short period, so walk back to the one that directly follows start.
 	for {
 		skipped := c.start(end.Add(-time.Nanosecond))
 		if !skipped.After(start) {
@@ -74,11 +93,12 @@ func (c calendar) end(t time.Time) time.Time {
 	}
 }
 
-// start is the instant at which the period of t began.
+// start returns the start of the period that contains t. It rounds the local time down to a multiple of the period's
+// length, and then corrects for a change of the zone's offset, as for daylight saving time.
 func (c calendar) start(t time.Time) time.Time {
 	for {
 		t = t.In(c.zone)
-		wall := c.wall(t)
+		wall := c.wall(t)                    // what the local clock shows at t
 		wallStart := wall.Truncate(c.length) // what it shows at the start of the period
 		start := t.Add(wallStart.Sub(wall))  // right if the offset has not changed during the period
 		offsetChange, _ := t.ZoneBounds()    // when the zone's offset last changed
@@ -97,8 +117,9 @@ func (c calendar) start(t time.Time) time.Time {
 	}
 }
 
-// wall is what the zone's clocks show at t, as a time in UTC. Periods of up to an hour
-// ignore the whole hours of the offset, so that a repeated hour has periods of its own.
+// wall returns the local time at t, labelled as UTC so that Truncate rounds it by the local clock. For periods of up to
+// an hour, it ignores the whole hours of the zone's offset. So an hour that is repeated when daylight saving time
+// ends has periods of its own.
 func (c calendar) wall(t time.Time) time.Time {
 	_, seconds := t.In(c.zone).Zone()
 	offset := time.Duration(seconds) * time.Second

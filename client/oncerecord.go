@@ -9,17 +9,22 @@ import (
 	"fencepost/internal/rundetails"
 )
 
+// This file has the record of a job that runs once: the JSON value that lists its runs (docs/reference/job-record.md).
+// A run is either for a period (Once.Per) or for a value (Once.For). A run "counts" if it keeps the job from running
+// again for that period or value.
+
 const (
-	// These limits keep a record below the limit of a value, however JSON escapes it.
+	// A record keeps the runs for the last maxOnceValues values, each of up to maxOnceValueBytes.
+	// So it stays below the cluster's size limit for a key's value, however JSON escapes it.
 	maxOnceValues     = 200
 	maxOnceValueBytes = 128
 )
 
 // The states of a run in the record.
 const (
-	onceTrying  = "trying"  // does not count: it is running, or has failed
-	onceDone    = "done"    // has succeeded
-	onceStarted = "started" // counts whatever became of it: at most once
+	onceTrying  = "trying"  // an attempt that is running or has failed; it does not count
+	onceDone    = "done"    // the run has succeeded, and counts
+	onceStarted = "started" // the run has started with Once.AtMostOnce, and counts even if it fails
 )
 
 // A OnceRun is one run of a job under [Once].
@@ -35,20 +40,25 @@ type OnceRun struct {
 
 // onceRecord is the value of a job's key.
 type onceRecord struct {
-	Runs []OnceRun `json:"runs"` // oldest first: the last period, the last values, and one attempt
-	// Forgotten is the latest date among the values that were dropped.
+	// Runs has, oldest first, the run for the last period, the runs for the last values, and at most one attempt.
+	Runs []OnceRun `json:"runs"`
+	// When the record is full, the run for the oldest value is dropped. Of the dropped values that begin with a date,
+	// Forgotten is the latest. It is empty if there is none.
 	Forgotten string `json:"forgotten,omitempty"`
 
-	lateAt time.Time // of the newest run that counts; zero if it has none
+	// lateAt is the time from which the job is late unless it succeeds again. 'fencepost lock' stores it with the
+	// newest run that counts, as late_at. It is zero if that run has none.
+	lateAt time.Time
 }
 
-// parseOnceRecord returns the runs that count.
+// parseOnceRecord decodes and validates a record. It leaves out the attempts, and keeps only the runs that count.
 func parseOnceRecord(value []byte) (r onceRecord, err error) {
 	if err := json.Unmarshal(value, &r); err != nil {
 		return r, err
 	}
 	broken := func(run OnceRun) bool {
 		known := run.State == onceTrying || run.State == onceDone || run.State == onceStarted
+		// A run must have a known state, a start time, and exactly one of a period and a value.
 		return !known || run.Started.IsZero() || run.Period.IsZero() == (run.Value == "")
 	}
 	if len(r.Runs) == 0 || slices.ContainsFunc(r.Runs, broken) {
@@ -59,7 +69,7 @@ func parseOnceRecord(value []byte) (r onceRecord, err error) {
 	return r, nil
 }
 
-// find is the run for a value, or for "" that of the last period; nil if there is none.
+// find returns the run for a value, or the run for the last period if value is empty. It returns nil if there is none.
 func (r onceRecord) find(value string) *OnceRun {
 	value = comparableValue(value)
 	for i := range r.Runs {
@@ -70,10 +80,14 @@ func (r onceRecord) find(value string) *OnceRun {
 	return nil
 }
 
-// with is the record after one more run. An attempt replaces nothing.
+// with returns a copy of the record with run appended. It may drop an earlier run:
+//
+//   - An attempt drops nothing.
+//   - A run for a period replaces the earlier run for a period.
+//   - A run for a value drops the run for the oldest value, if the record is full.
 func (r onceRecord) with(run OnceRun) onceRecord {
 	r.Runs = slices.Clone(r.Runs)
-	values := 0
+	values := 0 // how many of the runs are for a value
 	for _, old := range r.Runs {
 		if old.Value != "" {
 			values++
@@ -85,7 +99,8 @@ func (r onceRecord) with(run OnceRun) onceRecord {
 		r.Runs = slices.DeleteFunc(r.Runs, func(old OnceRun) bool { return old.Value == "" })
 	case values >= maxOnceValues:
 		oldest := slices.IndexFunc(r.Runs, func(old OnceRun) bool { return old.Value != "" })
-		// A date that was mistyped into the future must not block all dates before it.
+		// If the dropped value begins with a date, and is earlier than the new run's value, raise Forgotten to it.
+		// Without the second condition, a date mistyped as 2099 would make every earlier date count as forgotten.
 		if dropped := comparableValue(r.Runs[oldest].Value); beginsWithDate(dropped) && dropped < comparableValue(run.Value) {
 			r.Forgotten = max(r.Forgotten, dropped)
 		}
@@ -95,12 +110,14 @@ func (r onceRecord) with(run OnceRun) onceRecord {
 	return r
 }
 
-// forgot says that a value may have been dropped. Only of dates is the order known.
+// forgot reports whether the run for a value may have been dropped from the record. It can tell that only for values
+// that begin with a date, because other values have no known order.
 func (r onceRecord) forgot(value string) bool {
 	return beginsWithDate(value) && comparableValue(value) <= r.Forgotten
 }
 
-// comparableValue spells an instant the same way in every time zone.
+// comparableValue converts an RFC 3339 time to UTC, so that the same instant is the same string in every time zone.
+// It returns any other value unchanged.
 func comparableValue(value string) string {
 	if t, err := time.Parse(time.RFC3339, value); err == nil {
 		return t.UTC().Format(time.RFC3339Nano)

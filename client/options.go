@@ -22,8 +22,8 @@ const (
 type Option func(*Client) error
 
 // WithAttemptTimeout sets how long a call waits for one node before it tries another.
-// A slow cluster is still usable: a call succeeds if each answer takes up to four times as long.
-// The exceptions are [Client.Renew], and a client with [WithoutRetry].
+// A slow cluster is still usable: a call still succeeds if each answer takes up to four times this timeout.
+// The exceptions are [Client.Renew], and a client with [WithoutRetry]: they don't wait for late answers.
 func WithAttemptTimeout(d time.Duration) Option {
 	return func(c *Client) error {
 		c.config.calls.AttemptTimeout = d
@@ -34,11 +34,12 @@ func WithAttemptTimeout(d time.Duration) Option {
 // WithConnectTimeout sets how long a call is retried while no node accepts a connection.
 // It then fails with [ErrUnavailable]. Raise it if your program may start before the cluster does.
 //
-// A watch and a [Wait] of [Forever] have this limit only if you set it. An [Election] never has it.
+// The default does not apply to a watch or to a [Wait] of [Forever]: they have this limit only if you pass this option.
+// An [Election] keeps trying regardless.
 func WithConnectTimeout(d time.Duration) Option {
 	return func(c *Client) error {
 		c.config.calls.ConnectTimeout = d
-		c.config.calls.EndlessConnectTimeout = d
+		c.config.calls.EndlessConnectTimeout = d // for watches and waits of Forever, which have no limit by default
 		return mustBePositive("connect timeout", d)
 	}
 }
@@ -48,16 +49,16 @@ func WithConnectTimeout(d time.Duration) Option {
 func WithPatience(d time.Duration) Option {
 	return func(c *Client) error {
 		c.config.calls.Patience = d
-		c.config.patienceGiven = true
+		c.config.patienceGiven = true // the patience then also limits the retries that record a job's success (DoOnce)
 		return mustBePositive("patience", d)
 	}
 }
 
 // WithMargin sets how long before the end of its TTL the client reports a lease as lost, if it could not
-// renew it. The margin must cover the time that your work needs to stop, and how much slower than the
-// cluster's clock this machine's may run during one TTL.
+// renew it. The margin must cover the time that your work needs to stop, plus the time by which this
+// machine's clock may fall behind the cluster's during one TTL.
 //
-// The default is a tenth of the TTL, and at least 10 ms. Real clocks differ by less than a thousandth.
+// The default is a tenth of the TTL, and at least 10 ms. The rates of real clocks differ by less than a thousandth.
 func WithMargin(d time.Duration) Option {
 	return func(c *Client) error {
 		c.config.margin = d
@@ -106,7 +107,7 @@ func WithBearerTokenFile(path string) Option {
 	}
 }
 
-// WithTLS sets the TLS configuration for https endpoints, such as the CAs to trust and a client certificate.
+// WithTLS sets the TLS configuration, such as the CAs to trust and a client certificate.
 // For files that change, use [WithTLSFiles].
 func WithTLS(conf *tls.Config) Option {
 	return func(c *Client) error {
@@ -131,7 +132,7 @@ func WithTLSFiles(ca, cert, key string) Option {
 
 // WithTransport replaces the HTTP transport, for tests and unusual networks. The client can't tell whether
 // your transport has sent a request that failed, so such a change counts as [ErrUnknown], not [ErrUnavailable].
-// For tracing, use [WithTransportWrapper].
+// Nor can it see your transport's TLS settings, so write https:// in the endpoints. For tracing, use [WithTransportWrapper].
 //
 // Over HTTP/2, as to a proxy, all retries share one connection, and a lease is lost if that one goes silent.
 // So set SendPingTimeout and PingTimeout in [http.Transport.HTTP2], each to at most a tenth of the TTL.
@@ -146,15 +147,16 @@ func WithTransport(rt http.RoundTripper) Option {
 	}
 }
 
-// WithTransportWrapper puts your layer, such as tracing, around the client's own transport. The client still
-// rereads its TLS files, keeps connections for renewals, and fails over. It sends every call as an ordinary HTTP
-// request, which is slower for a busy client.
+// WithTransportWrapper puts your RoundTripper, such as one for tracing, around the client's own transport.
+// The client still rereads its TLS files, keeps connections for renewals, and fails over.
+// It sends every call as an ordinary HTTP request, which is slower for a busy client.
 //
 // [New] calls wrap once. If you repeat the option, the last wrapper is the outermost. A call's requests have the
 // values of its context. Background requests, such as renewals, pass through the wrapper without them.
 //
-// The wrapper must send only through next, and keep the request's headers. It should leave retries to the client:
-// if it resends a request or replaces its result, a change that fails counts as [ErrUnknown], unless the cluster decides it.
+// The wrapper must send only through next, and keep the request's headers. It should leave retries to the client.
+// If it resends a request or replaces its result, the client can't know what was sent. A change that fails then
+// counts as [ErrUnknown], unless the cluster's answer shows that no attempt was applied.
 func WithTransportWrapper(wrap func(next http.RoundTripper) http.RoundTripper) Option {
 	return func(c *Client) error {
 		if wrap == nil {
@@ -166,7 +168,7 @@ func WithTransportWrapper(wrap func(next http.RoundTripper) http.RoundTripper) O
 }
 
 // WithLogger sets where the client logs. It warns of lost leases, failed releases, waits that reach no node, and
-// credential files that can't be used. Panics of hooks are errors, and failed renewals have the level Info.
+// credential files that can't be used. It logs a hook's panic at level Error, and a failed renewal at Info.
 //
 // By default, warnings and errors go to [slog.Default]. To log nothing, pass slog.New(slog.DiscardHandler).
 func WithLogger(l *slog.Logger) Option {

@@ -14,24 +14,29 @@ import (
 type DeletePrefixOptions struct {
 	// DryRun changes nothing, and only counts the keys that would be deleted.
 	DryRun bool
-	// AsOf keeps the keys that were written after this index; 0 means after the call began.
+	// AsOf is an index. Keys that were written after it are kept. 0 means the index at which the call begins.
 	// Pass the AsOf of a dry run to delete only keys that it has listed.
 	AsOf uint64
-	// Progress, if set, is called after each step. In a dry run, a step lists its keys. An error ends the call.
+	// Progress, if set, is called after each step. In a dry run, a step lists its keys.
+	// If Progress returns an error, DeletePrefix stops, and returns that error.
 	Progress func(step *DeletedPrefix) error
 }
 
 // DeletePrefix deletes all keys that begin with prefix, whichever lease they belong to. It needs admin permission.
-// The prefix has no wildcards, and must not be empty. Watermarks stay. A deleted key still belongs to its
-// lease for as long as a current holder of that lease can write.
+// The prefix has no wildcards, and must not be empty. The keys' watermarks stay, so old tokens still can't write them.
+// A deleted key keeps its owner until the tokens that now hold that lease can no longer write.
 //
-// It works in atomic steps, and returns their sum, without Keys. After an error, the sum has the steps that were
-// answered; with [ErrUnknown], one more may have been applied. To finish, repeat the call with the returned AsOf.
-// It ignores a key from [WithIdempotencyKey].
+// It works in steps, each of which atomically deletes some of the keys. It returns the totals of all steps, with
+// the field Keys empty. After an error, the totals cover the steps that were answered. With [ErrUnknown], one more
+// may have been applied. To finish, repeat the call with the returned AsOf.
+// DeletePrefix ignores an idempotency key from [WithIdempotencyKey].
 func (c *Client) DeletePrefix(ctx context.Context, prefix string, o DeletePrefixOptions) (DeletedPrefix, error) {
-	ctx = WithIdempotencyKey(ctx, "")
+	ctx = WithIdempotencyKey(ctx, "") // each step needs an idempotency key of its own
+	// sum.Next is where the next step begins. It is empty before the first step, and after the last.
 	sum := DeletedPrefix{AsOf: o.AsOf, DryRun: o.DryRun}
-	if sum.AsOf == 0 && !o.DryRun { // so that even the first step can be repeated safely
+	// Get AsOf from a dry run before anything is deleted. Then, even if the first step fails, the caller can repeat
+	// the call without deleting keys that were written meanwhile.
+	if sum.AsOf == 0 && !o.DryRun {
 		first, err := deletePrefixStep(ctx, c, wire.DeletePrefixRequest{Prefix: prefix, DryRun: true})
 		if err != nil {
 			return sum, err
@@ -54,14 +59,16 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string, o DeletePrefix
 	}
 }
 
+// deletePrefixStep sends the request for one step. It fails if the answer's Next does not advance, since
+// DeletePrefix would then loop forever.
 func deletePrefixStep(ctx context.Context, c *Client, r wire.DeletePrefixRequest) (*DeletedPrefix, error) {
 	what := "delete prefix " + strconv.Quote(r.Prefix)
-	if !utf8.ValidString(r.Prefix) { // JSON would replace those bytes, and so name other keys
+	if !utf8.ValidString(r.Prefix) { // JSON encoding would replace the invalid bytes, and so select other keys
 		return nil, errors.New(what + ": the prefix must be UTF-8")
 	}
 	req := call.Post("/v1/delete-prefix")
 	req.ReadOnly = r.DryRun
-	req.Ambiguous404 = true
+	req.Ambiguous404 = true // an older node lacks this route, so its 404 says nothing about earlier attempts
 	step := new(DeletedPrefix)
 	answer, err := c.post(ctx, what, &req, r, step)
 	if err == nil && step.Next != "" && step.Next <= r.After {

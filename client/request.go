@@ -30,14 +30,15 @@ func ownIdempotencyKey(ctx context.Context) string {
 	return key
 }
 
-// do makes a call, and decodes its answer into document. what names the call in errors: "acquire jobs/nightly".
+// do makes a call, and decodes the answer's JSON body into document. what names the call in errors, such as
+// "acquire jobs/nightly". If the call gets no answer, do adds the state of ctx to the *OutcomeError.
 func (c *Client) do(ctx context.Context, what string, req *call.Request, document any) (call.Answer, error) {
 	if !req.ReadOnly {
 		req.Key = ownIdempotencyKey(ctx) // if it is empty, the call creates a random one
 	}
 	began := time.Now()
 	answer, err := c.caller.Do(ctx, req, document)
-	err = callError(what, err)
+	err = callError(what, err) // converts it to this package's error types
 	if failure, ok := err.(*OutcomeError); ok {
 		failure.contextCause = context.Cause(ctx)
 		// Record whether ctx comes from Election.Run, and was cancelled because the election's lease was lost.
@@ -59,7 +60,7 @@ func cutsWaitShort(ctx context.Context, began time.Time, wait time.Duration) boo
 	return wait > 0 && waited <= wait
 }
 
-// post is do for a request with a JSON body.
+// post encodes body as the request's JSON body, and makes the call with do.
 func (c *Client) post(ctx context.Context, what string, req *call.Request, body, document any) (call.Answer, error) {
 	var err error
 	req.Body, err = call.Encode(body)
@@ -69,7 +70,7 @@ func (c *Client) post(ctx context.Context, what string, req *call.Request, body,
 	return c.do(ctx, what, req, document)
 }
 
-// get makes a read, and returns its document.
+// get makes a read with do, and returns the decoded answer.
 func get[T any](ctx context.Context, c *Client, what string, req call.Request) (*T, error) {
 	document := new(T)
 	_, err := c.do(ctx, what, &req, document)

@@ -8,9 +8,9 @@ func (l *Lease) Slots() uint64 { return max(l.grant.Slots, 1) }
 
 // ReportStale tells the client that your storage has refused the lease's token as stale. The lease is lost at once,
 // with the reason [LostStale], and is no longer renewed. ReportStale does nothing if the lease has already ended.
-// A database handle from package guard calls it for you.
+// If you write through package fencepost/guard, its database handle calls ReportStale for you.
 func (l *Lease) ReportStale() {
-	k := l.c.keeper
+	k := l.c.keeper // the part of the client that renews leases; its mutex guards the lease's state
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.lose(l, l.lostError(LostStale))

@@ -6,16 +6,18 @@ import (
 	"fencepost/client/internal/call"
 )
 
-// Unblock frees one lease name, or all, after a restore or recovery. It needs admin permission.
+// Unblock lets one lease, or all, be acquired again right after a restore or recovery. It needs admin permission.
 //
-// After a restore, a lease from before blocks its name until its TTL has run out, because its holder may
-// still be working. Call Unblock only if those holders have stopped: storage that checks no tokens could
-// otherwise get two writers. Unblock never ends a lease that was granted after the restore.
+// A restore or recovery ends all leases, but their holders may still be working. So each such lease "blocks" its
+// name: nobody can acquire it until the lease's TTL and grace would have ended. Unblock ends that wait.
+// Call it only if those holders have stopped: storage that checks no tokens could otherwise get two writers.
+// It never ends a lease that was granted after the restore or recovery.
 //
-// While any member is older than version 0.3.0, the result counts only what the last attempt has freed.
+// If Unblock is retried while any member is older than version 0.3.0, the result counts only the names that the last
+// attempt has unblocked.
 func (c *Client) Unblock(ctx context.Context, which UnblockRequest) (*Unblocked, error) {
 	req := call.Post("/v1/unblock")
-	req.Ambiguous404 = true
+	req.Ambiguous404 = true // an older node lacks this route, so its 404 says nothing about earlier attempts
 	r := new(Unblocked)
 	_, err := c.post(ctx, "unblock", &req, which, r)
 	if err != nil {

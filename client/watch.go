@@ -19,8 +19,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// maxWatchSilence is how long a watch's connection may be silent. A node sends its position every
-// 10 seconds, so a connection that has been silent for longer is dead.
+// maxWatchSilence is how long a watch's connection may deliver nothing before it counts as dead. Even without events,
+// a node sends a message every 10 seconds. It has the watch's position: the index up to which all events were sent.
 const maxWatchSilence = 25 * time.Second
 
 // A Watch selects the events of [Client.Watch]. The zero Watch selects everything but renewals, from now on.
@@ -34,10 +34,10 @@ type Watch struct {
 	Since time.Time
 	// UntilNow ends the watch after all changes that had completed when it began.
 	UntilNow bool
-	// Begun, if set, is called once, when the watch is connected. It misses no event after that.
+	// Begun, if set, is called once, when the watch is connected. The watch misses no event after that.
 	Begun func()
 	// Connected, if set, is called with true each time that a node begins to serve the watch, and with false
-	// when that connection has ended. The watch goes on when it has returned.
+	// when that connection has ended. The watch waits for Connected to return.
 	Connected func(bool)
 	// Patience is how long the watch may be disconnected before it fails with ErrUnavailable.
 	// 0 means no limit.
@@ -69,13 +69,15 @@ type Event struct {
 //   - Another *[Error], if the cluster refuses the watch.
 //   - An *[OutcomeError] that matches [ErrUnavailable], when ctx ends or the Patience runs out.
 //
-// A watch does not notice if the cluster starts again empty. It misses that cluster's events up to its own position.
+// A watch does not notice if the cluster starts again empty. It then misses the new cluster's events
+// up to the index that it had already reached.
 //
 // To read the current state and miss no later change, call [Client.Cluster], then list the keys or leases,
 // and then watch from the cluster's Index + 1. The first events may already be reflected in the list.
 func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[*Event, error] {
 	return func(yield func(*Event, error) bool) {
 		watcher := &watcher{caller: c.caller, watch: w, yield: yield, lastAlive: time.Now()}
+		// Elections and package presence use ctx to bind a watch to one cluster. An application's watch is not bound.
 		watcher.cluster, watcher.keepsToCluster = events.ClusterOf(ctx)
 		if w.From > 0 {
 			watcher.cursor = events.After(w.From - 1)
@@ -93,31 +95,34 @@ type watcher struct {
 	watch  Watch
 	yield  func(*Event, error) bool
 
-	keepsToCluster bool
-	cluster        string // its id; "": not known yet
+	keepsToCluster bool   // fail if a cluster with another id answers, as after a restart without data
+	cluster        string // the id of the watched cluster; empty until it is known
 
-	cursor    events.Cursor
+	cursor    events.Cursor // the position from which the next connection resumes
 	loop      retry.Loop
-	stretch   retry.Stretch
-	lastAlive time.Time // when the watch was last known to be connected; Patience counts from here
-	compacted int       // how many nodes in a row no longer keep the next events
-	begun     bool
-	lastErr   error
+	stretch   retry.Stretch // lengthens the timeout for opening a connection after a slow answer
+	lastAlive time.Time     // when the watch was last known to be connected; Patience counts from here
+	compacted int           // how many nodes in a row have answered that they no longer keep the next events
+	begun     bool          // a node has accepted the watch at least once
+	lastErr   error         // why the last connection failed
 }
 
-// run returns nil if the caller has left its loop, or a watch with UntilNow has caught up.
+// run connects, and reconnects after each failure, until the watch ends. It returns nil if the application has left
+// its range loop, or if a watch with UntilNow has caught up.
 func (w *watcher) run(ctx context.Context) error {
-	w.loop = w.caller.NewLoop(Forever)
+	w.loop = w.caller.NewLoop(Forever) // the call may block for ever, so the client's patience does not limit it
 	w.loop.ReadOnly = true
-	w.loop.Check = w.checkPatience
+	w.loop.Check = w.checkPatience // called before each attempt
 	err := w.caller.Retry(ctx, &w.loop, func(node *endpoints.Endpoint) retry.Result { return w.attempt(ctx, node) })
 	if gaveUp, ok := err.(*retry.Error); ok {
-		gaveUp.Last = w.lastErr // the last connection that reached a node may have been long ago
+		// The loop reports the last attempt that reached a node, which may be long ago. Report the latest failure.
+		gaveUp.Last = w.lastErr
 		return callError("watch", gaveUp)
 	}
 	return attemptError(err)
 }
 
+// checkPatience returns an error if the watch has been disconnected for longer than its Patience.
 func (w *watcher) checkPatience() error {
 	if w.watch.Patience > 0 && time.Since(w.lastAlive) > w.watch.Patience {
 		return context.DeadlineExceeded
@@ -125,21 +130,24 @@ func (w *watcher) checkPatience() error {
 	return nil
 }
 
-// attempt follows one connection, and decides what its end means for the watch.
+// attempt runs one connection to a node, and returns a result that tells the retry loop whether to reconnect.
+// The result's Verdict is Answered if the watch is finished, Unavailable or Unknown to reconnect, and Rejected or
+// Refused to fail, unless the result is marked as Temporary.
 func (w *watcher) attempt(ctx context.Context, node *endpoints.Endpoint) retry.Result {
 	began := time.Now()
 	result := w.follow(ctx, node)
-	w.stretch.After(result.Err)
+	w.stretch.After(result.Err)   // if the attempt timed out, the next one gets longer
 	if w.lastAlive.After(began) { // this connection has delivered a message
 		w.madeProgress(began)
 	}
-	if ctx.Err() == nil || w.lastErr == nil { // the end of ctx says less than the failure before it
+	if ctx.Err() == nil || w.lastErr == nil { // if ctx is done, the earlier failure is the more useful error
 		w.lastErr = result.Err
 	}
 	if errors.Is(attemptError(result.Err), ErrCompacted) {
-		// Nodes keep events from different indexes on, so each is asked before the watch fails.
+		// Another node may still keep the events, so the watch fails only after it has tried each endpoint.
 		w.compacted++
 		result.Verdict = retry.Unavailable
+		// Spare is the number of configured endpoints minus one.
 		if w.compacted > w.caller.Nodes.Spare() || w.caller.Config.NoRetry {
 			result.Verdict = retry.Rejected
 		}
@@ -147,7 +155,8 @@ func (w *watcher) attempt(ctx context.Context, node *endpoints.Endpoint) retry.R
 	return result
 }
 
-// madeProgress notes that the connection which began at the given time has brought messages.
+// madeProgress resets the watch's failure counts after a connection that delivered messages.
+// began is when that connection was opened.
 func (w *watcher) madeProgress(began time.Time) {
 	w.compacted = 0
 	w.stretch = retry.Stretch{}
@@ -162,15 +171,18 @@ func (w *watcher) madeProgress(began time.Time) {
 	}
 }
 
-// follow opens a connection to a node, and reads it to its end.
+// follow opens a connection to a node, and yields its events until the connection or the watch ends.
 func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Result {
 	connection, disconnect := context.WithCancelCause(ctx)
 	defer disconnect(nil)
 	tlsAtConnect := w.caller.Credentials.Current(ctx).TLS
 	path, header := w.request()
+	// Send the GET, and expect an event stream. Only the start of the response must arrive within the timeout.
 	resp, result := w.caller.Open(connection, node, path, header, call.Events(), w.stretch.Of(w.caller.Config.AttemptTimeout))
 	if resp == nil {
 		if w.begun {
+			// The watch has worked before, so a proxy's 404 is probably temporary.
+			// If result is such a 404, AwaitRoute marks it for a retry.
 			w.caller.AwaitRoute(&result)
 		}
 		return result
@@ -178,6 +190,7 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	defer resp.Body.Close()
 	cluster := resp.Header.Get(wire.HeaderCluster)
 	if w.keepsToCluster && differentClusters(w.cluster, cluster) {
+		// Sent says that the request has reached a node.
 		return retry.Result{Verdict: retry.Rejected, Sent: true, Err: events.ErrOtherCluster}
 	}
 	w.cluster = cmp.Or(w.cluster, cluster)
@@ -189,17 +202,19 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	silence := time.AfterFunc(maxWatchSilence, func() { disconnect(call.Overdue(node, maxWatchSilence)) })
 	defer silence.Stop()
 	connected := false
+	// Read calls Line for each line, Message for each complete message, and Event for each event that is new.
 	err := w.cursor.Read(resp.Body, events.Handler{
 		Line: func() {
 			silence.Reset(maxWatchSilence)
-			w.caller.Discovery.Refresh()
+			w.caller.Discovery.Refresh() // looks up DNS names and polls the members, if that is due
+			// If the TLS files have changed, reconnect with the new ones, provided that the watch can resume.
 			_, canResume := w.cursor.Position()
 			if w.caller.Credentials.Current(ctx).TLS != tlsAtConnect && canResume && !w.caller.Config.NoRetry {
 				disconnect(errors.New("the TLS files have changed"))
 			}
 		},
 		Message: func() {
-			if !connected { // only now, since the first message has the position from which to resume
+			if !connected { // report it only now, because the first message has the position from which to resume
 				connected = true
 				w.reportConnected(true)
 			}
@@ -210,19 +225,22 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	if connected {
 		w.reportConnected(false)
 	}
+	// The watch is finished if the application has left its range loop, or if UntilNow has got all its events.
 	if err == events.ErrStopped || err == io.EOF && w.watch.UntilNow && w.caughtUp(resp) {
 		return retry.Result{Verdict: retry.Answered}
 	}
 	if ctx.Err() == nil {
-		w.caller.Nodes.MarkFailed(node, "")
+		w.caller.Nodes.MarkFailed(node, "") // switch to another node; "" means that no leader is known to prefer
 	}
+	// Keep an error that says that the events are gone. Otherwise prefer the reason why the connection was cancelled.
 	if _, compacted := err.(*events.CompactedError); !compacted {
 		err = cmp.Or(context.Cause(connection), fmt.Errorf("the stream of %s ended: %w", node.URL, err))
 	}
 	return retry.Result{Verdict: retry.Unavailable, Sent: true, Err: err}
 }
 
-// differentClusters compares the ids in two answers. A proxy may have dropped either.
+// differentClusters reports whether two cluster ids are known to differ. An empty id is unknown, since a proxy may
+// have dropped its header.
 func differentClusters(a, b string) bool { return a != b && a != "" && b != "" }
 
 func (w *watcher) reportConnected(connected bool) {
@@ -231,7 +249,8 @@ func (w *watcher) reportConnected(connected bool) {
 	}
 }
 
-// caughtUp reports whether the watch has reached the present. A proxy may end a response that was cut as if it were whole.
+// caughtUp reports whether the watch has reached the index that the node reported when it began to answer.
+// The end of the response does not prove that, because a proxy may end a truncated response as if it were complete.
 func (w *watcher) caughtUp(resp *http.Response) bool {
 	present, err := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
 	position, known := w.cursor.Position()

@@ -6,8 +6,9 @@
 //	successor := server.Replace("job")
 //	// Write with successor.Token(), and then with former.Token(), which must be refused.
 //
-// The former holder's context stays live until it writes a key or releases the lease. Each server begins with
-// low tokens, so reset your storage for each: it would refuse them if it remembers higher ones.
+// The former holder's context is not cancelled until that holder writes a key or releases the lease.
+// Each server begins with low tokens, so reset your storage for each server. Storage that remembers higher
+// tokens would refuse the new ones.
 //
 // It needs the program fencepost, at FENCEPOST_BIN or on the PATH.
 package fenceposttest
@@ -24,16 +25,18 @@ import (
 )
 
 const (
-	day          = 24 * time.Hour // the TTL of a successor, and what the node tells a replaced holder
-	handoverWait = time.Minute
+	// day is the TTL of a successor, the holder to which Replace gives a lease. The node also answers the renewals of
+	// the replaced holder as if its lease lasted this long, so that this holder does not notice the replacement.
+	day          = 24 * time.Hour
+	handoverWait = time.Minute // how long a successor waits for the lease
 )
 
 // A Server is a fresh node on free ports, which stops when its test ends. A method that fails calls
 // t.Fatal, so call them from the test's goroutine.
 type Server struct {
 	t       testing.TB
-	process *process
-	clients *fixture.Node
+	process *process      // the node, a child process that takes control requests such as "revoke"
+	clients *fixture.Node // tracks all clients in this process that use the node
 	client  *client.Client
 }
 
@@ -43,9 +46,9 @@ type Server struct {
 func Start(t testing.TB) *Server {
 	t.Helper()
 	for _, pair := range os.Environ() {
-		if isSetting(pair) {
+		if isSetting(pair) { // any FENCEPOST_ variable except FENCEPOST_BIN
 			name, _, _ := strings.Cut(pair, "=")
-			t.Setenv(name, "") // restores it in the end
+			t.Setenv(name, "") // so that the variable is restored when the test ends
 			os.Unsetenv(name)
 		}
 	}
@@ -83,11 +86,12 @@ func (s *Server) Environ() []string {
 	return append(environWithoutSettings(), "FENCEPOST_ENDPOINTS="+s.Endpoint())
 }
 
-// Revoke takes a lease away from all its holders. A holder in this process knows when Revoke returns.
-// Others find out at their next renewal or write. It fails the test if nobody holds the lease.
+// Revoke takes a lease away from all its holders. A holder in this process has lost the lease by the time that
+// Revoke returns. Others find out at their next renewal or write.
+// Revoke fails the test if nobody holds the lease.
 func (s *Server) Revoke(name string) {
 	s.t.Helper()
-	s.RevokeToken(name, 0)
+	s.RevokeToken(name, 0) // token 0 means all holders
 }
 
 // RevokeToken is [Server.Revoke] for one holder of a shared lease.
@@ -103,11 +107,12 @@ func (s *Server) RevokeToken(name string, token uint64) {
 	}
 }
 
-// Replace replaces all holders of a lease without telling them, as a pause would. It returns the successor's
-// lease, which is held until it is released or the test ends. It fails the test if nobody holds the lease.
+// Replace gives a lease to a new holder, the successor, without telling the current holders, as happens to a process
+// that is paused. It returns the successor's lease, which is held until it is released or the test ends.
+// It fails the test if nobody holds the lease.
 func (s *Server) Replace(name string) *client.Lease {
 	s.t.Helper()
-	return s.ReplaceToken(name, 0)
+	return s.ReplaceToken(name, 0) // token 0 means all holders
 }
 
 // ReplaceToken is [Server.Replace] for one holder of a shared lease.
@@ -116,9 +121,12 @@ func (s *Server) ReplaceToken(name string, token uint64) *client.Lease {
 	reply := s.control(request{Op: "replace", Name: name, Token: token})
 	for _, keeper := range s.clients.Keepers() {
 		for _, former := range reply.Tokens {
-			keeper.Extend(name, former, day) // as its next renewal would, unless the process stalls first
+			// The former holder's next renewal would extend its deadline by a day. Do that now, so that the holder
+			// does not reach its deadline if this process stalls before that renewal.
+			keeper.Extend(name, former, day)
 		}
 	}
+	// The node's reply says with which options the successor must acquire the lease.
 	successor, err := s.client.Acquire(context.Background(), name, client.TTL(day), client.Wait(handoverWait),
 		client.Holder(reply.Successor.Holder), client.Slots(reply.Successor.Slots), client.Take(reply.Successor.Take))
 	if err != nil {

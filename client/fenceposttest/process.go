@@ -15,34 +15,39 @@ import (
 	"time"
 )
 
+// This file runs the test's node as a child process, 'fencepost dev --control'. The test controls that process by
+// writing JSON requests to its stdin, and reads one JSON answer for each from its stdout.
+
 const (
-	answerTimeout = 2 * time.Minute // ends a test that hangs; a busy machine stays far below it
-	exitUsage     = 2
+	answerTimeout = 2 * time.Minute // after this, a process that hangs is killed; even a busy machine needs far less
+	exitUsage     = 2               // the exit code of fencepost for an invalid command line
 	howToGetIt    = "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. " +
 		"Then put the program on the PATH, or set FENCEPOST_BIN to its path"
 )
 
+// A request tells the process to "revoke" or "replace" the holders of the named lease. Token 0 means all holders.
 type request struct {
 	Op    string `json:"op"`
 	Name  string `json:"name"`
 	Token uint64 `json:"token"`
 }
 
+// An answer is one line of the process's stdout.
 type answer struct {
-	Endpoints []string // of the first line, which comes unasked
+	Endpoints []string // set only in the first line, which the process prints when it is ready
 	Error     string
-	Tokens    []uint64
-	Successor struct {
+	Tokens    []uint64 // the tokens of the holders that were revoked or replaced
+	Successor struct { // after "replace", the options with which the successor must acquire the lease
 		Holder      string
 		Slots, Take uint64
 	}
 }
 
-// process is 'fencepost dev --control'. It ends, and removes its data, when this process does.
+// A process is a running 'fencepost dev --control'. When the test's process exits, it exits too, and removes its data.
 type process struct {
 	cmd      *exec.Cmd
-	wait     func() error
-	log      bytes.Buffer // read only after wait
+	wait     func() error // cmd.Wait, but may be called more than once
+	log      bytes.Buffer // the process's stderr; read it only after wait has returned
 	endpoint string
 
 	mu       sync.Mutex // held from a request to its answer
@@ -50,7 +55,7 @@ type process struct {
 	answers  *json.Decoder
 }
 
-// isSetting says whether a NAME=value of the environment could configure a client or a node.
+// isSetting reports whether an environment entry, NAME=value, could configure a client or a node.
 func isSetting(pair string) bool {
 	return strings.HasPrefix(pair, "FENCEPOST_") && !strings.HasPrefix(pair, "FENCEPOST_BIN=")
 }
@@ -69,7 +74,7 @@ func findProgram() (string, error) {
 	return "", fmt.Errorf("the program fencepost is not on the PATH. %s", howToGetIt)
 }
 
-// startProcess returns when the node is ready.
+// startProcess starts a node on free ports, and returns when it is ready.
 func startProcess() (*process, error) {
 	program, err := findProgram()
 	if err != nil {
@@ -79,7 +84,7 @@ func startProcess() (*process, error) {
 	p := &process{cmd: cmd, wait: sync.OnceValue(cmd.Wait)}
 	cmd.Env = environWithoutSettings()
 	cmd.Stderr = &p.log
-	cmd.SysProcAttr = ownSession()
+	cmd.SysProcAttr = ownSession() // on Unix, so that it can still remove its data if the test's process group is killed
 	if p.requests, err = cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -115,10 +120,11 @@ func (p *process) control(req request) (answer, error) {
 	return a, err
 }
 
+// read returns the next answer. If there is none, it stops the process, and returns an error that explains why.
 func (p *process) read() (a answer, err error) {
 	timeout := p.killLater()
 	err = p.answers.Decode(&a)
-	if !timeout.Stop() {
+	if !timeout.Stop() { // the timer has fired, and killed the process
 		return a, fmt.Errorf("%s dev has not answered within %s", p.cmd.Path, answerTimeout)
 	}
 	if err == nil {
@@ -132,12 +138,14 @@ func (p *process) read() (a answer, err error) {
 	return a, fmt.Errorf("%s dev has not answered (%w), and has ended with %s: %s", p.cmd.Path, err, p.cmd.ProcessState, log)
 }
 
+// stop closes the process's stdin, which makes it exit, and waits for that. It kills a process that takes too long.
 func (p *process) stop() {
-	defer p.killLater().Stop()
+	defer p.killLater().Stop() // starts the timer now, and stops it on return
 	p.requests.Close()
-	_ = p.wait() // the test's own calls show whether the node has failed
+	_ = p.wait() // the exit status is ignored: the test's own calls show whether the node has failed
 }
 
+// killLater kills the process after answerTimeout, unless the returned timer is stopped first.
 func (p *process) killLater() *time.Timer {
 	return time.AfterFunc(answerTimeout, func() { _ = p.cmd.Process.Kill() })
 }

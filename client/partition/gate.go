@@ -5,17 +5,19 @@ import (
 	"sync"
 )
 
-// A gate bounds concurrent requests, first come, first served. Unlike a channel's, its limit can change.
+// A gate is a semaphore that limits concurrent requests, and admits them in order of arrival.
+// A buffered channel would not do, because the limit changes with the number of workers.
 type gate struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below, and turn.abandoned
 	limit   int
-	inside  int
-	waiting []*turn
+	inside  int     // how many callers have entered, and have not left yet
+	waiting []*turn // oldest first
 }
 
+// A turn is one caller's place in the gate's queue.
 type turn struct {
-	admitted  chan struct{}
-	abandoned bool
+	admitted  chan struct{} // is closed when the caller may enter
+	abandoned bool          // the caller has stopped waiting
 }
 
 func (g *gate) setLimit(limit int) {
@@ -25,7 +27,7 @@ func (g *gate) setLimit(limit int) {
 	g.admit()
 }
 
-// enter waits for a place, which the caller must leave. It is false if ctx ended first.
+// enter waits until the gate admits the caller, who must then call leave. It returns false if ctx is done first.
 func (g *gate) enter(ctx context.Context) bool {
 	t := &turn{admitted: make(chan struct{})}
 	g.mu.Lock()
@@ -39,6 +41,7 @@ func (g *gate) enter(ctx context.Context) bool {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	// The gate may have admitted the caller just as ctx was done.
 	select {
 	case <-t.admitted:
 		return true
@@ -62,7 +65,7 @@ func (g *gate) hasWaiters() bool {
 	return len(g.waiting) > 0
 }
 
-// admit needs the mutex.
+// admit lets waiting callers in, up to the limit. The caller must hold the mutex.
 func (g *gate) admit() {
 	for len(g.waiting) > 0 && g.inside < g.limit {
 		if t := g.waiting[0]; !t.abandoned {

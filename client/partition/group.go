@@ -10,15 +10,15 @@ import (
 	"fencepost/client"
 )
 
-// ErrLayout refuses a worker whose count or assignment algorithm differs from its group's.
-// With two counts, one item could be under two leases. See [SetCount].
+// ErrLayout is the error of a worker whose partition count or assignment algorithm differs from its group's.
+// With two different counts, the same item could belong to two partitions, and so to two holders. See [SetCount].
 var ErrLayout = errors.New("the worker does not match its group")
 
-// group names what the workers share in the cluster.
+// A group gives access to the leases and the key that its workers share in the cluster.
 type group struct {
 	client *client.Client
 	name   string
-	count  int
+	count  int // the number of partitions
 }
 
 func (g group) membersLease() string        { return g.name + "/members" }
@@ -38,15 +38,18 @@ func (g group) validate() error {
 	return nil
 }
 
-// layout is what all workers must agree on. The first one stores it, in a key of the members' lease.
+// A layout is what all workers of a group must agree on. The first worker stores it in the key GROUP/layout,
+// which belongs to the members' lease.
 type layout struct {
 	Partitions int `json:"partitions"`
 	Algorithm  int `json:"algorithm"`
 }
 
+// layout returns this worker's layout. The constant algorithm is the version of this package's assignment algorithm.
 func (g group) layout() layout { return layout{g.count, algorithm} }
 
-// checkLayout compares the stored layout with ours. Without one, the error is client.ErrNotFound.
+// checkLayout returns ErrLayout if the stored layout differs from this worker's, and client.ErrNotFound if no layout
+// is stored.
 func (g group) checkLayout(ctx context.Context) error {
 	const advice = "to change the group, stop all its workers and call partition.SetCount"
 	key, err := g.client.Get(ctx, g.layoutKey())
@@ -55,6 +58,7 @@ func (g group) checkLayout(ctx context.Context) error {
 	}
 	var stored layout
 	switch err := json.Unmarshal(key.Value, &stored); {
+	// The value is not a layout, or the key is not owned by the members' lease.
 	case err != nil || stored.Partitions == 0 || key.Lease != g.membersLease():
 		return fmt.Errorf("%w: the key %s was not written by this package; use another group name", ErrLayout, key.Key)
 	case stored.Partitions != g.count:
@@ -65,7 +69,8 @@ func (g group) checkLayout(ctx context.Context) error {
 	return nil
 }
 
-// agreeOnLayout checks the layout, or stores the first. It can't change while member is held.
+// agreeOnLayout checks the stored layout, or stores this worker's if there is none. member is the worker's slot in the
+// members' lease. The layout can't change while that slot is held, because SetCount needs all slots.
 func (g group) agreeOnLayout(ctx context.Context, member *client.Lease) error {
 	if err := g.checkLayout(ctx); !errors.Is(err, client.ErrNotFound) {
 		return err
@@ -88,13 +93,15 @@ func (g group) putLayout(ctx context.Context, w client.Write) error {
 }
 
 // SetCount changes the number of a group's partitions, and sets its assignment algorithm to this
-// package's. While a worker or one of its partitions is live, the error is client.ErrHeld.
-// Checkpoints stay as they are: if items now belong to other partitions, convert them before
-// you start the workers.
+// package's. It returns client.ErrHeld while any worker is a member, or any partition is held.
+// SetCount does not touch the checkpoints that your workers have saved. If items now belong to other partitions,
+// convert the checkpoints before you start the workers.
 func SetCount(ctx context.Context, c *client.Client, name string, count int) error {
 	g := group{c, name, count}
 	err := g.validate()
 	if err == nil {
+		// Taking all slots of the members' lease proves that no worker is a member, and keeps workers from joining.
+		// The empty idempotency key hides the application's, which is for one call only.
 		err = c.Do(client.WithIdempotencyKey(ctx, ""), g.membersLease(), func(ctx context.Context, l *client.Lease) error {
 			if err := g.checkIdle(ctx); err != nil {
 				return err
@@ -111,7 +118,8 @@ func SetCount(ctx context.Context, c *client.Client, name string, count int) err
 	return nil
 }
 
-// checkIdle fails if a partition is held, as by a worker that has left the group and still finishes.
+// checkIdle returns client.ErrHeld if any partition is held, as by a worker that has left the group but is still
+// finishing its work.
 func (g group) checkIdle(ctx context.Context) error {
 	for page := (client.Page{Prefix: g.partitionsPrefix(), Limit: 1000}); ; {
 		list, err := g.client.ListLeases(ctx, page)

@@ -12,27 +12,36 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file makes a worker a member of its group. The worker acquires a slot of the members' lease, watches that lease,
+// and computes its share of the partitions again whenever the members change.
+// A task is the goroutine that acquires one partition, and runs the application's function for it.
+// permanent(err) reports whether no retry can fix err. requestLoop returns a retry loop with backoff, whose Until
+// repeats a function until it returns true.
+
 const (
-	// A worker reads the members once they have been unchanged for quietTime, or have kept
-	// changing for maxChurn. So workers that start together cause one assignment.
+	// After a change, a worker reads the members once they have been unchanged for quietTime, but after maxChurn at the
+	// latest. So workers that start together cause only one new assignment.
 	quietTime = 100 * time.Millisecond
 	maxChurn  = time.Second
-	// rereadEvery bounds the delay from a watch that is silent, or that the node has no room for.
+	// rereadEvery is how often a worker reads the members even without an event. That limits the delay if its watch
+	// hangs, or if the node refuses the watch because it has too many.
 	rereadEvery = 10 * time.Second
-	// joinWait is how often a worker logs that it waits for a place in the group.
+	// joinWait is how long one acquire waits for a slot in a full group. The worker then logs that, and tries again.
 	joinWait = time.Minute
 )
 
 // A membership is a worker's slot in the members' lease.
 type membership struct {
 	lease *client.Lease
-	ctx   context.Context // ends when the lease is lost, or the worker leaves
-	end   context.CancelCauseFunc
+	ctx   context.Context         // is cancelled when the lease is lost, or the worker leaves
+	end   context.CancelCauseFunc // cancels ctx
 }
 
-// participate is one membership: it joins, and follows the members until that ends or ctx does.
+// participate joins the group, and keeps the worker's share up to date until the membership is lost, a request fails
+// for good, or ctx is done. Then it asks all tasks to finish, leaves the group, and returns the reason.
 func (w *worker) participate(ctx context.Context) error {
-	// A worker that will be refused must not join, because that would move partitions.
+	// Check the layout before joining. A worker with the wrong layout would otherwise move partitions by joining,
+	// only to leave again.
 	if err := w.group.checkLayout(ctx); permanent(err) {
 		return err
 	} else if err != nil && !errors.Is(err, client.ErrNotFound) {
@@ -43,18 +52,19 @@ func (w *worker) participate(ctx context.Context) error {
 		return err
 	}
 	defer func() {
-		w.setShare(share{})
-		w.releaseNow(member)
+		w.setShare(share{})  // an empty share, which asks all tasks to finish
+		w.releaseNow(member) // without queueing behind the partitions' releases
 	}()
 	ctx, end := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer end(nil)
+	// Until participate returns, the loss of the member's lease cancels ctx.
 	defer context.AfterFunc(member.Context(), func() { end(member.Err()) })()
 
 	changed := make(chan struct{}, 1)
 	watching.Go(func() { end(w.watchMembers(ctx, changed)) })
-	watching.Go(func() { w.renewWhileNew(ctx, member) })
+	watching.Go(func() { w.renewWhileNew(ctx, member) }) // extra renewals show starting workers that this one is alive
 	if err = w.group.agreeOnLayout(ctx, member); err == nil {
 		err = w.followMembers(&membership{member, ctx, end}, changed)
 	}
@@ -64,7 +74,8 @@ func (w *worker) participate(ctx context.Context) error {
 	return err
 }
 
-// watchMembers signals whenever the members may have changed.
+// watchMembers sends on changed whenever the members may have changed. It restarts a watch that fails.
+// It returns nil when ctx is done, or an error that no retry can fix.
 func (w *worker) watchMembers(ctx context.Context, changed chan<- struct{}) (fatal error) {
 	signal := func() {
 		select {
@@ -75,6 +86,7 @@ func (w *worker) watchMembers(ctx context.Context, changed chan<- struct{}) (fat
 	name := w.group.membersLease()
 	loop := requestLoop()
 	loop.Until(ctx, func() bool {
+		// Begun signals when the watch is connected, because changes before that have no event.
 		for e, err := range w.group.client.Watch(ctx, client.Watch{Prefix: name, Kinds: []string{wire.WatchLease}, Begun: signal}) {
 			switch {
 			case permanent(err):
@@ -82,6 +94,7 @@ func (w *worker) watchMembers(ctx context.Context, changed chan<- struct{}) (fat
 				return true
 			case err != nil:
 				w.warn(ctx, "watching the members failed", err)
+			// The members may have changed after a restore, or any event of their lease that is not just about its queue.
 			case e.Kind == wire.EventRestored, e.Name == name && e.Kind != wire.EventQueued && e.Kind != wire.EventDequeued:
 				signal()
 			}
@@ -91,30 +104,33 @@ func (w *worker) watchMembers(ctx context.Context, changed chan<- struct{}) (fat
 	return fatal
 }
 
-// followMembers keeps the worker's share in step with the members.
+// followMembers reads the members after each change, and updates the worker's share.
+// It returns nil when the membership's context is done, or an error that must end the membership.
 func (w *worker) followMembers(m *membership, changed <-chan struct{}) error {
 	ctx, member := m.ctx, m.lease
-	var known []uint64
+	var known []uint64 // the members' tokens from which the current share was computed
+	// wait is how long until the next read if no change is signalled.
 	for wait := quietTime; awaitChange(ctx, changed, wait); {
 		members, err := w.readMembers(ctx)
 		wait = rereadEvery
 		switch {
 		case permanent(err):
 			return err
-		case err != nil: // the share stays for as long as the membership does
+		case err != nil: // keep the current share, and read again soon
 			w.warn(ctx, "reading the members failed", err)
 			wait = maxChurn
 		case !slices.Contains(members, member.Token()):
 			return fmt.Errorf("%w: token %d no longer holds %s", client.ErrLost, member.Token(), member.Name())
 		case !slices.Equal(members, known):
 			known = members
+			// assign returns, for each partition, the token of the member that should have it.
 			w.setShare(share{membership: m, workers: len(members), owners: assign(w.group.count, members)})
 		}
 	}
 	return nil
 }
 
-// readMembers returns their tokens in order.
+// readMembers returns the tokens of the group's members, in ascending order.
 func (w *worker) readMembers(ctx context.Context) (tokens []uint64, err error) {
 	l, err := w.group.client.GetLease(ctx, w.group.membersLease())
 	if err != nil {
@@ -127,12 +143,12 @@ func (w *worker) readMembers(ctx context.Context) (tokens []uint64, err error) {
 	return tokens, nil
 }
 
-// awaitChange waits for the end of a burst of changes, or for the timeout if there is none.
-// It is false if ctx has ended.
+// awaitChange waits until a burst of changes is over (see quietTime), or for timeout if no change comes.
+// It returns false if ctx is done.
 func awaitChange(ctx context.Context, changed <-chan struct{}, timeout time.Duration) bool {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
-	var first time.Time
+	var firstChange time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -140,10 +156,10 @@ func awaitChange(ctx context.Context, changed <-chan struct{}, timeout time.Dura
 		case <-timer.C:
 			return true
 		case <-changed:
-			if first.IsZero() {
-				first = time.Now()
+			if firstChange.IsZero() {
+				firstChange = time.Now()
 			}
-			timer.Reset(min(quietTime, maxChurn-time.Since(first)))
+			timer.Reset(min(quietTime, maxChurn-time.Since(firstChange)))
 		}
 	}
 }

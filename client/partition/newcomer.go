@@ -9,24 +9,29 @@ import (
 	"fencepost/client/internal/retry"
 )
 
-// A worker that crashes stays a member for a TTL, and its share is idle. If it joined at every restart,
-// dead members would soon have most partitions. So a starting worker first waits for each new member to
-// renew or expire, since any of them may be its own last run. New members renew often to keep that wait short.
+// This file protects a group from a worker that crashes and restarts in a loop.
 //
-// Only the time of joining depends on this. The assignment does not, so workers without it can share the group.
+// A crashed worker stays a member for a TTL, and nobody works on its share. If it joined again at every restart, its
+// dead memberships would soon own most partitions. So before a worker joins, it waits until each member that joined
+// recently has renewed or left, because any of them may be its own crashed predecessor. New members renew often,
+// to keep that wait short.
+//
+// This only delays joining, and does not affect the assignment. So a group may also have workers that skip this wait.
 
 const (
-	// A member is new until it has renewed so often, which takes about a TTL.
+	// A member counts as new until it has renewed newMemberRenewals times, which takes about a TTL.
 	newMemberRenewals = 16
 	// The pauses between a new member's renewals double from firstRenewalPause to a tenth of the TTL.
 	firstRenewalPause = 50 * time.Millisecond
 )
 
-// awaitNewMembers returns when each member that is new now has renewed or left, or after a TTL.
-// It also returns after an error: one that lasts makes joining fail, too.
+// awaitNewMembers waits until each member that is new at the time of the call has renewed or left, but for at most
+// a TTL. It also returns if reading the members fails: if that failure lasts, the worker can't join anyway.
 func (w *worker) awaitNewMembers(ctx context.Context) {
-	var silent map[uint64]uint64 // the renewals so far, by token
-	loop := requestLoop()
+	// unproven has the new members that have not renewed since the first read: for each token, its count of renewals.
+	// It is nil before the first read.
+	var unproven map[uint64]uint64
+	loop := requestLoop() // Until repeats the function, with backoff, until it returns true
 	loop.Until(ctx, func() bool {
 		members, err := w.group.client.GetLease(ctx, w.group.membersLease())
 		if errors.Is(err, client.ErrUnavailable) {
@@ -35,27 +40,28 @@ func (w *worker) awaitNewMembers(ctx context.Context) {
 		if err != nil {
 			return true
 		}
-		stillSilent := make(map[uint64]uint64)
+		stillUnproven := make(map[uint64]uint64)
 		for _, m := range members.Holders {
-			renewals, wasSilent := silent[m.Token]
-			isNew := silent == nil && m.Renewals < newMemberRenewals
-			if isNew || wasSilent && m.Renewals == renewals {
-				stillSilent[m.Token] = m.Renewals
+			renewals, wasUnproven := unproven[m.Token]
+			isNew := unproven == nil && m.Renewals < newMemberRenewals
+			// At the first read, collect the new members. At later reads, keep those whose count of renewals has not moved.
+			if isNew || wasUnproven && m.Renewals == renewals {
+				stillUnproven[m.Token] = m.Renewals
 			}
 		}
-		silent = stillSilent
-		return len(silent) == 0 || loop.Elapsed() >= w.ttl
+		unproven = stillUnproven
+		return len(unproven) == 0 || loop.Elapsed() >= w.ttl
 	})
 }
 
-// renewWhileNew shows starting workers that this member is alive.
+// renewWhileNew makes extra renewals after joining, which show starting workers that this member is alive.
 func (w *worker) renewWhileNew(ctx context.Context, member *client.Lease) {
 	pauses := retry.Backoff{First: firstRenewalPause, Max: w.ttl / 10}
 	for range newMemberRenewals {
-		if closedWithin(ctx.Done(), pauses.Next()) {
+		if closedWithin(ctx.Done(), pauses.Next()) { // pause, but stop if ctx is done
 			return
 		}
 		// A failure only makes others wait longer. The client's own renewals keep the lease, and report its loss.
-		_, _ = w.group.client.Renew(ctx, member.Name(), member.Token(), 0)
+		_, _ = w.group.client.Renew(ctx, member.Name(), member.Token(), 0) // 0 keeps the TTL
 	}
 }

@@ -14,10 +14,16 @@
 //		}
 //	})
 //
-// There is no coordinator. Each worker holds a slot of the lease GROUP/members, and computes the
-// same assignment from its holders. It queues for the leases GROUP/partitions/N that are its own,
-// and finishes and releases the others. Workers that disagree about the members only delay
-// work: a partition's lease has one holder regardless.
+// A worker is one call of [Run]. There is no coordinator. Each worker holds a slot of the members' lease,
+// GROUP/members, which makes it a member. From the list of members, all workers compute the same assignment of
+// partitions to members. The partitions that are assigned to a worker are its share.
+//
+// Partition N has the lease GROUP/partitions/N. A worker queues for the leases of its share. When a partition leaves
+// its share, it lets the work finish, and releases the lease. If workers disagree about the members, work is only
+// delayed, because a partition's lease never has two holders.
+//
+// The group's layout is its number of partitions and the version of the assignment algorithm. It is stored in the
+// key GROUP/layout, and all workers must agree on it.
 package partition
 
 import (
@@ -33,15 +39,16 @@ import (
 const (
 	// MaxCount is the most partitions that a group can have.
 	MaxCount = 100_000
-	// MaxWorkers is the most workers that share a group's partitions. Further ones wait for a place.
+	// MaxWorkers is the most workers that share a group's partitions. Further workers wait until one leaves.
 	MaxWorkers = 1000
 )
 
-// ErrFinishTimeout is the cause of a function's context if it did not return within the [FinishTimeout].
+// ErrFinishTimeout is the cause with which the context of a [Func] is cancelled, if the Func was asked to finish,
+// and did not return within the [FinishTimeout].
 var ErrFinishTimeout = errors.New("the partition's function did not finish in time")
 
-// A Partition is the lease of one partition. Write under its Guard, or pass it to guard.Of.
-// [Run] releases it.
+// A Partition is the lease of one partition. Write keys with its Guard method. To fence writes to your own database,
+// pass it to the function Of of package fencepost/guard. [Run] releases it.
 type Partition struct {
 	*client.Lease
 	index     int
@@ -51,9 +58,9 @@ type Partition struct {
 // Index is the partition's number, from 0 to the count minus one.
 func (p *Partition) Index() int { return p.index }
 
-// Finishing is closed when the function should write its checkpoint and return, because the
-// partition moves or the worker stops. The lease is renewed meanwhile, until the [FinishTimeout].
-// A loss is another signal: it ends the function's context.
+// Finishing is closed when the [Func] should save its progress and return, because the partition moves to
+// another worker, or this worker stops. The lease is renewed meanwhile, until the [FinishTimeout].
+// A loss of the lease is signalled differently: it cancels the function's context.
 func (p *Partition) Finishing() <-chan struct{} { return p.finishing }
 
 // A Func works on one partition until p.Finishing is closed or ctx ends.
@@ -61,8 +68,9 @@ func (p *Partition) Finishing() <-chan struct{} { return p.finishing }
 // ctx has the values of Run's context, but doesn't end with it. It ends when the lease is lost
 // (the cause is client.ErrLost), or at the [FinishTimeout]. Then the function must return at once.
 //
-// If it returns nil unasked, it is called again after a second, with the same lease. If it
-// returns an error or panics, that is logged and the lease is released. After a backoff of up to
+// If the function returns nil without having been asked to finish, it is called again after a second, with
+// the same lease.
+// If it returns an error or panics, that is logged and the lease is released. After a backoff of up to
 // 30 seconds it is called with a new token. Other partitions are not affected.
 // One Run never has two calls for the same partition at once.
 type Func func(ctx context.Context, p *Partition) error
@@ -77,17 +85,18 @@ type settings struct {
 	log           *slog.Logger
 }
 
-// TTL is how long the partitions of a dead worker stay idle. The default is 10 seconds.
+// TTL sets the TTL of the worker's leases, which is how long its partitions stay idle if it dies.
+// The default is 10 seconds.
 func TTL(d time.Duration) Option { return func(s *settings) { s.ttl = d } }
 
 // FinishTimeout is how long a function has to return after Finishing. The default is 30 seconds.
-// Then its context ends. After another tenth of the TTL, the lease is released even if it still runs.
+// Then its context ends. After another tenth of the TTL, the lease is released even if the function still runs.
 func FinishTimeout(d time.Duration) Option { return func(s *settings) { s.finishTimeout = d } }
 
 // Holder is the worker's label for people, as in [client.Holder]. It need not be unique.
 func Holder(label string) Option { return func(s *settings) { s.holder = label } }
 
-// Logger gets the failures that the worker retries. The default is [slog.Default].
+// Logger sets where the worker logs the failures that it retries. The default is [slog.Default].
 func Logger(l *slog.Logger) Option { return func(s *settings) { s.log = l } }
 
 // Run is one worker of the named group, which has count partitions. It calls work for each partition
@@ -95,7 +104,7 @@ func Logger(l *slog.Logger) Option { return func(s *settings) { s.log = l } }
 // partitions, some have none.
 //
 // When ctx ends, Run leaves the group, lets all calls finish, releases their leases, and returns nil.
-// It returns only after all calls have. Close the client afterwards.
+// It returns only after all calls of work have returned. Close the client afterwards.
 //
 // While the cluster is unavailable, Run logs that and keeps trying. An error that no retry can fix
 // makes it stop in the same orderly way, and return the error: [ErrLayout], an invalid name,
@@ -112,7 +121,7 @@ func Run(ctx context.Context, c *client.Client, name string, count int, work Fun
 	}
 	if err == nil {
 		s.log = s.log.With("group", name)
-		// A key of the caller's is for one call, and a worker makes many.
+		// Drop any idempotency key from ctx: it is for one call, and a worker makes many.
 		err = newWorker(g, s, work).run(client.WithIdempotencyKey(ctx, ""))
 	}
 	if err != nil {
@@ -133,7 +142,7 @@ func (s settings) validate() error {
 	return nil
 }
 
-// acquireOptions are those of all leases of a worker, and more.
+// acquireOptions returns the given options, plus the holder label and the TTL that all leases of a worker have.
 func (s settings) acquireOptions(more ...client.AcquireOption) []client.AcquireOption {
 	if s.holder != "" {
 		more = append(more, client.Holder(s.holder))

@@ -9,8 +9,9 @@ import (
 	"fencepost/client/internal/retry"
 )
 
-// permanent says that no retry can fix an error. Of the cluster's refusals, those are the ones
-// about the request itself or its credentials. A proxy's answers have no code, and may pass.
+// permanent reports whether no retry can fix err. That is so if the cluster has refused the request as invalid, too
+// large or not permitted, if the worker's layout differs from its group's, or if the client is closed.
+// A refusal without a code comes from a proxy, and may be temporary.
 func permanent(err error) bool {
 	var refusal *client.Error
 	if errors.As(err, &refusal) && refusal.Code != "" {
@@ -22,12 +23,12 @@ func permanent(err error) bool {
 	return errors.Is(err, ErrLayout) || errors.Is(err, client.ErrClosed)
 }
 
-// requestLoop repeats requests that have failed after the client's own retries.
+// requestLoop returns a retry loop for calls that have failed even after the client's own retries.
 func requestLoop() retry.Loop {
 	return retry.Loop{Backoff: retry.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}}
 }
 
-// closedWithin waits for a channel to be closed, but no longer than d.
+// closedWithin waits up to d for c to be closed, and reports whether it was.
 func closedWithin(c <-chan struct{}, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

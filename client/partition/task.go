@@ -12,23 +12,28 @@ import (
 )
 
 const (
-	// headStart delays Finishing until the successor has probably queued. The release then grants
-	// it the lease in the same log entry.
+	// When a partition moves, its old owner waits for headStart before it asks the Func to finish. By then the new owner
+	// has probably queued for the lease, so the log entry that releases the lease also grants it to the new owner.
+	// quietTime, 100 ms, is how long workers wait after a change of the members before they compute their new shares.
 	headStart = 2 * quietTime
-	// callAgainAfter is the pause after a function that returned nil unasked.
+	// callAgainAfter is the pause before a Func is called again, if it returned nil without being asked to finish.
 	callAgainAfter = time.Second
-	// maxFailurePause bounds the backoff after failures. A call that lasts this long resets it.
+	// maxFailurePause is the longest backoff after a Func has failed. Holding the lease for this long resets the backoff.
 	maxFailurePause = 30 * time.Second
 )
 
-// A task acquires one partition, and has the function work on it, while the partition is wanted.
+// A task acquires the lease of one partition, and runs the application's Func under it.
+//
+// Its methods take a context named wanted, which is cancelled when the worker no longer wants the partition: the
+// partition has left the worker's share, or the membership has ended.
 type task struct {
 	*worker
-	index      int
-	membership *membership
+	index      int         // the partition's number
+	membership *membership // the worker's slot in the members' lease, under which the partition was assigned
 }
 
-// run returns when wanted has ended, the function has returned, and the lease is released.
+// run acquires the partition and works on it, and starts again after each failure or loss.
+// It returns once wanted is done, the Func has returned, and the lease is released.
 func (t task) run(wanted context.Context) {
 	loop := retry.Loop{Backoff: retry.Backoff{First: time.Second, Max: maxFailurePause}}
 	loop.Until(wanted, func() bool {
@@ -45,9 +50,9 @@ func (t task) run(wanted context.Context) {
 	})
 }
 
-// acquire is nil once wanted has ended.
+// acquire returns the partition's lease, and retries after errors. It returns nil if wanted is done first.
 func (t task) acquire(wanted context.Context) (l *client.Lease) {
-	loop := requestLoop()
+	loop := requestLoop() // Until repeats the function, with backoff, until it returns true
 	loop.Until(wanted, func() bool {
 		var err error
 		l, err = t.waitForLease(wanted)
@@ -59,29 +64,33 @@ func (t task) acquire(wanted context.Context) (l *client.Lease) {
 	return l
 }
 
-// waitForLease waits in the partition's queue. It returns neither a lease nor an error once wanted has ended.
+// waitForLease queues for the partition's lease with a series of short waits, each under a second. A worker may have
+// only a few acquires in flight, so each must first enter the semaphore t.acquires. Short waits let the worker's other
+// tasks take turns. It returns nil, nil if wanted is done first.
 func (t task) waitForLease(wanted context.Context) (*client.Lease, error) {
 	for wanted.Err() == nil && t.acquires.enter(wanted) {
 		l, err := t.group.client.Acquire(wanted, t.group.partitionLease(t.index), t.acquireOptions(client.Wait(t.acquireWait()))...)
 		t.acquires.leave()
 		switch {
 		case err == nil && (t.membership.lease.Err() != nil || wanted.Err() != nil):
-			// Without the membership, SetCount may have changed the layout before this grant.
+			// The lease was granted, but the membership has ended, or the partition is no longer wanted. Without a
+			// membership the lease must not be used, because SetCount may have changed the layout before this grant.
 			t.release(l)
-			<-wanted.Done()
+			<-wanted.Done() // the end of the membership cancels wanted, too
 		case err == nil:
 			return l, nil
-		case permanent(err):
-			t.membership.end(err)
-		case !errors.Is(err, client.ErrHeld):
+		case permanent(err): // no retry can fix it
+			t.membership.end(err) // stops the worker, and cancels wanted
+		case !errors.Is(err, client.ErrHeld): // ErrHeld only means that this short wait has timed out
 			return nil, err
 		}
 	}
 	return nil, nil
 }
 
-// hold has the function work under the lease, and releases it. A function that overstays loses
-// the lease, but is still waited for.
+// hold runs the Func under the lease l, and then releases l. When wanted is done, it asks the Func to finish, and
+// cancels the Func's context after the finish timeout. If the Func keeps running after its context is cancelled,
+// hold releases the lease anyway, but still waits for the Func to return.
 func (t task) hold(wanted context.Context, l *client.Lease) {
 	p := &Partition{Lease: l, index: t.index, finishing: make(chan struct{})}
 	ctx, cancel := context.WithCancelCause(l.Context())
@@ -93,8 +102,9 @@ func (t task) hold(wanted context.Context, l *client.Lease) {
 		t.call(wanted, workContext{ctx, l}, p)
 	}()
 	select {
-	case <-ctx.Done():
+	case <-ctx.Done(): // the lease is lost, or the Func has failed
 	case <-wanted.Done():
+		// closedWithin waits up to the given time for a channel to be closed. If ctx is done by then, skip the finishing.
 		if closedWithin(ctx.Done(), headStart) {
 			break
 		}
@@ -111,9 +121,10 @@ func (t task) hold(wanted context.Context, l *client.Lease) {
 	<-returned
 }
 
-// call calls the function until it fails, or the partition is lost or no longer wanted.
+// call calls the Func repeatedly, until it fails, or the partition is lost or no longer wanted.
+// It logs a failure, a panic or a loss.
 func (t task) call(wanted, ctx context.Context, p *Partition) {
-	err := errors.New("it called runtime.Goexit")
+	err := errors.New("it called runtime.Goexit") // every normal return overwrites this
 	defer func() {
 		attrs := []any{"partition", t.index, "token", p.Token()}
 		if panicked := recover(); panicked != nil {
@@ -141,8 +152,8 @@ func (t task) call(wanted, ctx context.Context, p *Partition) {
 	}
 }
 
-// workContext looks at the clocks in Err, as the lease's own context does. So a process that was
-// paused sees its loss at once.
+// A workContext is the context of a Func. Its Err method checks the lease's deadline, as Lease.Context does.
+// So a process that was paused sees the loss immediately.
 type workContext struct {
 	context.Context
 	lease *client.Lease
@@ -150,7 +161,7 @@ type workContext struct {
 
 func (c workContext) Err() error {
 	if c.Context.Err() == nil {
-		_ = c.lease.Err() // cancels the context if the lease's time is up
+		_ = c.lease.Err() // cancels the context if the lease's deadline has passed
 	}
 	return c.Context.Err()
 }

@@ -11,59 +11,62 @@ import (
 )
 
 const (
-	// groupRequests bounds the acquires that a whole group has open, and likewise its releases.
-	// All workers may be one client to a node, which allows that 5,000 waits and watches.
+	// groupRequests limits the concurrent acquires of a whole group, and separately its concurrent releases.
+	// That keeps a group well below the 5,000 waits and watches that a node allows one client. A node may count all
+	// workers as one client.
 	groupRequests = 1000
-	// workerRequests is how many connections the client keeps for reuse.
+	// workerRequests is the same limit for one worker. It equals the number of connections that a client keeps for reuse.
 	workerRequests = 64
-	// longestWait is below the second after which the client probes the node.
+	// longestWait is the longest wait of one acquire. It is below one second, after which a waiting client would begin
+	// to probe whether the node is alive.
 	longestWait    = 900 * time.Millisecond
 	releaseTimeout = 10 * time.Second
 )
 
-// A worker is one call of Run.
+// A worker is the state of one call of Run. It runs one task, a goroutine, for each partition of its share.
 type worker struct {
 	settings
 	group group
-	work  Func
+	work  Func // the application's function
 
-	acquires, releases gate
-	failedReleases     atomic.Uint64
-	running            sync.WaitGroup
+	acquires, releases gate           // semaphores that limit the concurrent acquires and releases of partitions
+	failedReleases     atomic.Uint64  // how many releases have failed; a release that waits at the gate watches it
+	running            sync.WaitGroup // the tasks' goroutines
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	share share
-	tasks map[int]context.CancelFunc // by partition; cancelling asks the task to end
+	tasks map[int]context.CancelFunc // the running tasks, by partition; cancelling asks a task to finish
 }
 
 // A share says which partitions a worker should have. The zero share has none.
 type share struct {
-	*membership
-	workers int
-	owners  []uint64 // by partition, the token of a member
+	*membership          // the worker's slot in the members' lease (lease), and a context that ends with it (ctx)
+	workers     int      // how many members the group has
+	owners      []uint64 // for each partition, the token of the member that it is assigned to
 }
 
 func (s share) has(partition int) bool {
 	return s.membership != nil && s.owners[partition] == s.lease.Token()
 }
 
-// requestsEach is one worker's part of groupRequests.
+// requestsEach returns how many concurrent acquires, or releases, each worker may have in a group of this size.
 func requestsEach(workers int) int { return min(groupRequests/workers, workerRequests) }
 
 func newWorker(g group, s settings, work Func) *worker {
 	return &worker{settings: s, group: g, work: work, tasks: make(map[int]context.CancelFunc)}
 }
 
-// run joins the group again and again, until ctx ends or an error is permanent.
+// run joins the group, and joins again whenever the membership ends. It returns nil when ctx is done, or an error that
+// no retry can fix. In both cases it first waits for all tasks.
 func (w *worker) run(ctx context.Context) (fatal error) {
 	defer w.running.Wait()
-	w.awaitNewMembers(ctx)
-	loop := requestLoop()
+	w.awaitNewMembers(ctx) // waits until recent joiners prove to be alive, since one may be this worker before a crash
+	loop := requestLoop()  // Until repeats the function, with backoff, until it returns true
 	loop.Until(ctx, func() bool {
 		if ctx.Err() != nil {
 			return true
 		}
-		err := w.participate(ctx)
+		err := w.participate(ctx) // joins, and keeps the share up to date until the membership ends
 		if permanent(err) && ctx.Err() == nil {
 			fatal = err
 			return true
@@ -74,14 +77,15 @@ func (w *worker) run(ctx context.Context) (fatal error) {
 	return fatal
 }
 
-// warn logs a failure, unless the end of ctx has caused it.
+// warn logs a failure, unless ctx is done, which is then the likely cause.
 func (w *worker) warn(ctx context.Context, message string, err error, attrs ...any) {
 	if ctx.Err() == nil {
 		w.log.Warn(message, append(attrs, "error", err)...)
 	}
 }
 
-// setShare starts a task for each partition that is new, and asks the others' tasks to end.
+// setShare replaces the worker's share. It asks the tasks of partitions that have left the share to finish,
+// and starts tasks for the new partitions.
 func (w *worker) setShare(s share) {
 	if s.workers > 0 {
 		w.acquires.setLimit(requestsEach(s.workers))
@@ -100,9 +104,9 @@ func (w *worker) setShare(s share) {
 	}
 }
 
-// acquireWait is how long an acquire stays in a partition's queue. If other partitions wait for
-// their turn, it is short, so that a slow owner doesn't hold up those that are free. The whole
-// group then sends about groupRequests a second.
+// acquireWait returns how long one acquire should wait in a partition's queue. An acquire occupies a slot of the gate
+// while it waits. So if other tasks are queued at the gate, the wait is shorter, and a partition whose old owner is
+// slow does not delay those that are free.
 func (w *worker) acquireWait() time.Duration {
 	w.mu.Lock()
 	workers := max(w.share.workers, 1)
@@ -110,16 +114,20 @@ func (w *worker) acquireWait() time.Duration {
 	if !w.acquires.hasWaiters() {
 		return longestWait
 	}
+	// The group has up to workers*requestsEach acquires in flight. If each waits this long, the group sends about
+	// groupRequests acquires a second.
 	return min(time.Duration(workers*requestsEach(workers))*time.Second/groupRequests, longestWait)
 }
 
-// startTask starts a task if the partition is ours and has none. A partition that comes back while
-// its last task still finishes gets the next one when that ends. The caller has the mutex.
+// startTask starts a task for a partition, if the partition is in the worker's share and has no task. If a partition
+// returns to the share while its old task is still finishing, that task calls startTask when it is done.
+// The caller must hold the mutex.
 func (w *worker) startTask(partition int) {
+	// The last condition means that the membership has ended.
 	if !w.share.has(partition) || w.tasks[partition] != nil || w.share.ctx.Err() != nil {
 		return
 	}
-	wanted, cancel := context.WithCancel(w.share.ctx)
+	wanted, cancel := context.WithCancel(w.share.ctx) // is done when the worker no longer wants the partition
 	w.tasks[partition] = cancel
 	t := task{w, partition, w.share.membership}
 	w.running.Go(func() {
@@ -132,8 +140,8 @@ func (w *worker) startTask(partition int) {
 	})
 }
 
-// release releases a partition's lease, in its turn. Once a release has failed, those that were
-// waiting only stop renewing. Otherwise thousands of timeouts would add up in an outage.
+// release releases a partition's lease, once the gate for releases admits it. If another release has failed meanwhile,
+// it only stops renewing the lease. Otherwise thousands of timeouts would add up in an outage.
 func (w *worker) release(l *client.Lease) {
 	failuresBefore := w.failedReleases.Load()
 	w.releases.enter(context.Background())
@@ -142,10 +150,11 @@ func (w *worker) release(l *client.Lease) {
 		w.releaseNow(l)
 		return
 	}
-	_ = l.Release(call.Abandoned()) // sends nothing, and the lease ends by its TTL
+	_ = l.Release(call.Abandoned()) // under this special context, Release sends nothing, and the lease ends by its TTL
 }
 
-// releaseNow also releases a lost lease, which the cluster may still count as held after an outage.
+// releaseNow releases a lease without waiting at the gate, and logs a failure. It does so even for a lost lease,
+// because after an outage the cluster may still count that lease as held.
 func (w *worker) releaseNow(l *client.Lease) {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()

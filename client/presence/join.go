@@ -11,11 +11,12 @@ import (
 	"fencepost/client/internal/call"
 )
 
-// Join is a member of a group until ctx ends. Then it leaves, and returns nil. Close the client afterwards.
-// If the cluster is unavailable, Join tries to leave for five seconds, and the membership ends by its TTL.
+// Join makes the caller a member of a group, and blocks until ctx ends. Then it leaves the group, and returns nil.
+// Close the client only afterwards.
+// If the cluster is unavailable then, Join tries for five seconds to leave. If that fails, the membership ends by its TTL.
 //
-// Observers see value, such as an address. It can have 4,000 bytes, less any [client.Metadata]. If it is empty,
-// they see the [client.Holder] label. A member that dies stays listed for up to its [client.TTL].
+// Callers of [Watch] see value, such as an address. It can have 4,000 bytes, less any [client.Metadata].
+// If it is empty, they see the [client.Holder] label. A member that dies stays listed for up to its [client.TTL].
 // The options Wait, Slots, Take and Grace are ignored.
 //
 // Whenever its lease is lost, Join joins again. It returns early only with an error that no retry can cure,
@@ -24,7 +25,7 @@ func Join(ctx context.Context, c *client.Client, group, value string, opts ...cl
 	err := validate(c, group)
 	if err == nil {
 		m := newMember(c, group, value, opts)
-		err = m.run(client.WithIdempotencyKey(ctx, "")) // a key of the caller's is for one call, and Join makes many
+		err = m.run(client.WithIdempotencyKey(ctx, "")) // an idempotency key is for one call, and Join makes many
 	}
 	if err != nil {
 		return fmt.Errorf("join the group %s: %w", group, err)
@@ -32,30 +33,34 @@ func Join(ctx context.Context, c *client.Client, group, value string, opts ...cl
 	return nil
 }
 
-// A member is one call of Join.
+// A member is the state of one call of Join.
 //
-// In an outage the client gives its lease up, but the cluster's clock stands, so the cluster still lists it.
-// The member therefore releases a lost lease only once it has the next one, and is never missing in between.
+// In a long outage, the client counts the member's lease as lost. But the cluster's clock stops during the outage, so
+// afterwards the cluster still lists that lease. The member therefore releases a lost lease only after it has acquired
+// the next one, and so is never missing from the list.
 type member struct {
 	client   *client.Client
-	name     string // of the lease
+	name     string // the name of the group's lease
 	opts     []client.AcquireOption
-	failures failureLog
+	failures failureLog // logs at most one warning a minute
 
-	latest *client.Lease // nil before the first
-	former *client.Lease // nil once it is released
+	latest *client.Lease // the newest lease; nil before the first grant
+	former *client.Lease // the lost lease before latest; nil if there is none, or once it is released
 }
 
 func newMember(c *client.Client, group, value string, opts []client.AcquireOption) *member {
+	// The random id is the same in all leases of this member, so that Watch lists it once even while it holds two.
 	metadata := map[string]string{idKey: rand.Text()}
 	if value != "" {
 		metadata[valueKey] = value
 	}
-	// One member's grace would keep all others from joining.
+	// These options override the caller's. Grace must be 0, because one member's grace would keep all others from joining.
 	fixed := []client.AcquireOption{client.Wait(0), client.Slots(slots), client.Take(1), client.Grace(0), client.Metadata(metadata)}
 	return &member{client: c, name: leaseOf(group), opts: slices.Concat(opts, fixed)}
 }
 
+// run holds a slot of the group's lease, and acquires a new one after each loss.
+// It leaves the group and returns when ctx is done, or after an error that no retry can fix.
 func (m *member) run(ctx context.Context) error {
 	defer m.leave(ctx)
 	for {
@@ -73,22 +78,26 @@ func (m *member) run(ctx context.Context) error {
 	}
 }
 
-// acquire tries until it has a lease, ctx ends, or an error is final.
+// acquire tries to acquire a slot until it succeeds, ctx is done, or it gets an error that no retry can fix.
 func (m *member) acquire(ctx context.Context) (l *client.Lease, err error) {
-	loop := requestLoop()
+	loop := requestLoop() // Until repeats the function, with backoff, until it returns true
 	loop.Until(ctx, func() bool {
-		// A wait needs a connection of its own. After an outage, a whole group would pay for those TLS handshakes.
+		// First try without waiting. A waiting acquire needs a connection of its own, so after an outage every member
+		// of the group would make an extra TLS handshake.
 		l, err = m.client.Acquire(ctx, m.name, m.opts...)
+		// No slot was available, the lease is held with another number of slots, or the grant came too late. So queue for it.
 		if errors.Is(err, client.ErrHeld) || errors.Is(err, client.ErrSlots) || errors.Is(err, client.ErrLost) {
-			// The error names a holder, also if it is a waiter that blocks the queue.
+			// err names a holder whatever the cause is, so the message lists the possible causes: all slots are taken,
+			// the name is blocked for a while after a restore, or the first waiter can't be served, and delays the rest.
 			m.failures.warn(ctx, "waiting for a place in the group: it may be full or blocked, or a waiter may have asked for another number of slots than 1000", m.name, err)
 			l, err = m.client.Acquire(ctx, m.name, append(slices.Clone(m.opts), client.Wait(client.Forever))...)
 		}
-		// An endless wait returns ErrLost only if the client's margin leaves nothing of the TTL.
+		// An acquire that waits forever returns ErrLost only if the client's margin (client.WithMargin) is at least the TTL.
 		if errors.Is(err, client.ErrLost) && !errors.Is(err, client.ErrClosed) {
 			err = fmt.Errorf("the client's margin must be shorter than the TTL: %w", err)
 			return true
 		}
+		// Stop after a success, or after an error that no retry can fix.
 		if err == nil || permanent(err) || errors.Is(err, client.ErrClosed) {
 			return true
 		}
@@ -98,19 +107,20 @@ func (m *member) acquire(ctx context.Context) (l *client.Lease, err error) {
 	return l, err
 }
 
-// stay releases the former lease, and returns when the latest is lost or ctx ends.
+// stay releases the former lease, and then blocks until the latest lease is lost, or ctx is done.
 func (m *member) stay(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(m.latest.Context(), cancel)()
+	defer context.AfterFunc(m.latest.Context(), cancel)() // the loss of the latest lease cancels ctx
 	if m.former != nil && m.former.Release(ctx) == nil {
 		m.former = nil
 	}
 	<-ctx.Done()
 }
 
+// leave releases the member's leases, even if ctx is done.
 func (m *member) leave(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.CleanupTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.CleanupTimeout) // five seconds
 	defer cancel()
 	for _, l := range []*client.Lease{m.former, m.latest} {
 		if l != nil {

@@ -2,7 +2,8 @@
 //
 //	err := presence.Join(ctx, c, "api", "10.0.0.7:8080") // a member until ctx ends
 //
-// Anybody can follow the group, member or not:
+// Anybody, member or not, can watch the group. A view is the list of members at one moment. It is current
+// unless the cluster can't confirm it, as in an outage:
 //
 //	for view, err := range presence.Watch(ctx, c, "api") {
 //		if err != nil {
@@ -11,10 +12,10 @@
 //		fmt.Println(view.Members, view.Current)
 //	}
 //
-// A member is a holder of the lease GROUP/presence, which has 1,000 slots. With permissions, [Join] needs
-// acquire for that name, and [Watch] needs read and watch.
+// A member is a holder of the lease GROUP/presence, which has 1,000 slots. If the cluster checks permissions,
+// [Join] needs the permission "acquire" for that name, and [Watch] needs "read" and "watch".
 //
-// Both outlast any outage. They report failures that they retry to [slog.Default], at most once a minute.
+// Both keep retrying through any outage. They log such failures to [slog.Default], at most once a minute.
 package presence
 
 import (
@@ -28,19 +29,23 @@ import (
 	"fencepost/client/internal/retry"
 )
 
-// MaxMembers is the largest group. It is half of the lease's slots, because a member that joins again
-// has two for a moment. Further members can join, but after an outage some may be missing for a while.
+// MaxMembers is the largest supported size of a group. A member whose lease was lost, as in an outage, acquires a new
+// slot before it releases its old one. So each member may need two slots for a moment. More members can join, but
+// after an outage some may be missing for a while.
 const MaxMembers = slots / 2
 
+// slots is the number of slots of a group's lease.
 const slots = 1000
 
-// The keys of a member's metadata. Both are optional for members that don't use Join.
+// The entries that Join puts into the metadata of a member's lease. A program that acquires a slot without Join may
+// leave both out.
 const (
-	valueKey = "value"
-	idKey    = "presence_id" // random, and the same in all leases of one Join
+	valueKey = "value"       // the value that was passed to Join
+	idKey    = "presence_id" // a random id that is the same in all leases of one call of Join
 )
 
-// leaseOf differs from the group's name, which an election may use, and from the leases of package partition.
+// leaseOf returns the name of a group's lease. The suffix keeps it apart from an election with the group's name,
+// and from the leases of package partition.
 func leaseOf(group string) string { return group + "/presence" }
 
 func validate(c *client.Client, group string) error {
@@ -53,8 +58,8 @@ func validate(c *client.Client, group string) error {
 	return nil
 }
 
-// permanent reports whether a retry can't cure an error. That holds for the cluster's refusals of the
-// request itself, or of its credentials. A proxy's answers have no code, and may pass.
+// permanent reports whether no retry can fix err, because the cluster has refused the request itself or its
+// credentials. A refusal without a code comes from a proxy, and may be temporary.
 func permanent(err error) bool {
 	refusal, ok := errors.AsType[*client.Error](err)
 	if !ok || refusal.Code == "" {
@@ -67,14 +72,14 @@ func permanent(err error) bool {
 	return false
 }
 
-// requestLoop repeats calls that have failed after the client's own retries.
+// requestLoop returns a retry loop for calls that have failed even after the client's own retries.
 func requestLoop() retry.Loop {
 	return retry.Loop{Backoff: retry.Backoff{First: 100 * time.Millisecond, Max: time.Second}}
 }
 
 // A failureLog warns of failures that are retried, at most once a minute.
 type failureLog struct {
-	logged time.Time
+	logged time.Time // when the last warning was logged
 }
 
 func (l *failureLog) warn(ctx context.Context, message, lease string, err error) {

@@ -9,26 +9,31 @@ import (
 	"fencepost/client"
 )
 
-// reconnectTime is how long a list stays current without a watch. It outlasts a failover. And with the 25 seconds
-// in which the client notices a silent watch, it stays below the 30 that Watch promises.
+// reconnectTime is how long the list of members still counts as current after its watch has disconnected. It is longer
+// than a failover. Watch promises to report an outage within 30 seconds, and the client needs 25 to notice a silent
+// connection, so reconnectTime must be less than five seconds.
 const reconnectTime = 4 * time.Second
 
-// A roster is the holders of a group's lease, and whether the cluster confirms them.
-// It has only the newest state, so nothing piles up behind a slow reader. It is safe for concurrent use.
+// A roster is the local copy of the holders of a group's lease, and knows whether that copy is current. A goroutine
+// updates it from reads and events of the lease, and Watch reads views from it. It keeps only the newest state, so
+// nothing piles up if the application reads slowly. It is safe for concurrent use.
 type roster struct {
-	changed chan struct{} // room for one
+	changed chan struct{} // signals an update to the reader; has a buffer of one
 
-	mu           sync.Mutex        // guards what follows
+	mu           sync.Mutex        // guards the fields below
 	holders      map[uint64]holder // by token; nil before the first read
-	lastToken    uint64            // the read has seen all grants up to this one
-	currentUntil time.Time         // zero while a watch confirms the holders
+	lastToken    uint64            // the lease's newest token at the last read; that read reflects all grants up to this token
+	currentUntil time.Time         // when the copy stops being current; zero while a connected watch keeps it current
 }
 
+// A holder is one holder of the group's lease. After a loss, a member acquires a new slot before it releases the
+// old one, so it is two holders for a moment.
 type holder struct {
 	Member
-	id string // of its Join; empty if it has joined in another way
+	id string // identifies the call of Join; empty if the member acquired its slot without Join
 }
 
+// newRoster returns an empty roster. If the first read takes longer than reconnectTime, it is reported as not current.
 func newRoster() *roster {
 	return &roster{changed: make(chan struct{}, 1), currentUntil: time.Now().Add(reconnectTime)}
 }
@@ -44,7 +49,7 @@ func (r *roster) update(change func()) {
 	}
 }
 
-// replace takes the holders from a read, which also confirms them.
+// replace sets the holders from a read of the lease, and marks the roster as current.
 func (r *roster) replace(l *client.LeaseStatus) {
 	r.update(func() {
 		r.holders = make(map[uint64]holder, len(l.Holders))
@@ -56,23 +61,25 @@ func (r *roster) replace(l *client.LeaseStatus) {
 	})
 }
 
-// apply takes an event of the lease. It may be older than the read, and then changes nothing.
+// apply updates the holders from an event of the lease. An event that is older than the last read changes nothing.
 func (r *roster) apply(e *client.Event) {
 	r.update(func() {
 		switch {
 		case e.Kind == client.EventGranted && e.Token > r.lastToken:
 			r.add(e.Token, e.Holder, e.Metadata)
 		case e.Kind == client.EventReleased, e.Kind == client.EventExpired:
-			delete(r.holders, e.PreviousToken)
+			delete(r.holders, e.PreviousToken) // PreviousToken is the token whose lease has ended
 		}
 	})
 }
 
-// add needs the mutex.
+// add adds a holder. The caller must hold the mutex.
+// Join has put the member's value and its id into the metadata. Without a value, the holder's label is used.
 func (r *roster) add(token uint64, label string, metadata map[string]string) {
 	r.holders[token] = holder{Member{Value: cmp.Or(metadata[valueKey], label), Holder: label, Token: token}, metadata[idKey]}
 }
 
+// confirm marks the roster as current, until the next call of limitCurrent.
 func (r *roster) confirm() {
 	r.update(func() { r.currentUntil = time.Time{} })
 }
@@ -87,8 +94,9 @@ func (r *roster) limitCurrent(d time.Duration) {
 	})
 }
 
-// view returns the members, with the leases of each Join merged. ready is false while the first read is not overdue.
-// If the view will stop being current by itself, expires says when.
+// view returns the roster's present content as a View. If one call of Join holds several slots, only its newest is listed.
+// ready is false if there is nothing to report yet: the first read has not finished, and is not overdue.
+// expires fires when the view stops being current. It is nil if no such time is set.
 func (r *roster) view() (v View, ready bool, expires <-chan time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -98,6 +106,7 @@ func (r *roster) view() (v View, ready bool, expires <-chan time.Time) {
 	}
 	v.Current = left > 0 || r.currentUntil.IsZero()
 
+	// newest has the greatest token for each id.
 	newest := make(map[string]uint64, len(r.holders))
 	for token, h := range r.holders {
 		newest[h.id] = max(newest[h.id], token)
@@ -110,5 +119,6 @@ func (r *roster) view() (v View, ready bool, expires <-chan time.Time) {
 	slices.SortFunc(v.Members, func(a, b Member) int {
 		return cmp.Or(cmp.Compare(a.Value, b.Value), cmp.Compare(a.Holder, b.Holder), cmp.Compare(a.Token, b.Token))
 	})
+	// The view is ready once the first read has finished, or is overdue, which makes the view not current.
 	return v, r.holders != nil || !v.Current, expires
 }

@@ -16,7 +16,7 @@ import (
 type Member struct {
 	Value  string // what it passed to Join, or else its Holder
 	Holder string // its label; see [client.Holder]
-	Token  uint64 // of its lease; it grows when the member joins again
+	Token  uint64 // the fencing token of its lease; it grows when the member joins again
 }
 
 // A View is the list of a group's members at one moment.
@@ -33,9 +33,10 @@ type View struct {
 //
 // If the cluster becomes unavailable, Watch yields the last list with Current false: within 10 seconds if the
 // connection breaks, and within 30 if it goes silent. An ordinary failover doesn't cause that. After a restore,
-// Current is false until members can join again. If the cluster starts again empty, Watch yields its new list.
+// Current is false until members can join again. If the cluster is restarted without its data, Watch yields the
+// new cluster's list.
 //
-// An error is the last thing that it yields, along with the last list. It matches ctx.Err() if ctx has ended.
+// If Watch yields an error, along with the last list, it then stops. The error matches ctx.Err() if ctx has ended.
 // Otherwise it is a refusal that no retry can cure, such as a missing permission.
 func Watch(ctx context.Context, c *client.Client, group string) iter.Seq2[View, error] {
 	return func(yield func(View, error) bool) {
@@ -52,17 +53,18 @@ func Watch(ctx context.Context, c *client.Client, group string) iter.Seq2[View, 
 	}
 }
 
-// errReadAgain ends a watch whose events no longer lead to the present list.
+// errReadAgain ends a watch whose events can no longer bring the list of members up to date.
 var errReadAgain = errors.New("the list must be read again")
 
-// An observer keeps a roster in step with the cluster.
+// An observer keeps a roster, the local copy of a group's members, in step with the cluster.
 type observer struct {
 	client *client.Client
-	name   string // of the lease
+	name   string // the name of the group's lease
 	list   *roster
 }
 
-// yieldViews runs the observer beside the caller's loop. It returns nil if the caller has left that loop.
+// yieldViews runs the observer in a goroutine, and yields each view that differs from the one before.
+// It returns the observer's error, or nil if the application has left its range loop.
 func (o *observer) yieldViews(ctx context.Context, yield func(View, error) bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var failure error
@@ -78,6 +80,7 @@ func (o *observer) yieldViews(ctx context.Context, yield func(View, error) bool)
 
 	var lastYielded *View
 	for {
+		// ready is false while the first read is pending and not overdue. expires fires when the view stops being current.
 		view, ready, expires := o.list.view()
 		isNew := lastYielded == nil || lastYielded.Current != view.Current || !slices.Equal(lastYielded.Members, view.Members)
 		if ready && isNew {
@@ -95,10 +98,10 @@ func (o *observer) yieldViews(ctx context.Context, yield func(View, error) bool)
 	}
 }
 
-// run follows the group until ctx ends, or an error is permanent.
+// run repeats follow until ctx is done, or it gets an error that no retry can fix.
 func (o *observer) run(ctx context.Context) (err error) {
-	var failures failureLog
-	loop := requestLoop()
+	var failures failureLog // logs at most one warning a minute
+	loop := requestLoop()   // Until repeats the function, with backoff, until it returns true
 	loop.Until(ctx, func() bool {
 		err = o.follow(ctx)
 		if permanent(err) {
@@ -115,12 +118,16 @@ func (o *observer) run(ctx context.Context) (err error) {
 	return err
 }
 
-// follow opens a watch, reads the list once, and then applies the events. It never returns nil.
+// follow opens a watch, reads the members once the watch is connected, and then applies the events to the roster.
+// It always returns an error.
 //
-// After a long break it gives up, so that the list is read again. A watch that resumed would replay old lists as current.
+// If the watch is disconnected for reconnectTime (four seconds), follow returns errReadAgain, so that run starts
+// again with a new read. A watch that resumed after so long would replay old events, and outdated lists would
+// be yielded as current.
 func (o *observer) follow(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	// cutOff ends the watch. It is created with an endless delay, and onConnection sets it at each disconnection.
 	cutOff := time.AfterFunc(client.Forever, func() { stop(errReadAgain) })
 	defer cutOff.Stop()
 
@@ -136,7 +143,7 @@ func (o *observer) follow(ctx context.Context) error {
 			return
 		}
 		if hasRead {
-			o.list.confirm()
+			o.list.confirm() // the watch has resumed without a gap, so the list is current again
 			return
 		}
 		hasRead = true
@@ -145,6 +152,8 @@ func (o *observer) follow(ctx context.Context) error {
 		}
 	}
 	watch := client.Watch{Prefix: o.name, Kinds: []string{client.WatchLease}, Connected: onConnection}
+	// WithinCluster with an empty id binds the watch to the first cluster that it reaches. It fails with
+	// ErrOtherCluster if it reconnects to a different one.
 	for e, err := range o.client.Watch(events.WithinCluster(ctx, ""), watch) {
 		switch {
 		case ctx.Err() != nil:
@@ -163,7 +172,8 @@ func (o *observer) follow(ctx context.Context) error {
 	return errReadAgain // not reached: a watch ends with an error
 }
 
-// read replaces the roster. While a restore blocks the lease, it waits: members may well be up, but can't join yet.
+// read reads the group's lease, and replaces the roster's holders. For a while after a restore, the lease is "blocked":
+// nobody can acquire it. Replicas may be up but can't join yet, so the empty list would be misleading, and read waits.
 func (o *observer) read(ctx context.Context) (err error) {
 	var l *client.LeaseStatus
 	loop := requestLoop()
@@ -175,7 +185,7 @@ func (o *observer) read(ctx context.Context) (err error) {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, client.ErrNotFound):
-		l = new(client.LeaseStatus)
+		l = new(client.LeaseStatus) // the group has no members
 	case err != nil:
 		return err
 	}

@@ -1,4 +1,4 @@
-// Package background tracks the goroutines of a client, so that Close can end them and wait for them.
+// Package background tracks the goroutines of a client, so that the client's Close can stop them and wait for them.
 package background
 
 import (
@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// A Group is a set of background tasks. It shuts down in two steps: Stop ends routine work, such as
-// polling, and Wait gives cleanup work, such as releasing a lease, some more time.
-// It is safe for concurrent use.
+// A Group is a set of background tasks. It shuts down in two steps. Stop cancels routine work, such as polling. Wait
+// then gives cleanup work, such as releasing a lease, some more time before it cancels that, too. A Group is safe for
+// concurrent use.
 type Group struct {
 	routine    context.Context
 	endRoutine context.CancelFunc
@@ -29,10 +29,10 @@ func New() *Group {
 	return g
 }
 
-// Context is for routine work. Stop cancels it.
+// Context returns the context for routine work. Stop cancels it.
 func (g *Group) Context() context.Context { return g.routine }
 
-// CleanupContext is for work that should finish even after Stop. Wait cancels it.
+// CleanupContext returns the context for work that should finish even after Stop. Wait cancels it.
 func (g *Group) CleanupContext() context.Context { return g.cleanup }
 
 // Start runs a task in a goroutine. After Stop, it does nothing and returns false.
@@ -46,7 +46,8 @@ func (g *Group) Start(task func()) bool {
 	return true
 }
 
-// Continue runs a task in a goroutine, even after Stop. Only a running task of the group may call it.
+// Continue runs a follow-up task in a goroutine, even after Stop. Only a running task of the group may call it, so that
+// Wait can't have returned yet.
 func (g *Group) Continue(task func()) { g.running.Go(task) }
 
 // Stopped reports whether Stop was called.
@@ -64,7 +65,8 @@ func (g *Group) Stop() {
 	g.endRoutine()
 }
 
-// Wait returns when all tasks have ended. It cancels cleanup work after the grace period. Call Stop first.
+// Wait blocks until all tasks have returned. If that takes longer than grace, it cancels the cleanup work. Call Stop
+// first.
 func (g *Group) Wait(grace time.Duration) {
 	timer := time.AfterFunc(grace, g.endCleanup)
 	defer timer.Stop()

@@ -1,14 +1,15 @@
-// This file has [Caller.Do], which package client calls for an operation such as a put or an acquire.
-// It chooses the idempotency key, and makes attempts until one decides the call, or the retry loop gives up.
+// This file has [Caller.Do], which package client calls for an operation such as a put or an acquire. Do chooses the
+// idempotency key, and makes attempts until one decides the call, or the retry loop stops retrying.
 //
-//   - A call is one operation, with all its retries. An attempt is one try of it, at one node.
-//   - A verdict says what an attempt's end means for the retry loop: see [retry.Verdict].
-//   - "Key" always means the idempotency key, and never a key in the key-value store.
-//   - A lane is a series of such keys, of which the cluster remembers only the latest: see [wire.Lane].
-//   - To hedge is to keep an overdue attempt open beside its retry: see hedge.go.
-//   - To stretch is to double the timeouts after the client has given up on an attempt: see [retry.Stretch].
+// In this file, a name with "key" always means the idempotency key, never a key in the key-value store.
 //
-// caller.go lists the kinds of attempt.
+// Each attempt ends with one of these verdicts:
+//
+//   - Answered: the call has succeeded.
+//   - Refused: no attempt of the call was applied, and the call ends.
+//   - Rejected: this attempt was not applied, and a retry would fare no better.
+//   - Unavailable: this attempt was not applied, and is retried.
+//   - Unknown: this attempt may have been applied, and is retried.
 
 package call
 
@@ -24,20 +25,21 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// An Answer is a node's 200.
+// An Answer is a node's successful response (status 200) to a call.
 type Answer struct {
-	Index uint64        // of the log, that it reflects; 0: not told
-	Lag   time.Duration // of a stale read
-	Sent  clock.Instant // just before the answered attempt was sent
-	URL   string        // of the node
+	Index uint64        // the log index that the answer reflects; 0 if the node did not report it
+	Lag   time.Duration // for a stale read, how far the node may be behind the cluster
+	Sent  clock.Instant // the time just before the answered attempt was sent
+	URL   string        // the base URL of the node that answered
 	Key   string        // the call's idempotency key; "" for a read
 
-	Cluster string // its id; "": not told
+	Cluster string // the cluster's id; "" if the node did not report it
 
 	document any // points to the decoded body
 }
 
-// A Failure says that a call has ended without an answer that decides it.
+// A Failure is the error of a call that has ended without an answer that decides it. Reason.Outcome tells whether the
+// call may have been applied.
 type Failure struct {
 	Reason *retry.Error
 	Key    string // the call's idempotency key; "" for a read
@@ -46,7 +48,7 @@ type Failure struct {
 func (f *Failure) Error() string { return f.Reason.Error() }
 func (f *Failure) Unwrap() error { return f.Reason }
 
-// withKey turns the error of a loop that has given up into a *Failure.
+// withKey wraps a *retry.Error in a *Failure that carries the idempotency key. It returns other errors unchanged.
 func withKey(err error, key string) error {
 	if gaveUp, ok := err.(*retry.Error); ok {
 		return &Failure{gaveUp, key}
@@ -54,49 +56,55 @@ func withKey(err error, key string) error {
 	return err
 }
 
-// Malformed returns the Failure for a document that can't be used. Anything between the client
-// and the node may have changed it, so the outcome of a change is unknown.
+// Malformed returns the Failure for an answer whose body the caller can't use. A proxy between the client and the node
+// may have altered the body, so if the call was a change, its outcome is unknown. In the error's text, "not the API's"
+// means that the answer is not one that a fencepost node would send.
 func (a *Answer) Malformed(err error) error {
 	reason := &retry.Error{Attempts: 1, Last: fmt.Errorf("answer is not the API's: %s: %w", a.URL, err)}
-	if a.Key != "" {
+	if a.Key != "" { // only changes have an idempotency key
 		reason.Outcome = retry.MaybeApplied
 	}
 	return &Failure{reason, a.Key}
 }
 
-// A result is how an attempt has ended. answer is set if the verdict is Answered.
+// A result describes how an attempt has ended. Its answer is set only if the verdict is Answered.
 type result struct {
 	retry.Result
 	answer Answer
 }
 
+// failed returns the result of a failed attempt. sent is true if the request may have reached the node.
 func failed(verdict retry.Verdict, sent bool, err error) result {
 	return result{Result: retry.Result{Verdict: verdict, Sent: sent, Err: err}}
 }
 
-// A call is the state of one Do.
+// A call holds the state of one run of Do, across all its attempts.
 type call struct {
-	*Caller
-	req    Request
-	loop   retry.Loop
-	key    string
-	lane   wire.Lane // of key, unless that is the application's
-	hedge  hedge
-	queued bool // it has waited for so long that it surely has a place in the queue
+	*Caller // the client's settings (Config), endpoints (Nodes), idempotency keys (Keys) and goroutines (Tasks)
+	req     Request
+	loop    retry.Loop
+	key     string    // the idempotency key; "" for a read
+	lane    wire.Lane // the lane that key belongs to; zero if the application supplied the key
+	hedge   hedge     // the attempts that are still open while their retries run
+	// queued is set once a waiting acquire has sent its second request: a long wait is a series of overlapping
+	// requests. From then on, the acquire is assumed to have a place in the queue.
+	queued bool
 	// tryWithoutWait is set while an acquire first asks without waiting, to learn whether it must queue. It does so
 	// only if the application has set Request.OnQueue, a callback that runs before the acquire joins the queue.
 	tryWithoutWait bool
 
-	sendOnce bool // it is a clean-up whose context has ended
+	// sendOnce is set for a release or cancel whose context was already done. Such a call still sends its request once.
+	sendOnce bool
 }
 
-// Do sends a request until it is decided, and decodes the answer into document.
-// The error is a *Refusal, a *Failure, or says why nothing was sent.
+// Do sends req, retries until the call is decided or a limit is reached, and decodes the answer's JSON body into
+// document, which must be a pointer. The error is a *Refusal, a *Failure, or the reason why nothing was sent.
 func (c *Caller) Do(ctx context.Context, req *Request, document any) (Answer, error) {
 	call := &call{Caller: c, req: *req, loop: c.NewLoop(req.Wait)}
 	call.req.document = document
+	// runOrCleanUp calls run. It substitutes a short context if the call is a release or cancel, and ctx is done.
 	answer, err := call.runOrCleanUp(ctx)
-	req.Stretch = call.req.Stretch
+	req.Stretch = call.req.Stretch // a later call with req keeps the timeouts that this call has lengthened
 	if err == nil {
 		answer.copyTo(document)
 	}
@@ -108,13 +116,14 @@ func (c *Caller) Do(ctx context.Context, req *Request, document any) (Answer, er
 	return answer, err
 }
 
+// run chooses the idempotency key, and runs the retry loop.
 func (c *call) run(ctx context.Context) (Answer, error) {
 	c.loop.ReadOnly = c.req.ReadOnly
-	c.loop.Check = c.req.Check
+	c.loop.Check = c.req.Check // an optional callback that runs before each attempt; its error ends the call
 	c.tryWithoutWait = c.req.OnQueue != nil
 	switch {
-	case c.req.ReadOnly:
-	case c.req.Key != "":
+	case c.req.ReadOnly: // a read needs no idempotency key
+	case c.req.Key != "": // the application may have sent an earlier call with its own key
 		c.key = c.req.Key
 		c.loop.Outcome = retry.MaybeAppliedEarlier
 	default:
@@ -127,10 +136,11 @@ func (c *call) run(ctx context.Context) (Answer, error) {
 		last = c.attempt(ctx, node)
 		reviewed := c.review(ctx, last.Result)
 		if c.isLastAttempt(reviewed) { // only ever true with sendOnce
-			reviewed.Next = retry.Never
+			reviewed.Next = retry.Never // don't retry
 		}
 		return reviewed
 	})
+	// If Check stopped the call before its first attempt, report that nothing was sent.
 	if c.loop.Attempts == 0 && c.req.Check != nil {
 		if reason := c.req.Check(); reason != nil {
 			return Answer{}, fmt.Errorf("not sent: %w", reason)
@@ -142,7 +152,8 @@ func (c *call) run(ctx context.Context) (Answer, error) {
 
 // attempt chooses the kind of the next attempt, and makes it.
 func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
-	// A retry does not use the stream, which may be what has failed.
+	// Use the stream for a short operation that fits on it, unless the application has replaced or wrapped the HTTP
+	// transport. Only the first attempt may use it, since the stream may be the reason why that attempt failed.
 	if c.loop.Attempts == 1 && !c.Config.CustomTransport && !node.HTTP.Wrapped() && c.req.fitsStream() {
 		r, usedStream := c.sendOnStream(ctx, node)
 		if usedStream {
@@ -153,16 +164,23 @@ func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
 		return c.longPoll(ctx, node)
 	}
 	a := c.newAttempt(node)
-	// An acquire is not hedged, because an older node may cancel a delivered grant when a repeat of its
-	// request is abandoned. Its timeouts are stretched instead.
+	// Three kinds of call are not hedged: an acquire, a request that has switched hedging off (NoLateAnswer), and any
+	// call of a client without retries.
+	//
+	// Hedging abandons the attempts that lose. For an acquire, a node of an older version may then cancel a grant that
+	// it has already delivered. So an acquire's timeouts are stretched instead.
 	if c.req.isAcquire() || c.req.NoLateAnswer || c.Config.NoRetry {
 		return c.sendPlain(ctx, a)
 	}
 	return c.sendHedged(ctx, a)
 }
 
-// review applies what only the whole call knows to the result of an attempt.
+// review adjusts the result of an attempt by what is known about the whole call, before the retry loop sees the result.
+// It also prepares the next attempt, with longer timeouts or a new idempotency key where needed.
 func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
+	// If the client timed out on an acquire, give the next attempt more time: Stretch.After doubles the timeouts if
+	// r.Err is a timeout. The planned end of one request of a long wait doesn't count. It has Next set to AtOnce, which
+	// means "retry without a pause".
 	if r.Verdict == retry.Unknown && r.Next != retry.AtOnce && c.req.isAcquire() {
 		c.req.Stretch.After(r.Err)
 	}
@@ -171,19 +189,21 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 	if isRefusal && c.tryWithoutWait && refusal.wouldQueue() && c.loop.Elapsed() < c.req.Wait {
 		c.tryWithoutWait = false
 		c.req.OnQueue()
-		c.useLane(ctx, c.lane) // the last key would get the same refusal again
+		c.useLane(ctx, c.lane) // a new idempotency key, since the old one would get the same refusal again
 		r.Next = retry.AtOnce
 		return r
 	}
 	if !isRefusal || r.Verdict != retry.Rejected {
 		return r
 	}
-	if c.req.Wait > Forever/2 {
-		c.AwaitRoute(&r)
+	if c.req.Wait > Forever/2 { // an endless wait
+		c.AwaitRoute(&r) // retry after a proxy's 404, which an ingress sends while it is being reconfigured
 	}
 	switch {
-	case c.queued && refusal.busy(): // the waiter's previous request may still count against a limit
+	// A 429 (busy) must not end the wait: the waiter's own previous request may still count against the node's limit.
+	case c.queued && refusal.busy():
 		r.Verdict = retry.Unavailable
+	// The idempotency key has expired, but no attempt was applied. So it is safe to start again in a new lane.
 	case refusal.Code == wire.CodeKeyExpired && c.loop.Outcome == retry.NotApplied:
 		// A new lane helps unless the refused idempotency key had no expiry, and was the first of its lane.
 		newLaneHelps := c.Keys.Expired(c.lane, c.key)
@@ -195,9 +215,11 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 	return r
 }
 
-// useLane makes the next key of a lane the key of the call.
+// useLane takes the next idempotency key of lane as the call's key. The zero Lane starts a new lane.
 func (c *call) useLane(ctx context.Context, lane wire.Lane) {
-	// Both are capped, because Forever plus anything would overflow.
+	// The idempotency key must stay valid for as long as the call may be retried: the patience plus the wait, or until
+	// the context's deadline. Patience and wait are each capped at Lifetime, the longest time for which one idempotency
+	// key is used, because adding to Forever would overflow.
 	retryFor := min(c.Config.Patience, idempotency.Lifetime) + min(c.req.Wait, idempotency.Lifetime)
 	if deadline, ok := ctx.Deadline(); ok {
 		retryFor = time.Until(deadline)
@@ -205,11 +227,12 @@ func (c *call) useLane(ctx context.Context, lane wire.Lane) {
 	c.lane = lane
 	key, askClock := c.Keys.Next(&c.lane, retryFor)
 	c.key = key
-	if askClock {
+	if askClock { // Keys has no recent reading of the cluster clock
 		c.Tasks.Start(c.Caller.readClusterClock)
 	}
 }
 
+// readClusterClock asks a node for the cluster clock, which Keys needs to give idempotency keys an expiry.
 func (c *Caller) readClusterClock() {
 	ctx, cancel := context.WithTimeout(c.Tasks.Context(), c.Config.AttemptTimeout)
 	defer cancel()

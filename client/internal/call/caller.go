@@ -1,16 +1,28 @@
-// Package call turns one call of the API into attempts at nodes.
+// Package call turns one call of the API into attempts at nodes. [Caller.Do] is the main entry point, and
+// [Caller.Retry] runs the retry loop and chooses the node for each attempt.
 //
-// [Caller.Retry] joins the retry loop to the choice of a node. The rest of the package is the kinds of attempt:
+// The package uses these words:
+//
+//   - A call is one operation, such as a put, with all its retries. An attempt is one sending of it to one node.
+//   - A verdict is what the end of an attempt means for the call: see [retry.Verdict]. To judge a response is to choose
+//     its verdict.
+//   - A document is the JSON body of a request or answer, or the struct of package wire that holds it.
+//   - A plain request is an ordinary HTTP request, as opposed to a line on a stream.
+//   - An attempt is overdue when its timeout has passed. To hedge is to keep it open while the retry runs. To stretch
+//     is to close it, and double the timeout of the retry: see [retry.Stretch].
+//   - A probe is a GET of /livez, which checks that a node is alive while a long request is open.
+//
+// These files have the kinds of attempt:
 //
 //	plain.go     one HTTP request
-//	single.go    one for a caller that does its own retries
+//	single.go    one HTTP request for a caller that does its own retries
 //	streamed.go  one line on a stream
-//	hedge.go     a request that stays open beside its retry
+//	hedge.go     a request that stays open while its retry runs
 //	longpoll.go  the overlapping requests of a waiting acquire
 //	transfer.go  a request or response of any length: watches, backups and restores
 //
-// All of them judge a node's refusal in the same way (refusal.go), and its silence (silence.go).
-// A 200 counts only if its body is a node's (document.go).
+// They share the handling of refusals (refusal.go) and of unresponsive nodes (silence.go). A 200 counts as a success
+// only if its body comes from a node, and not from a proxy (document.go).
 package call
 
 import (
@@ -30,65 +42,68 @@ import (
 )
 
 const (
-	// Forever is a wait without a limit.
+	// Forever is a wait without a limit. Callers may subtract the elapsed time from it, so any wait above Forever/2
+	// counts as endless.
 	Forever time.Duration = math.MaxInt64
-	// CleanupTimeout bounds a release or cancel that the application does not wait for.
+	// CleanupTimeout limits a release or cancel that is detached from the application's context.
 	CleanupTimeout = 5 * time.Second
 )
 
 // Config has the options of a client that concern calls.
 type Config struct {
-	AttemptTimeout time.Duration
-	ConnectTimeout time.Duration
-	// EndlessConnectTimeout replaces ConnectTimeout for watches and waits without a limit; 0: none.
+	AttemptTimeout time.Duration // how long one attempt may take before it is overdue
+	ConnectTimeout time.Duration // how long to retry a call that has reached no node
+	// EndlessConnectTimeout replaces ConnectTimeout for watches and for waits without a limit. Zero means no timeout.
 	EndlessConnectTimeout time.Duration
-	Patience              time.Duration
-	NoRetry               bool
-	// CustomTransport says that the application's transport is in use. That can't carry a stream, and
-	// does not tell whether a failed request was sent.
+	Patience              time.Duration // how long to retry a call whose context has no deadline
+	NoRetry               bool          // the application has switched retries off
+	// CustomTransport is true if the application supplied its own http.RoundTripper. Such a transport can't carry a
+	// stream, and does not reveal whether a failed request was sent.
 	CustomTransport bool
 }
 
-// A Caller makes calls. Set all exported fields but Keys before its first use. It is safe for concurrent use.
+// A Caller makes the calls of one client. Set all exported fields except Keys before its first use. It is safe for
+// concurrent use.
 type Caller struct {
 	Config      Config
-	Nodes       *endpoints.Set
-	Discovery   *endpoints.Discovery
+	Nodes       *endpoints.Set       // the endpoints; chooses the one for each attempt
+	Discovery   *endpoints.Discovery // keeps Nodes up to date with DNS and the cluster's members
 	Credentials *credentials.Source
-	Tasks       *background.Group
+	Tasks       *background.Group // the client's background goroutines
 	Log         *slog.Logger
 	Now         func() clock.Instant
 
-	Keys idempotency.Keys
+	Keys idempotency.Keys // creates the idempotency keys
 
-	probers probers
-	outages outageLog
+	probers probers   // probe the nodes at which acquires are waiting
+	outages outageLog // the causes of outages that were logged recently, to suppress repeated warnings
 }
 
-// Pick returns the node for the next attempt, and keeps the list of nodes current.
+// Pick returns the node for the next attempt. It also starts a background refresh of the list of nodes, if one is due.
 func (c *Caller) Pick() *endpoints.Endpoint {
 	c.Discovery.Refresh()
 	return c.Nodes.Pick()
 }
 
-// NewLoop returns a retry loop with the client's limits, for a call that may take wait by design.
+// NewLoop returns a retry loop with the client's limits. wait is how long the call may block on purpose, as an acquire
+// does in a queue. It is 0 for most calls.
 func (c *Caller) NewLoop(wait time.Duration) retry.Loop {
 	limits := retry.Limits{
 		Wait:           wait,
 		Patience:       c.Config.Patience,
 		ConnectTimeout: c.Config.ConnectTimeout,
-		KeyLifetime:    idempotency.Lifetime,
+		KeyLifetime:    idempotency.Lifetime, // how long a call may be retried under one idempotency key
 	}
-	if wait > Forever/2 { // the rest of an endless wait is endless, too
+	if wait > Forever/2 { // an endless wait
 		limits.ConnectTimeout = c.Config.EndlessConnectTimeout
 	}
 	return retry.Loop{Backoff: retry.DefaultBackoff(), Limits: limits}
 }
 
-// Retry runs a loop from NewLoop, and picks a node for each attempt. It outlasts a token rotation.
-// If a wait or a watch keeps failing, it logs why.
+// Retry runs a loop from NewLoop, and picks a node for each attempt. While the auth token is being rotated, it also
+// retries after a 401. If a wait or a watch keeps failing, it logs the cause.
 func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endpoints.Endpoint) retry.Result) error {
-	var streak failureStreak
+	var streak failureStreak // tracks how long the attempts have kept failing
 	return loop.Run(ctx, func() retry.Result {
 		node := c.Pick()
 		var began time.Time
@@ -96,20 +111,25 @@ func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endp
 			began = time.Now()
 		}
 		result := attempt(node)
+		// The attempt has succeeded, or has itself decided what comes next: an immediate retry, or none.
 		if result.Verdict == retry.Answered || result.Next != retry.AfterBackoff {
 			streak = failureStreak{}
 			return result
 		}
+		// Spare is the number of other configured endpoints. The loop skips that many pauses after failures to connect.
 		loop.Spare = c.Nodes.Spare()
+		// Temporary makes the loop retry a refusal, which would otherwise end the call.
 		result.Temporary = result.Temporary || c.awaitsToken(result.Err)
-		goesOn := result.Verdict == retry.Unavailable || result.Verdict == retry.Unknown || result.Temporary
-		if loop.Limits.Wait > 0 && goesOn && ctx.Err() == nil {
-			lasting := streak.add(began)
-			if lasting {
+		retryable := result.Verdict == retry.Unavailable || result.Verdict == retry.Unknown || result.Temporary
+		// A wait or a watch may keep retrying without returning an error, so log why it is failing.
+		if loop.Limits.Wait > 0 && retryable && ctx.Err() == nil {
+			worthWarning := streak.add(began)
+			if worthWarning {
 				c.WarnOfOutage(result.Err)
 			}
 		}
-		// Even a client without retries tries each address of a name, until one takes the connection.
+		// With NoRetry, stop once an attempt was sent, or once all addresses of the node's DNS name have been tried.
+		// Siblings is the number of that name's other addresses.
 		if c.Config.NoRetry && (result.Sent || loop.Attempts > c.Nodes.Siblings(node)) {
 			result.Next = retry.Never
 		}
@@ -117,21 +137,23 @@ func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endp
 	})
 }
 
-// awaitsToken reports whether an attempt got a 401 that a new token may yet cure.
+// awaitsToken reports whether err is a 401 that may stop once the rotation of the auth token is complete.
 func (c *Caller) awaitsToken(err error) bool {
 	refusal, ok := errors.AsType[*Refusal](err)
 	return ok && refusal.Status == http.StatusUnauthorized && c.Credentials.Rotating(c.Config.Patience)
 }
 
-// LostRoute reports whether an attempt got a proxy's 404, although the client has reached the cluster before.
-// An ingress answers so while it is being reconfigured.
+// LostRoute reports whether err is a 404 from a proxy, although the client has reached the cluster before. An ingress
+// answers 404 while it is being reconfigured.
 func (c *Caller) LostRoute(err error) bool {
 	refusal, ok := errors.AsType[*Refusal](err)
-	foreign := ok && refusal.Status == http.StatusNotFound && refusal.Code == "" && refusal.Node == ""
-	return foreign && c.Nodes.HasWorked()
+	// A node's 404 would have an error code or the node's name.
+	fromProxy := ok && refusal.Status == http.StatusNotFound && refusal.Code == "" && refusal.Node == ""
+	return fromProxy && c.Nodes.HasWorked() // HasWorked: some node has answered before
 }
 
-// AwaitRoute has an attempt retried if its route is lost, and logs that.
+// AwaitRoute marks r as temporary and logs a warning, if its error is a proxy's 404 (see LostRoute). The retry loop
+// then retries the call. With NoRetry, AwaitRoute does nothing.
 func (c *Caller) AwaitRoute(r *retry.Result) {
 	if !c.Config.NoRetry && c.LostRoute(r.Err) {
 		r.Temporary = true

@@ -24,22 +24,28 @@ import (
 // not from a node.
 func decode(body []byte, prototype any) (any, error) {
 	document := reflect.New(reflect.TypeOf(prototype).Elem()).Interface()
+	// flatjson is a faster json.Unmarshal.
 	if err := flatjson.Unmarshal(body, document); err != nil {
 		return nil, err
 	}
+	// Accept a real node's answer (complete), or the simplified answer of a fake node in a test (abridged).
 	if !isComplete(document, body) && !isAbridged(document, body) {
 		return nil, errors.New("it lacks the expected fields")
 	}
 	return document, nil
 }
 
-// copyTo stores the answer's document where the caller wants it.
+// copyTo copies the answer's decoded body into the value that document points to.
 func (a *Answer) copyTo(document any) {
 	reflect.ValueOf(document).Elem().Set(reflect.ValueOf(a.document).Elem())
 }
 
-// isComplete reports whether a document has the fields that tell it from other JSON. Nodes of all versions
-// send them. A common name such as "version" or "results" is not enough by itself.
+// isComplete reports whether a document has the fields that distinguish its type from unrelated JSON. Nodes of all
+// versions send these fields. A common field name such as "version" or "results" is not enough on its own.
+//
+// document is the decoded form of body, and each case is the answer to one operation of the API. Where possible, a case
+// checks the decoded fields. But if zero is a valid value, as in "released":false, the decoded field looks the same as
+// a missing one. Then hasFields looks for the field in body.
 func isComplete(document any, body []byte) bool {
 	switch d := document.(type) {
 	case *wire.Acquired:
@@ -68,15 +74,15 @@ func isComplete(document any, body []byte) bool {
 		return d.Version > 0 && len(d.Results) > 0
 	case *wire.DeletedPrefix:
 		return hasFields(body, "count", "as_of")
-	case *wire.Unblocked:
+	case *wire.Unblocked: // the answer to an admin who frees names that leases from before a restore still block
 		return hasFields(body, "count", "leases")
 	case *wire.History, *wire.Refusals:
 		return hasFields(body, "refusals")
 	case *wire.Cluster:
 		return hasFields(body, "cluster_id", "nodes")
-	case *wire.Caller:
+	case *wire.Caller: // who the client is, and its permissions
 		return hasFields(body, "principal", "acquire")
-	case *wire.Transferred:
+	case *wire.Transferred: // the answer to a hand-over of leadership
 		return hasFields(body, "leader")
 	case *wire.Joined:
 		return hasFields(body, "joined")
@@ -90,8 +96,13 @@ func isComplete(document any, body []byte) bool {
 	return false
 }
 
-// isAbridged reports whether a body is what a test's fake node may send in place of a document: some of its fields
-// and no others, or one answer for all calls. A name alone says nothing.
+// isAbridged reports whether body is a simplified answer, as a fake node in a test may send. It accepts two forms:
+//
+//   - The body has only fields of the document's type, and more than just "name".
+//   - The body also has other fields, because the fake sends the same answer to every call. Then it needs at least one
+//     field of the document's type, and a field whose name is typical of fencepost.
+//
+// A grant is never accepted without a fencing token.
 func isAbridged(document any, body []byte) bool {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(body, &fields); err != nil {
@@ -117,11 +128,13 @@ func isAbridged(document any, body []byte) bool {
 	}
 	// The second form: the body also has unknown fields.
 	typicalNames := []string{"cancelled", "expires_in_ms", "leases", "released", "restored", "ttl_ms", "watermark"}
-	isPresent := func(name string) bool { return fields[name] != nil && fields[name][0] != '"' } // none of them is a text
+	// None of these fields is a string in our API, so a string value doesn't count.
+	isPresent := func(name string) bool { return fields[name] != nil && fields[name][0] != '"' }
 	return knownFields > 0 && slices.ContainsFunc(typicalNames, isPresent)
 }
 
-// hasFields reports whether a JSON object has all the fields. It parses the body again, so frequent answers avoid it.
+// hasFields reports whether the JSON object in body has all the named fields. It parses body a second time, so
+// isComplete avoids it for the frequent answers.
 func hasFields(body []byte, names ...string) bool {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(body, &fields); err != nil {
@@ -139,6 +152,7 @@ func hasFields(body []byte, names ...string) bool {
 // Unknown, because a proxy may have forwarded the request. The error does not quote the body, which may echo our
 // credentials. In its text, "not the API's" means "not from a fencepost node".
 func (c *Caller) foreignAnswer(node *endpoints.Endpoint, resp *http.Response, why error) result {
-	c.Nodes.MarkFailed(node, "")
+	c.Nodes.MarkFailed(node, "") // "": no hint at who the leader is
+	// true: the request was sent. otherSender names the proxy or server that may have answered.
 	return failed(retry.Unknown, true, fmt.Errorf("answer is not the API's (%v): status 200 from %s", why, otherSender(node, resp)))
 }

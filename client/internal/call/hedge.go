@@ -9,24 +9,28 @@ import (
 	"fencepost/client/internal/retry"
 )
 
-// A hedge has the open attempts of one call. When an attempt is overdue, the next one starts beside
-// it, and the first answer decides. They all carry one idempotency key, so a change is applied once.
-// The zero value is ready for use; the call must close it.
+// A hedge holds the open attempts of one call. A client can't tell a slow node from one that hangs. So when an attempt
+// is overdue, it stays open while the next attempt starts, and the first answer decides the call. All attempts carry
+// the same idempotency key, so a change is applied once.
+//
+// The zero value is ready for use. The call must close its hedge when it ends.
 type hedge struct {
-	results chan hedgedResult
-	ctx     context.Context // of all attempts
+	results chan hedgedResult // each attempt sends its result here
+	ctx     context.Context   // the parent of all attempts' contexts
 	cancel  context.CancelFunc
-	closed  chan struct{}
-	newest  *attempt // nil: none was started
+	closed  chan struct{} // closed when nobody reads results any more
+	newest  *attempt      // nil until the first attempt starts
 	running sync.WaitGroup
 }
 
+// A hedgedResult is a result together with the attempt that it belongs to.
+// The result has the attempt's verdict, and its answer or error.
 type hedgedResult struct {
 	from *attempt
 	result
 }
 
-// close ends all attempts, and waits for them.
+// close cancels all open attempts, and waits for their goroutines.
 func (h *hedge) close() {
 	if h.newest == nil {
 		return
@@ -36,7 +40,8 @@ func (h *hedge) close() {
 	h.running.Wait()
 }
 
-// startHedged runs an attempt in the background, and returns what cancels it. All attempts have the same ctx.
+// startHedged runs attempt a in a goroutine, and returns a function that cancels only that attempt. Pass the same ctx
+// for all attempts of a call: only the first one is used.
 func (c *call) startHedged(ctx context.Context, a *attempt) context.CancelFunc {
 	h := &c.hedge
 	if h.newest == nil {
@@ -57,16 +62,21 @@ func (c *call) startHedged(ctx context.Context, a *attempt) context.CancelFunc {
 	return cancel
 }
 
-// sendHedged is sendPlain, except that a request that was sent stays open when it is overdue, for
-// retry.MaxStretch times its timeout. So the result may be that of an earlier attempt.
+// sendHedged starts attempt a, and waits for the first of three events: a ends, a is overdue, or an earlier attempt
+// that is still open gets a conclusive answer. So the result may be that of an earlier attempt.
+//
+// If a is overdue and was sent, sendHedged returns the verdict Unknown (it may have been applied), so that the retry
+// loop starts the next attempt. The request stays open meanwhile.
 func (c *call) sendHedged(ctx context.Context, a *attempt) result {
+	// The attempt's timeout now only says when it is overdue. The request is closed later, after MaxStretch (4) times
+	// as long.
 	overdueAfter := a.timeout
 	a.overdueAfter = overdueAfter
 	a.timeout *= retry.MaxStretch
 	cancel := c.startHedged(ctx, a)
 	timer := clock.NewTimer(overdueAfter)
 	defer timer.Stop()
-	var overdue error
+	var overdue error // set once a is overdue
 	for {
 		select {
 		case r := <-c.hedge.results:
@@ -74,21 +84,26 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 			if r.from == a && overdue != nil && errors.Is(r.Err, context.Canceled) {
 				r.Err = overdue
 			}
+			// A result is inconclusive if it calls for a retry: the attempt changed nothing (Unavailable), or may have
+			// been applied (Unknown). Ignore such a result from an earlier attempt, since attempt a may still succeed.
 			inconclusive := r.Verdict == retry.Unavailable || r.Verdict == retry.Unknown
 			if r.from == a || !inconclusive {
 				return r.result
 			}
 		case <-timer.C:
-			extended := timer.Extend()
+			// If this process itself was stalled, the answer may be waiting to be read, so allow a little more time.
+			extended := timer.Extend() // restarts the timer once, and only if it has fired late
 			if extended {
 				continue
 			}
-			c.markSilent(a)
+			c.markSilent(a) // the next attempt goes to another node
+			// Overdue builds the timeout error, and explainTimeout adds whether the TLS handshake was unfinished.
 			overdue = a.explainTimeout(Overdue(a.node, overdueAfter))
 			if c.wasSent(a) {
-				return failed(retry.Unknown, true, overdue)
+				return failed(retry.Unknown, true, overdue) // true: the request was sent
 			}
-			cancel() // its result will say whether it was sent after all
+			// The request seems not to have been sent. Cancel it, and wait for its result, which tells for sure.
+			cancel()
 		}
 	}
 }

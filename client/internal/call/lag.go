@@ -11,19 +11,26 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// unknownLagMS is the lag of a node that has not caught up since its start.
+// This file handles stale reads, which any node answers from its own state. The node reports its lag in a header: the
+// time since it last knew that it had applied all committed entries.
+
+// A node that has not caught up since its start doesn't know its lag. It then reports a huge one, of at least
+// unknownLagMS milliseconds.
 const unknownLagMS = 1_000_000_000_000
 
-// GetStale returns the request for a read that a node answers alone. It adds to query.
+// GetStale returns the request for a stale read. It modifies query.
 func GetStale(path string, query url.Values) Request {
 	query.Set("consistency", "stale")
 	req := Get(path, query)
-	req.Stale = true
+	req.Stale = true // the response will be checked by readLag
 	return req
 }
 
-// readLag returns the lag of the response to a stale read. An error says that the response must not be
-// believed: a node that has just started may lack keys that it served before.
+// readLag returns the lag that the response to a stale read reports. It returns an error in two cases, in which the
+// response must not be trusted:
+//
+//   - The node has not caught up since its start, so it may lack keys that it served before.
+//   - The response makes a claim about the data (a 200 or a not_found), but has no lag header.
 func readLag(node *endpoints.Endpoint, resp *http.Response, body []byte) (time.Duration, error) {
 	ms, err := strconv.ParseUint(resp.Header.Get(wire.HeaderLag), 10, 64)
 	switch {
@@ -34,8 +41,9 @@ func readLag(node *endpoints.Endpoint, resp *http.Response, body []byte) (time.D
 	case resp.StatusCode == http.StatusOK:
 		return 0, fmt.Errorf("the answer of %s has no %s", node.URL, wire.HeaderLag)
 	}
+	// The response is an error response without a lag. readRefusal parses its body.
 	if refusal := readRefusal(node, resp, body); refusal.Code == wire.CodeNotFound {
 		return 0, fmt.Errorf("the answer of %s has no %s: %s", node.URL, wire.HeaderLag, refusal.Detail)
 	}
-	return 0, nil // other refusals say nothing about the data
+	return 0, nil // other refusals make no claim about the data, so they need no lag
 }

@@ -8,20 +8,26 @@ import (
 	"fencepost/client/internal/retry"
 )
 
-// lastAttemptTimeout bounds a clean-up whose context had ended before it began.
+// A clean-up is a call that releases a lease, or cancels an acquire. This file gives a clean-up one last attempt if its
+// context is already done. Otherwise, a program that releases with a cancelled context would leave its lease held until
+// it expires.
+
+// lastAttemptTimeout limits a clean-up whose context was done before the call began.
 const lastAttemptTimeout = time.Second
 
 var errAbandoned = errors.New("clean-up is abandoned")
 
-// Abandoned returns an ended context with which not even a clean-up is sent. It is a context, and not an
-// argument, because package partition passes it through the public Release.
+// Abandoned returns a cancelled context that suppresses the last attempt, so that a clean-up sends nothing at all.
+// Releasing a lease with it only stops the renewals, and leaves the lease to expire. It is a context and not an
+// argument, because package partition can only reach this code through the public Release method.
 func Abandoned() context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	cancel(errAbandoned)
 	return ctx
 }
 
-// runOrCleanUp is run, except that a clean-up whose context has ended is still sent once.
+// runOrCleanUp makes the call's attempts, by calling run. If the call is a clean-up and ctx is already done, it uses a
+// short context instead, and sends the request once. A context from Abandoned gets no such last attempt.
 func (c *call) runOrCleanUp(ctx context.Context) (Answer, error) {
 	if !c.req.Cleanup || !isDone(ctx) || errors.Is(context.Cause(ctx), errAbandoned) {
 		return c.run(ctx)
@@ -29,8 +35,9 @@ func (c *call) runOrCleanUp(ctx context.Context) (Answer, error) {
 	shortCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastAttemptTimeout)
 	defer cancel()
 	c.sendOnce = true
-	c.req.NoLateAnswer = true
+	c.req.NoLateAnswer = true // don't hedge
 	answer, err := c.run(shortCtx)
+	// If no answer has decided the call, name the original context's error as the cause, and not that of shortCtx.
 	if failure, ok := err.(*Failure); ok {
 		failure.Reason.Cause = ctx.Err()
 	}

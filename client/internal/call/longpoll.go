@@ -12,45 +12,53 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file implements an acquire that waits in a lease's queue, by long polling. A long wait is a series of HTTP
+// requests, called polls, which share one idempotency key and so one place in the queue. Each poll is sent shortly
+// before the previous one times out. "Token" in this file means the auth token.
+
 const (
-	// LongestWait is the most that the cluster lets one request wait.
+	// LongestWait is the longest wait that the cluster accepts in one request.
 	LongestWait = wire.MaxWaitMS * time.Millisecond
-	// PollTime is how long one request of a longer wait stays open. Proxies take a request
-	// that is silent for 30 or 60 seconds as a sign that the node is dead.
+	// PollTime is how long one poll stays open. It is short enough for proxies that treat a node as dead when a request
+	// gets no response for 30 or 60 seconds.
 	PollTime = 25 * time.Second
-	// PollOverlap is how long before the end of such a request the next is sent, under the same key.
-	// So the waiter is never disconnected, and keeps its place under any --waiter-grace.
+	// PollOverlap is how long before a poll times out the next poll is sent. So the waiter is never disconnected, and
+	// keeps its place in the queue however short the server's --waiter-grace is.
 	PollOverlap = 3 * time.Second
 )
 
-// newWaitAttempt returns an attempt that asks for what is left of the wait.
+// newWaitAttempt returns an attempt that asks the cluster to wait for the rest of the call's wait. If that is longer
+// than PollTime, the attempt is only a part of the wait (partOfWait), and the client closes it after PollTime.
 func (c *call) newWaitAttempt(node *endpoints.Endpoint) (*attempt, error) {
 	left := max(0, c.req.Wait-c.loop.Elapsed())
 	if c.tryWithoutWait { // the call first asks without waiting, to learn whether it must queue
 		left = 0
 	}
 	a := c.newAttempt(node)
-	a.waits = true
+	a.waits = true // use the connection pool for long requests
+	// Have the node probed while the request is open. Stretch.Of lengthens the timeout if earlier attempts timed out.
 	a.probeTimeout = c.req.Stretch.Of(minProbeTimeout)
 	a.partOfWait = left > PollTime
 	if a.partOfWait {
 		a.timeout = PollTime
 	} else {
-		a.timeout += left
+		a.timeout += left // the usual timeout of an attempt, plus the wait
 	}
 	var err error
-	a.body, err = c.req.WaitBody(min(left, LongestWait))
+	a.body, err = c.req.WaitBody(min(left, LongestWait)) // the JSON body, which tells the cluster how long to wait
 	return a, err
 }
 
-// longPoll makes an attempt of an acquire that waits. If the wait is longer than one request, it sends
-// overlapping requests until one is decided, or none is open. A grant may come on either of two requests;
-// it is the same lease, and its time counts from the request that brought it.
-// A wait moves to a new bearer token in the same way, since a node ends it when it drops the old token.
+// longPoll makes an attempt of an acquire that waits. If the wait is longer than PollTime, it sends overlapping polls
+// until one of them decides the call, or none is open any more. While two polls are open, either may bring the grant.
+// Both would bring the same lease, whose deadline the client counts from the sending of the poll that was answered.
+//
+// longPoll also sends a new poll when the auth token in the token file changes, because a node ends a wait when it
+// stops accepting the old auth token.
 func (c *call) longPoll(ctx context.Context, node *endpoints.Endpoint) result {
 	a, err := c.newWaitAttempt(node)
 	if err != nil {
-		return failed(retry.Rejected, false, err)
+		return failed(retry.Rejected, false, err) // Rejected: don't retry; false: nothing was sent
 	}
 	tokenMayChange := c.Credentials.HasTokenFile() && !c.Config.NoRetry
 	if !a.partOfWait && !tokenMayChange { // one request is enough
@@ -62,8 +70,9 @@ func (c *call) longPoll(ctx context.Context, node *endpoints.Endpoint) result {
 	polls.start(ctx, a)
 	var checkToken <-chan time.Time
 	if tokenMayChange {
-		checkToken = time.Tick(credentials.RereadEvery)
+		checkToken = time.Tick(credentials.RereadEvery) // as often as the token file is reread
 	}
+	// A case that neither returns nor continues goes on to send the next poll, below the select.
 	for {
 		select {
 		case p := <-polls.ended:
@@ -74,50 +83,55 @@ func (c *call) longPoll(ctx context.Context, node *endpoints.Endpoint) result {
 			continue
 		case <-checkToken:
 			polls.dropReplacedToken()
+			// Send no new poll if two are open already, or if the only open poll has the current auth token.
 			if len(polls.open) > 1 || polls.open[0].token == c.Credentials.Current(ctx).Token {
 				continue
 			}
 		case <-polls.nextDue.C:
-			if len(polls.open) > 1 { // the process was paused, and the older request has yet to notice
+			// Two polls are still open if the process was paused, and the older poll's timeout has yet to fire.
+			if len(polls.open) > 1 {
 				polls.nextDue.Reset(PollOverlap)
 				continue
 			}
 		}
-		c.queued = true
-		c.loop.Overlap()
+		c.queued = true  // from now on, assume that the acquire has a place in the queue
+		c.loop.Overlap() // count one more attempt, and record that the open poll may have been applied
 		a, err := c.newWaitAttempt(c.Pick())
 		if err != nil {
-			return failed(retry.Rejected, true, err)
+			return failed(retry.Rejected, true, err) // true: an earlier poll was sent
 		}
 		polls.start(ctx, a)
 	}
 }
 
-// A poll is an open request of a wait.
+// A poll is one HTTP request of a wait.
 type poll struct {
-	token  string // the bearer token that it was sent with
+	token  string // the auth token that the poll was sent with
 	cancel context.CancelFunc
-	result result // once it has ended
+	result result // set when the poll has ended
 }
 
-// decidesWait reports whether the poll's result also holds for another one that is open.
-// A withdrawal may be about a token that the other one has replaced.
+// decidesWait reports whether the poll's result ends the wait even though another poll is still open. A grant
+// (Answered) or a definite refusal (Refused) does.
 func (p *poll) decidesWait() bool {
+	// The exception is a withdrawal: the node has removed the waiter because its access was revoked. That may concern
+	// only an old auth token, which the other poll has replaced.
 	if refusal, ok := p.result.Err.(*Refusal); ok && refusal.withdrawn() {
 		return false
 	}
 	return p.result.Verdict == retry.Answered || p.result.Verdict == retry.Refused
 }
 
-// polls are the open requests of a wait: one, or two while they overlap.
+// polls tracks the open requests of a wait: one, or two while they overlap.
 type polls struct {
 	caller  *Caller
-	open    []*poll // the older first
-	ended   chan *poll
-	nextDue *time.Timer
+	open    []*poll     // oldest first
+	ended   chan *poll  // receives each poll when it has ended
+	nextDue *time.Timer // fires when the next poll must be sent
 	running sync.WaitGroup
 }
 
+// start sends attempt a in a goroutine. If the wait will outlast a, it sets nextDue for the next poll.
 func (ps *polls) start(ctx context.Context, a *attempt) {
 	ctx, cancel := context.WithCancel(ctx)
 	p := &poll{token: ps.caller.Credentials.Current(ctx).Token, cancel: cancel}
@@ -137,13 +151,15 @@ func (ps *polls) remove(p *poll) {
 	ps.open = slices.DeleteFunc(ps.open, func(other *poll) bool { return other == p })
 }
 
-// dropReplacedToken ends the older request if the newer one has another token. That one is still open, so it was accepted.
+// dropReplacedToken cancels the older poll if the newer poll has a different auth token. The newer poll is still open,
+// which shows that the node has accepted its auth token.
 func (ps *polls) dropReplacedToken() {
 	if len(ps.open) > 1 && ps.open[0].token != ps.open[1].token {
 		ps.open[0].cancel()
 	}
 }
 
+// close cancels the open polls, and waits for their goroutines.
 func (ps *polls) close() {
 	ps.nextDue.Stop()
 	for _, p := range ps.open {

@@ -11,35 +11,39 @@ import (
 	"fencepost/client/internal/transport"
 )
 
+// This file detects a node that hangs while an acquire waits at it. A waiting request gets no response for a long time
+// anyway, so its own timeout can't reveal that. Instead, a prober sends the node a probe (GET /livez) every second, and
+// cancels the waiting requests if the node stops answering. The waiters of a client share their probers.
+
 const (
-	// With these, a waiter moves on from a node that hangs before a new leader drops the waiters whose
-	// clients have not come back, which is five seconds after it is ready.
+	// After a failover, the new leader gives waiters five seconds to reconnect, and then drops them from their queues.
+	// The following values let a waiter leave a hung node within that time.
 	probeEvery      = time.Second
-	minProbeTimeout = time.Second
-	maxMissedProbes = 2
+	minProbeTimeout = time.Second // the shortest timeout of a probe
+	maxMissedProbes = 2           // after this many unanswered probes in a row, the node counts as hung
 )
 
-// errNodeHangs ends the requests at a node that has missed its probes.
+// errNodeHangs is the cause with which requests are cancelled when their node has missed its probes.
 var errNodeHangs = fmt.Errorf("the node no longer answers: %w", context.Canceled)
 
-// A probeTarget says how to probe a node. The first probe may take timeout. Later ones may take twice as
-// long as the last response did, but at least minProbeTimeout. The timeout has only a few values.
+// A probeTarget identifies a prober: requests with the same node and probe timeout share one. A request's probe timeout
+// is minProbeTimeout times 1, 2 or 4, so there are few probers per node.
 type probeTarget struct {
 	node    *endpoints.Endpoint
-	timeout time.Duration
+	timeout time.Duration // for the first probe; later timeouts adapt to the node's response time
 }
 
-// probers has one prober for each target that a request is open at. The zero value is ready for use.
+// probers holds one prober for each target that has open requests. The zero value is ready for use.
 type probers struct {
 	mu      sync.Mutex // guards running, and the requests of each prober
 	running map[probeTarget]*prober
 }
 
-// A prober checks that a node is alive, for all requests that are open at it.
+// A prober checks that a node is alive, on behalf of all requests that wait at its target.
 type prober struct {
-	requests map[*attempt]context.CancelCauseFunc
-	start    *time.Timer // of its goroutine; most requests end before that
-	cancel   context.CancelFunc
+	requests map[*attempt]context.CancelCauseFunc // the open requests, each with the function that cancels it
+	start    *time.Timer                          // starts the probing after probeEvery; most requests end before then
+	cancel   context.CancelFunc                   // stops the probing
 	running  sync.WaitGroup
 }
 
@@ -62,6 +66,7 @@ func (c *Caller) probe(a *attempt, cancelRequest context.CancelCauseFunc) (stop 
 	}
 }
 
+// stop stops the probing, and waits for its goroutine if that has started.
 func (p *prober) stop() {
 	p.cancel()
 	neverRan := p.start.Stop()
@@ -70,7 +75,8 @@ func (p *prober) stop() {
 	}
 }
 
-// startProber needs the mutex.
+// startProber creates and registers a prober, which sends its first probe after probeEvery. The caller holds
+// c.probers.mu.
 func (c *Caller) startProber(target probeTarget) *prober {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &prober{requests: make(map[*attempt]context.CancelCauseFunc), cancel: cancel}
@@ -88,22 +94,27 @@ func (c *Caller) startProber(target probeTarget) *prober {
 	return p
 }
 
-// probeUntilSilent returns when the node has missed too many probes, or ctx has ended.
+// probeUntilSilent probes the node until it has missed maxMissedProbes probes in a row, or ctx is done.
 func (c *Caller) probeUntilSilent(ctx context.Context, target probeTarget) {
 	ticker := time.NewTicker(probeEvery)
 	defer ticker.Stop()
 	timeout := target.timeout
 	missed := 0
 	for {
+		// While an acquire waits, keep spare connections to other nodes open, for a failover.
 		c.Discovery.KeepWarm()
 		began := time.Now()
 		_, err := target.node.Ping(ctx, "/livez", timeout)
 		switch {
 		case err == nil:
 			missed = 0
+			// Allow the next probe twice the time that this one took, but at least minProbeTimeout, and at most
+			// MaxStretch (4) times minProbeTimeout.
 			timeout = max(minProbeTimeout, min(2*time.Since(began), retry.MaxStretch*minProbeTimeout))
-		case !transport.OutOfDescriptors(err):
+		case !transport.OutOfDescriptors(err): // a lack of file descriptors here is not the node's fault
 			missed++
+			// Ping another node, to learn whether this node or the network is at fault. The second argument is how long
+			// this node may be unresponsive in all.
 			c.Nodes.CheckNetwork(target.node, maxMissedProbes*timeout)
 		}
 		if missed == maxMissedProbes {
@@ -117,7 +128,7 @@ func (c *Caller) probeUntilSilent(ctx context.Context, target probeTarget) {
 	}
 }
 
-// leave removes a request from its prober, and reports whether it was the last.
+// leave removes request a from prober p. If a was its last request, leave unregisters p and returns true.
 func (ps *probers) leave(target probeTarget, p *prober, a *attempt) (last bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -140,7 +151,7 @@ func (ps *probers) cancelRequests(target probeTarget, p *prober) {
 	}
 }
 
-// forget needs the mutex.
+// forget unregisters p, unless a newer prober has already replaced it. The caller holds the mutex.
 func (ps *probers) forget(target probeTarget, p *prober) {
 	if ps.running[target] == p {
 		delete(ps.running, target)

@@ -15,29 +15,40 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// needsTLS begins what a node with TLS answers to plain HTTP. The words are those of net/http, so only a message depends on them.
+// This file reads error responses, and decides what each one means for its call: whether the call is decided, may be
+// retried, or may have been applied.
+
+// needsTLS is the start of the body with which a TLS server answers an unencrypted request. The text comes from
+// net/http and may change, so it only serves to improve an error message.
 const needsTLS = "Client sent an HTTP request to an HTTPS server"
 
-// A Refusal is any answer but a success. It has no Code if it is not a node's.
+// A Refusal is any response other than a success. Its Code is empty if the response is not from a node, but from a
+// proxy, for example. Despite the name, not every Refusal means that nothing was changed: see verdict.
 type Refusal struct {
-	wire.Problem
-	Node   string        // that answered
-	Leader string        // its URL, if that node knew it
-	Index  uint64        // of the log, that the answer reflects; 0: not told
-	Lag    time.Duration // of a stale read that has found nothing
+	wire.Problem               // the JSON body of a node's error response: Status, Code, Detail and so on
+	Node         string        // the name of the node that answered
+	Leader       string        // the leader's URL, if that node knew it
+	Index        uint64        // the log index that the answer reflects; 0 if the node did not report it
+	Lag          time.Duration // the node's lag, if a stale read has found nothing
 
-	Cluster string // its id; "": not told
+	Cluster string // the cluster's id; "" if the node did not report it
 }
 
 func (r *Refusal) Error() string {
 	return fmt.Sprintf("HTTP status %d %s: %s", r.Status, r.Code, cmp.Or(r.Detail, r.Title))
 }
 
-// verdict returns what a refusal says about its call. This is the table of promise P10.
+// verdict classifies the response by its status and code, as the table of promise P10 (honest answers) in
+// docs/reference/promises.md does:
+//
+//   - Refused: no attempt of the call was applied.
+//   - Rejected: this attempt was not applied, and a retry would fare no better.
+//   - Unavailable: this attempt was not applied, and a retry may succeed.
+//   - Unknown: this attempt may have been applied.
 func (r *Refusal) verdict() retry.Verdict {
 	switch r.Status {
 	case http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusUnprocessableEntity:
-		if r.Code != "" {
+		if r.Code != "" { // from a node, not from a proxy
 			return retry.Refused
 		}
 	case http.StatusUnauthorized, http.StatusForbidden:
@@ -45,17 +56,21 @@ func (r *Refusal) verdict() retry.Verdict {
 			return retry.Refused
 		}
 	case http.StatusServiceUnavailable:
-		if status, _ := r.Code.HTTP(); status == r.Status { // a proxy's 503 has none of our codes
+		// Code.HTTP returns the status that a node sends with the code. If that is 503, this 503 is a node's. A proxy's
+		// 503 has no code, and gets the verdict Unknown below.
+		if status, _ := r.Code.HTTP(); status == r.Status {
 			return retry.Unavailable
 		}
 	}
+	// A 5xx or an unexpected 2xx leaves the outcome unknown.
 	if r.Status < http.StatusMultipleChoices || r.Status >= http.StatusInternalServerError {
 		return retry.Unknown
 	}
 	return retry.Rejected
 }
 
-// withdrawn reports whether a node has taken a revoked waiter out of its queue. That settles all earlier attempts.
+// withdrawn reports whether a node has removed the waiter from its queue because the waiter's access was revoked. Then
+// no earlier attempt of the acquire is in effect either.
 func (r *Refusal) withdrawn() bool {
 	denied := r.Status == http.StatusUnauthorized || r.Status == http.StatusForbidden
 	return denied && r.Reason == wire.ReasonCancelled
@@ -63,10 +78,13 @@ func (r *Refusal) withdrawn() bool {
 
 func (r *Refusal) busy() bool { return r.Status == http.StatusTooManyRequests }
 
-// judge turns a refusal into the result of an attempt, whether it came on a stream or as a plain response.
-// It moves on from the node, unless the refusal is the cluster's decision. leader is where to go next, or "".
+// judge turns a refusal, from a stream or from a plain response, into the result of an attempt. Unless the refusal is
+// the cluster's decision (verdict Refused), it marks the node as failed, so that the next attempt goes to another node.
+// leader is the URL of the node to prefer next, or "".
 func (c *Caller) judge(node *endpoints.Endpoint, req *Request, refusal *Refusal, leader string) result {
 	verdict := refusal.verdict()
+	// For some requests, a 404 does not prove that no earlier attempt was applied. For example, that attempt may itself
+	// have removed the thing that is now not found.
 	if req.Ambiguous404 && refusal.Status == http.StatusNotFound {
 		verdict = retry.Rejected
 	}
@@ -75,10 +93,11 @@ func (c *Caller) judge(node *endpoints.Endpoint, req *Request, refusal *Refusal,
 	} else {
 		c.Nodes.MarkFailed(node, leader)
 	}
-	return failed(verdict, true, refusal)
+	return failed(verdict, true, refusal) // true: the request was sent
 }
 
-// readRefusal reads a response other than 200. If that is not a node's, the detail says who may have sent it.
+// readRefusal parses a response other than 200. If the response is not from a node, the Refusal's Detail says who may
+// have sent it.
 func readRefusal(node *endpoints.Endpoint, resp *http.Response, body []byte) *Refusal {
 	r := &Refusal{Node: resp.Header.Get(wire.HeaderNode), Leader: resp.Header.Get(wire.HeaderLeader), Index: Index(resp)}
 	r.Cluster = resp.Header.Get(wire.HeaderCluster)
@@ -89,6 +108,8 @@ func readRefusal(node *endpoints.Endpoint, resp *http.Response, body []byte) *Re
 		}
 	}
 	r.Status = resp.StatusCode
+	// A code or a node's name shows that a node sent the response, so there is no other sender to describe. Describing
+	// one also needs resp.Request, which the application's own transport may leave nil.
 	if r.Code != "" || r.Node != "" || resp.Request == nil {
 		return r
 	}
@@ -100,25 +121,26 @@ func readRefusal(node *endpoints.Endpoint, resp *http.Response, body []byte) *Re
 	return r
 }
 
-// otherSender says who may have sent a response that is not a node's.
+// otherSender describes, for an error message, who may have sent a response that is not from a node.
 func otherSender(node *endpoints.Endpoint, resp *http.Response) string {
-	if resp.Request == nil { // the application's transport need not tell
+	if resp.Request == nil { // the application's transport need not set it
 		return fmt.Sprintf("a proxy or other server at %s, not from fencepost", node.URL)
 	}
-	proxy := node.HTTP.Proxy(resp.Request)
-	if proxy != "" && resp.TLS == nil { // a response within TLS can't be that of https_proxy
+	proxy := node.HTTP.Proxy(resp.Request) // describes the proxy from http_proxy or https_proxy; "" if none is used
+	if proxy != "" && resp.TLS == nil {    // a response that came over TLS can't be from the https_proxy, which only tunnels
 		return fmt.Sprintf("%s, not from fencepost; to bypass the proxy, add %s to no_proxy", proxy, resp.Request.URL.Hostname())
 	}
 	return fmt.Sprintf("a proxy or other server at %s, not from fencepost", resp.Request.URL.Host)
 }
 
-// Index returns the index of the log that a response reflects, or 0 if it does not tell.
+// Index returns the log index that a response reflects, or 0 if the response has no such header.
 func Index(resp *http.Response) uint64 {
 	index, _ := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
 	return index
 }
 
-// wouldQueue reports whether an acquire was refused only because it did not wait.
+// wouldQueue is for the refusal of an acquire that did not wait. It reports whether the same acquire with a wait would
+// have joined the queue: the lease is held by somebody else, or held with a different number of slots.
 func (r *Refusal) wouldQueue() bool {
 	return r.Code == wire.CodeLeaseHeld || r.Code == wire.CodeSlotsDiffer
 }

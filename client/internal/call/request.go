@@ -16,57 +16,63 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A Request describes one call of the API. It has either Method and Path, or Short.
+// This file describes what a call asks for, and renders that in two forms: as a plain HTTP request (route, setHeaders),
+// or as a line on a stream (line).
+
+// A Request describes one call of the API. Set Short for an operation that a stream can carry, and otherwise Method and
+// Path.
 type Request struct {
 	Method string
 	Path   string // escaped, with the query
-	Short  Short
+	Short  Short  // zero unless a stream can carry the operation
 	Body   []byte // JSON, or the value of a put
 
-	// ReadOnly says that the call changes nothing, so it needs no idempotency key.
+	// ReadOnly is true if the call changes nothing, so it needs no idempotency key.
 	ReadOnly bool
-	// Stale says that Path asks for a stale read. Only an answer that tells its lag counts.
+	// Stale is true if Path asks for a stale read. An answer is then accepted only if it reports the node's lag.
 	Stale bool
-	// Key is the application's own idempotency key. Without one, the call makes its own.
+	// Key is an idempotency key that the application has chosen. If it is empty, the call creates one.
 	Key string
 	// Check, if set, is called before each attempt. An error ends the call.
 	Check func() error
-	// Cleanup says that the call gives something back. It gets one short attempt even if its context has ended.
+	// Cleanup is true for a release or a cancel. Such a call gets one short attempt even if its context is done.
 	Cleanup bool
-	// NoLateAnswer closes an attempt when it is overdue.
+	// NoLateAnswer switches hedging off: an overdue attempt is closed before the next one starts.
 	NoLateAnswer bool
-	// Ambiguous404 says that a 404 does not rule out that an earlier attempt was applied: an older
-	// node may lack the route, or that attempt may have removed what the call names.
+	// Ambiguous404 is true if the call may have been applied even though its last attempt got a 404. For example, an
+	// earlier attempt may itself have removed the thing that is now not found, or the last attempt may have reached a
+	// node of an older version that lacks the route.
 	Ambiguous404 bool
-	// CanWait lets a renewal wait a little for those of other clients.
+	// CanWait lets a node delay a renewal briefly, to put it into one log entry with other clients' renewals.
 	CanWait bool
 
-	// Only for an acquire:
-	Wait     time.Duration                            // how long it may wait in the queue
-	WaitBody func(left time.Duration) ([]byte, error) // replaces Body if Wait is set
-	// OnQueue, if set, is called before the acquire queues. To find out that it has to, the call first asks
-	// without waiting, under a key of its own. So OnQueue needs a Wait, and does not go with Key.
+	// The remaining exported fields are only for an acquire.
+	Wait     time.Duration                            // how long the acquire may wait in the queue
+	WaitBody func(left time.Duration) ([]byte, error) // builds the body for the remaining wait; replaces Body if Wait is set
+	// OnQueue, if set, is called before the acquire joins the queue. To learn whether it must queue, the call first
+	// asks without waiting, under a separate idempotency key. So OnQueue requires Wait, and can't be combined with Key.
 	OnQueue func()
-	Stretch retry.Stretch // of its timeouts; Do updates it
+	Stretch retry.Stretch // lengthens the acquire's timeouts; Do updates it, so that a later call can reuse it
 
-	document any // has the type of the answer; attempts don't write to it
+	document any // points to a value of the answer's type; attempts only use its type
 }
 
-// Short describes an operation that can go on a stream. It only gets a path and headers if it doesn't.
+// Short describes a short operation, which a stream can carry. If it is sent as a plain request instead, its method,
+// path and headers are derived from these fields.
 type Short struct {
 	Op    string // such as wire.StreamOpPut
-	Name  string // of the key or lease
+	Name  string // the name of the stored key or the lease
 	Write Write
 }
 
 // Write has the conditions and attributes of a put, delete or fence.
 type Write struct {
-	Token       uint64
-	Guard       string
-	Lease       string
-	IfVersion   *uint64
-	ContentType string
-	Open        bool
+	Token       uint64  // the fencing token; 0 if there is none
+	Guard       string  // the guard mode, "latest" or "held"; "" for the default
+	Lease       string  // the lease that the token must belong to; may be ""
+	IfVersion   *uint64 // the version that the key must have; 0 if it must not exist; nil for no condition
+	ContentType string  // the media type of a put's value
+	Open        bool    // a key that the write creates gets no owner
 }
 
 // Get returns the request for a read.
@@ -77,7 +83,7 @@ func Get(path string, query url.Values) Request {
 // Post returns the request for a change, without its body.
 func Post(path string) Request { return Request{Method: http.MethodPost, Path: path} }
 
-// Encode returns the JSON of a request. It leaves <, > and & as they are, so that a name takes no more bytes than it has.
+// Encode returns the JSON body of a request. It does not escape <, > and &, so that they don't make a name longer.
 func Encode(document any) ([]byte, error) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
@@ -88,7 +94,8 @@ func Encode(document any) ([]byte, error) {
 	return bytes.TrimSpace(b.Bytes()), nil
 }
 
-// Escape encodes a name for a path. A "/" separates its segments, and stays.
+// Escape percent-encodes a name for use in a URL path. It leaves "/" as it is, since that separates the name's
+// segments.
 func Escape(name string) string { return (&url.URL{Path: "/" + name}).EscapedPath()[1:] }
 
 // LeasePath returns the path of a lease.
@@ -97,7 +104,7 @@ func LeasePath(name string) string { return "/v1/leases/" + Escape(name) }
 // KeyPath returns the path of a key.
 func KeyPath(key string) string { return "/v1/kv/" + Escape(key) }
 
-// WithQuery appends a query to a path, unless it is empty.
+// WithQuery appends query to path, unless query is empty.
 func WithQuery(path string, query url.Values) string {
 	if len(query) == 0 {
 		return path
@@ -144,6 +151,7 @@ func (r *Request) setHeaders(req *http.Request) {
 	}
 }
 
+// setHeaders adds a header for each field of w that is set.
 func (w *Write) setHeaders(h http.Header) {
 	if w.Token != 0 {
 		h.Set(wire.HeaderFencingToken, strconv.FormatUint(w.Token, 10))
@@ -159,7 +167,7 @@ func (w *Write) setHeaders(h http.Header) {
 	}
 	switch {
 	case w.IfVersion == nil:
-	case *w.IfVersion == 0:
+	case *w.IfVersion == 0: // the key must not exist yet
 		h.Set("If-None-Match", "*")
 	default:
 		h.Set("If-Match", `"`+strconv.FormatUint(*w.IfVersion, 10)+`"`)
@@ -169,23 +177,30 @@ func (w *Write) setHeaders(h http.Header) {
 	}
 }
 
-// fitsStream reports whether the request is short, and means the same in a line as in a path and headers.
+// fitsStream reports whether the request may be sent on a stream. It must be a short operation that does not wait, and
+// must mean the same there as it would in a plain request.
 func (r *Request) fitsStream() bool {
 	short, w := &r.Short, &r.Short.Write
 	switch {
-	case short.Op == "", r.Wait > 0:
+	case short.Op == "", r.Wait > 0: // not a short operation, or one that waits
 		return false
-	case r.isAcquire() && r.Key != "": // the application may repeat it, so the client must not cancel a late grant
+	// If an acquire on a stream is granted after its caller has stopped waiting, the client cancels the grant. It must
+	// not do that if the application chose the idempotency key (r.Key), because the application may still retry with
+	// it.
+	case r.isAcquire() && r.Key != "":
 		return false
+	// The body would be too long for a line, on which a value is sent in base64.
 	case base64.StdEncoding.EncodedLen(len(r.Body)) >= wire.MaxStreamLine:
 		return false
+	// The name is missing (only a transaction needs none), or is not valid UTF-8, which JSON requires.
 	case short.Name == "" && short.Op != wire.StreamOpTxn, !utf8.ValidString(short.Name):
 		return false
 	}
+	// A plain request sends these strings as headers. If HTTP would refuse or alter one, the two forms would differ.
 	return fitsHeader(r.Key) && fitsHeader(w.Lease) && fitsHeader(w.ContentType) && fitsHeader(w.Guard)
 }
 
-// fitsHeader reports whether HTTP carries a text as it is.
+// fitsHeader reports whether s can be sent unchanged as the value of an HTTP header.
 func fitsHeader(s string) bool {
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] == 0x7f {
@@ -195,7 +210,7 @@ func fitsHeader(s string) bool {
 	return utf8.ValidString(s) && strings.Trim(s, " ") == s
 }
 
-// line returns the request as a line of a stream.
+// line returns the request as a line of a stream, with the given idempotency key.
 func (r *Request) line(key string) wire.StreamRequest {
 	w := &r.Short.Write
 	line := wire.StreamRequest{Op: r.Short.Op, Name: r.Short.Name, IdempotencyKey: key, Token: w.Token, Open: w.Open, IfVersion: w.IfVersion}

@@ -5,16 +5,29 @@ import (
 	"time"
 )
 
-// answerTime is how long the node may be silent before the client moves on.
+// This file handles an attempt that gets no response. Either the node is slow or hangs, or a NAT has silently dropped
+// the client's connections. In the second case, the other idle connections are probably dead too, and must be closed.
+//
+// An attempt's flag connSuspect is set if a NAT may have dropped its connection: the connection was reused or idle, or
+// carries a wait. For such an attempt, this file calls two methods of the client's set of endpoints:
+//
+//   - CheckNetwork pings another node on an existing connection. An answer shows that the network works.
+//   - CloseSuspects closes the idle connections to the silent node. Unless the network is known to work, it closes
+//     those to all other nodes too.
+
+// answerTime returns how long the node may be unresponsive before the client turns to another node.
 func (a *attempt) answerTime() time.Duration {
+	// A waiting acquire expects no early response. It leaves the node after maxMissedProbes unanswered probes in a row.
 	if a.probeTimeout > 0 {
 		return maxMissedProbes * a.probeTimeout
 	}
+	// overdueAfter is set if the next attempt starts before this one times out, as in hedging. Otherwise it is 0.
 	return cmp.Or(a.overdueAfter, a.timeout)
 }
 
-// checkNetworkIfSilent has the network checked once the attempt has used half its time, so that
-// markSilent knows which connections to keep. The caller stops the timer when the attempt has ended.
+// checkNetworkIfSilent starts a timer for half of the attempt's answerTime. When it fires, it checks the network, if
+// the attempt's connection may have been dropped. The result tells a later CloseSuspects which connections to keep. The
+// caller stops the timer when the attempt has ended.
 func (c *Caller) checkNetworkIfSilent(a *attempt) *time.Timer {
 	return time.AfterFunc(a.answerTime()/2, func() {
 		if a.connSuspect.Load() {
@@ -23,8 +36,11 @@ func (c *Caller) checkNetworkIfSilent(a *attempt) *time.Timer {
 	})
 }
 
-// markSilent moves on from the attempt's node. A dial that fails or is slow, and a new connection that stays
-// silent, say nothing about other connections. So only silence on an older connection closes any, and only once.
+// markSilent marks the attempt's node as unresponsive, so that the next attempt goes to another node.
+//
+// It closes idle connections only if the attempt's connection may have been dropped. A failed or slow dial, or silence
+// on a new connection, says nothing about other connections. With the application's own transport, the client can't
+// tell these cases apart, and always closes idle connections.
 func (c *Caller) markSilent(a *attempt) {
 	c.Nodes.MarkSilent(a.node)
 	// Clearing the flag keeps a second markSilent for the same attempt from closing connections again.

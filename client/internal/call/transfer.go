@@ -19,23 +19,34 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// maxDocumentBytes bounds a refusal or a summary that ends a transfer.
+// This file has the transfers: requests whose body or response may have any size and take any time. Open and Download
+// receive a watch's events or a backup, and Restore uploads a backup.
+//
+// An attempt's verdict is Answered (a success), Refused (no attempt was applied), Rejected (this attempt was not
+// applied; don't retry), Unavailable (it was not applied; retry) or Unknown (it may have been applied; retry). Three
+// methods from other files choose the verdict of a failure, and tell c.Nodes whether the node has worked: judge for an
+// error response, foreignAnswer for a 200 that is not from a node, and noResponse if there is no response.
+//
+// The last argument of judge, MarkAnswered and MarkFailed is the leader's URL, as a hint for the next attempt, or "".
+
+// maxDocumentBytes limits what is read of a transfer's refusal, or of the answer to a restore.
 const maxDocumentBytes = 1 << 20
 
-// A Format tells a node's response of any length from a proxy's page.
+// A Format describes how a node's response to a transfer begins, to distinguish it from a proxy's web page.
 type Format struct {
-	name        string
-	start       string // of the body
-	contentType string // if set, a response of this type need not be looked into
+	name        string // for error messages
+	start       string // the first bytes of the body
+	contentType string // if set, a response with this content type is accepted without reading its body
 }
 
-// Events returns the format of a watch.
+// Events returns the format of a watch. A node begins its server-sent events with a "retry:" line.
 func Events() Format { return Format{"a stream of events", "retry:", wire.ContentTypeEvents} }
 
-// backup returns the format of a backup. Its content type proves nothing, since it is the default of many servers.
+// backup returns the format of a backup. It names no content type, because backups are sent as
+// application/octet-stream, which is the default of many other servers too.
 func backup() Format { return Format{name: "a backup", start: "FENCEPOST"} }
 
-// matches reports whether a response has the format. It puts back what it reads of the body.
+// matches reports whether resp has the format. It replaces resp.Body, so that the bytes it has read can be read again.
 func (f Format) matches(resp *http.Response) (bool, error) {
 	if f.contentType != "" && strings.HasPrefix(resp.Header.Get("Content-Type"), f.contentType) {
 		return true, nil
@@ -48,12 +59,14 @@ func (f Format) matches(resp *http.Response) (bool, error) {
 	return string(start) == f.start, err
 }
 
-// Open makes one attempt at a GET whose response has no limit in size or time. Only its start must arrive
-// within timeout. The response is nil unless the verdict is Answered; then the caller must close its body.
+// Open makes one attempt at a GET whose response has no limit in size or time. Only the start of the response must
+// arrive within timeout. If the verdict is Answered, the caller must close the response's body. Otherwise the response
+// is nil.
 func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string, header http.Header, format Format, timeout time.Duration) (*http.Response, retry.Result) {
 	reqCtx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(timeout, cancel)
 	defer timer.Stop()
+	// The attempt records, through a.trace, whether the request was sent. waits selects the pool for long requests.
 	a := &attempt{node: node, timeout: timeout, waits: true}
 	req, err := node.HTTP.NewRequest(a.trace(reqCtx), http.MethodGet, node.URL+path, nil)
 	if err != nil {
@@ -66,7 +79,7 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	var refusal *Refusal
 	var fromNode bool
 	switch {
-	case err != nil:
+	case err != nil: // handled below
 	case resp.StatusCode != http.StatusOK:
 		refusal, err = readTransferRefusal(node, resp)
 	default:
@@ -76,16 +89,19 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 			err = fmt.Errorf("read answer of %s: %w", node.URL, err)
 		}
 	}
-	inTime := timer.Stop()
+	inTime := timer.Stop() // false if the timeout has fired
 	if err == nil && fromNode && inTime {
 		c.Nodes.MarkAnswered(node, "")
 		resp.Body = &cancelOnClose{resp.Body, cancel}
 		return resp, retry.Result{Verdict: retry.Answered}
 	}
 
+	// The attempt has failed, by a refusal, a 200 that is not from a node, a timeout or a transport error.
 	defer cancel()
 	if refusal != nil {
-		// Any node serves these, and each may have other events or limits. So they are asked in turn, not the leader first.
+		// Any node serves watches and backups, so ignore the leader hint. Nodes differ in their limits and in the
+		// events that they still have, so try the next node even after a 429 (busy). The empty Request has no options
+		// that affect the verdict.
 		r := c.judge(node, &Request{}, refusal, "")
 		if refusal.busy() {
 			r.Verdict = retry.Unavailable
@@ -107,7 +123,7 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	return nil, c.noResponse(ctx, a, reqCtx.Err(), err).Result
 }
 
-// cancelOnClose is a body whose request ends with it.
+// cancelOnClose is a response body that cancels its request's context when it is closed.
 type cancelOnClose struct {
 	io.ReadCloser
 	cancel context.CancelFunc
@@ -128,11 +144,11 @@ func readTransferRefusal(node *endpoints.Endpoint, resp *http.Response) (*Refusa
 	return readRefusal(node, resp, body), nil
 }
 
-// Download repeats Open until a node begins to send a backup. The caller must close the body.
+// Download retries Open until a node begins to send a backup. The caller must close the response's body.
 func (c *Caller) Download(ctx context.Context, path string) (*http.Response, error) {
-	loop := c.NewLoop(0)
+	loop := c.NewLoop(0) // 0: the call does not wait in a queue
 	loop.ReadOnly = true
-	var stretch retry.Stretch
+	var stretch retry.Stretch // doubles the timeout after an attempt that has timed out
 	var resp *http.Response
 	err := c.Retry(ctx, &loop, func(node *endpoints.Endpoint) (r retry.Result) {
 		resp, r = c.Open(ctx, node, path, nil, backup(), stretch.Of(c.Config.AttemptTimeout))
@@ -145,32 +161,34 @@ func (c *Caller) Download(ctx context.Context, path string) (*http.Response, err
 // An Upload is a backup to restore.
 type Upload struct {
 	Path string
-	Key  string // the application's own idempotency key, if any
-	Size int64
-	Open func() (io.ReadCloser, error) // is called for each attempt
+	Key  string                        // the application's own idempotency key, if any
+	Size int64                         // in bytes
+	Open func() (io.ReadCloser, error) // opens the backup from its start; called for each attempt
 }
 
-// Restore sends a backup until the call is decided. Its errors are those of Do.
+// Restore uploads a backup, and retries until the call is decided or a limit is reached. It returns the same errors as
+// Do.
 func (c *Caller) Restore(ctx context.Context, upload Upload) (*wire.Restored, error) {
-	loop := c.NewLoop(0)
+	loop := c.NewLoop(0) // 0: the call does not wait in a queue
 	if upload.Key == "" {
 		upload.Key = rand.Text()
 	} else {
-		loop.Outcome = retry.MaybeAppliedEarlier
+		loop.Outcome = retry.MaybeAppliedEarlier // the application may have used its idempotency key before
 	}
-	patience := min(loop.Limits.Patience, Forever/2)
+	patience := min(loop.Limits.Patience, Forever/2) // capped, so that the sum below can't overflow
 	var restored *wire.Restored
 	err := c.Retry(ctx, &loop, func(node *endpoints.Endpoint) (r retry.Result) {
 		began := time.Now()
 		restored, r = c.upload(ctx, node, upload)
-		// An upload can take longer than the patience, and still deserves a retry.
+		// An upload can take longer than the patience, and should still be retried. So add its duration to the
+		// patience.
 		loop.Limits.Patience = max(loop.Limits.Patience, patience+time.Since(began))
 		return r
 	})
-	return restored, withKey(err, upload.Key)
+	return restored, withKey(err, upload.Key) // if the loop gave up, the error carries the idempotency key
 }
 
-// upload makes one attempt. That has no timeout, but ends if the node is dead for as long as the patience.
+// upload makes one attempt of a restore. The attempt has no timeout, but watchUpload cancels it if the node seems dead.
 func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Upload) (*wire.Restored, retry.Result) {
 	file, err := upload.Open()
 	if err != nil {
@@ -200,6 +218,8 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 		refusal, err = readTransferRefusal(node, resp)
 		if err == nil {
 			r := c.judge(node, &Request{}, refusal, refusal.Leader).Result
+			// If the request may have been sent twice (ambiguous), an earlier sending may have been applied. Only the
+			// verdict Refused proves that none was.
 			if r.Verdict != retry.Refused && a.ambiguous() {
 				r.Verdict = retry.Unknown
 			}
@@ -221,12 +241,13 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 // serves the upload. The caller must call stop when the upload has ended.
 func (c *Caller) watchUpload(ctx context.Context, node *endpoints.Endpoint, body *countingReader, cancelUpload func()) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
+	// Even with a very short patience, allow the time that it takes to miss maxMissedProbes (2) probes.
 	limit := max(c.Config.Patience, maxMissedProbes*minProbeTimeout)
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		ticker := time.NewTicker(probeEvery)
 		defer ticker.Stop()
-		var sent int64
+		var sent int64 // how many bytes of the body had been read at the previous check
 		for lastAlive := time.Now(); time.Since(lastAlive) < limit; {
 			select {
 			case <-ctx.Done():
@@ -248,11 +269,13 @@ func (c *Caller) watchUpload(ctx context.Context, node *endpoints.Endpoint, body
 	}
 }
 
+// readRestored reads and closes the body of a 200 to a restore, and judges it.
 func (c *Caller) readRestored(node *endpoints.Endpoint, resp *http.Response) (*wire.Restored, retry.Result) {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxDocumentBytes))
 	if err != nil {
 		c.Nodes.MarkFailed(node, "")
+		// true: the request was sent.
 		return nil, failed(retry.Unknown, true, fmt.Errorf("read answer of %s: %w", node.URL, err)).Result
 	}
 	restored, err := decode(body, new(wire.Restored))
@@ -263,7 +286,8 @@ func (c *Caller) readRestored(node *endpoints.Endpoint, resp *http.Response) (*w
 	return restored.(*wire.Restored), retry.Result{Verdict: retry.Answered}
 }
 
-// countingReader counts what was read from it. The transport may go on reading when the exchange is over.
+// countingReader counts the bytes read from it. The count is atomic, because the transport may still be reading after
+// the request has returned.
 type countingReader struct {
 	r     io.Reader
 	count atomic.Int64

@@ -1,11 +1,13 @@
-// Package clock reads the two clocks by which the client counts a lease's time.
+// Package clock measures time in a process that may be suspended or stalled. An [Instant] combines the monotonic clock
+// and the wall clock, for the deadlines of leases. [Timer] and [WithTimeout] are timeouts that allow a little extra
+// time if the process itself was stalled.
 package clock
 
 import "time"
 
-// An Instant is one reading of both clocks of this process. Neither is enough: the
-// monotonic clock stands still while a machine is suspended, and the wall clock can
-// be set back. A deadline has passed as soon as either clock says so.
+// An Instant is one reading of both the monotonic clock and the wall clock. Neither is enough alone: the monotonic
+// clock stops while a machine is suspended, and the wall clock can be set back. A deadline has passed as soon as either
+// clock says so.
 type Instant struct {
 	Mono time.Time // compared by its monotonic reading
 	Wall time.Time // has no monotonic reading
@@ -14,6 +16,7 @@ type Instant struct {
 // Now reads both clocks.
 func Now() Instant {
 	t := time.Now()
+	// Round(0) strips the monotonic reading.
 	return Instant{Mono: t, Wall: t.Round(0)}
 }
 

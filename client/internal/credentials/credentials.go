@@ -1,5 +1,6 @@
-// Package credentials provides the bearer token and the TLS configuration of a client's requests.
-// It rereads their files while the client is in use, so that they can be rotated without a restart.
+// Package credentials provides the auth token and the TLS configuration of a client's requests. It rereads their files
+// while the client is in use, so that they can be rotated without a restart. In this package, "token" always means the
+// auth token, and "key" the private key of a TLS certificate.
 package credentials
 
 import (
@@ -14,18 +15,18 @@ import (
 )
 
 const (
-	// RereadEvery is how often a client in use reads its files. It compares their content:
-	// size and modification time can stay the same when a file changes.
+	// RereadEvery is how often a client in use rereads its files. It compares their content, because a file can change
+	// without a change of its size or modification time.
 	RereadEvery = time.Second
-	// rereadTimeout is how long requests wait for that, since a network file system can hang.
+	// rereadTimeout is how long requests wait for a reread, since a network file system can hang.
 	rereadTimeout = 100 * time.Millisecond
 )
 
 // Config says where credentials come from. All fields are optional.
 type Config struct {
-	Token     string // from CleanToken
+	Token     string // a fixed token, already trimmed and validated by CleanToken
 	TokenFile string
-	TLS       *tls.Config // what the TLS files are added to
+	TLS       *tls.Config // the base configuration, to which the contents of the TLS files are added
 	CAFile    string
 	CertFile  string
 	KeyFile   string
@@ -34,22 +35,24 @@ type Config struct {
 // HasTLSFiles reports whether any TLS file is named.
 func (c Config) HasTLSFiles() bool { return c.CAFile != "" || c.CertFile != "" || c.KeyFile != "" }
 
-// Credentials are what a request is sent with. They compare equal until a file changes.
+// Credentials are the token and the TLS configuration to send a request with. Two values from the same Source are equal
+// (==) unless the token or a TLS file has changed in between.
 type Credentials struct {
 	Token string
 	TLS   *tls.Config // nil without TLS files
 }
 
-// A Source keeps credentials current. An idle one reads nothing. It is safe for concurrent use.
+// A Source provides a client's current credentials. It rereads the files only when it is used, so an idle client reads
+// nothing. It is safe for concurrent use.
 type Source struct {
 	fixedToken string
-	token      *tokenFile // nil: none
-	tls        *tlsFiles  // nil: none
+	token      *tokenFile // nil without a token file
+	tls        *tlsFiles  // nil without TLS files
 	log        *slog.Logger
 
 	mu       sync.Mutex    // guards what follows
-	lastRead time.Time     // when it began
-	reading  chan struct{} // closed when that read ends; nil: it has ended
+	lastRead time.Time     // when the latest reread began
+	reading  chan struct{} // closed when the running reread ends; nil if none is running
 }
 
 // Open reads the files for the first time, and fails if one can't be used.
@@ -74,10 +77,10 @@ func Open(config Config, log *slog.Logger) (*Source, error) {
 	return s, nil
 }
 
-// HasTokenFile reports whether the token can change.
+// HasTokenFile reports whether the token comes from a file, and so can change.
 func (s *Source) HasTokenFile() bool { return s.token != nil }
 
-// Current returns what to send a request with now.
+// Current returns the credentials to send a request with now. It first rereads the files, if that is due.
 func (s *Source) Current(ctx context.Context) Credentials {
 	current := Credentials{Token: s.fixedToken}
 	if s.token == nil && s.tls == nil {
@@ -93,17 +96,18 @@ func (s *Source) Current(ctx context.Context) Credentials {
 	return current
 }
 
-// Authorize adds the bearer token to a request.
+// Authorize sets the request's Authorization header, if there is a token.
 func (s *Source) Authorize(req *http.Request) {
 	if token := s.Current(req.Context()).Token; token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 }
 
-// Observe notes whether a node has accepted the credentials of a request. resp is nil if the request has failed.
+// Observe learns from the response to req whether a node has accepted its credentials. If they may have been refused,
+// it rereads the files early. resp is nil if the request got no response.
 func (s *Source) Observe(req *http.Request, resp *http.Response) {
-	if resp == nil && s.tls != nil { // the handshake may have failed
-		s.Reread(req.Context(), RereadEvery/10, rereadTimeout)
+	if resp == nil && s.tls != nil { // the TLS handshake may have failed because of outdated files
+		s.Reread(req.Context(), RereadEvery/10, rereadTimeout) // at most ten times a second
 	}
 	if resp == nil || s.token == nil {
 		return
@@ -114,24 +118,31 @@ func (s *Source) Observe(req *http.Request, resp *http.Response) {
 	}
 	switch resp.StatusCode {
 	case http.StatusUnauthorized:
+		// The file may have a new token. So reread it however recent the last read is (0), and wait up to a second.
 		s.Reread(req.Context(), 0, RereadEvery)
+		// If the file's token was refused, the client falls back to the last accepted token for a second. firstFallback
+		// is true the first time that this happens for that token.
 		firstFallback := s.token.refuse(token)
 		if firstFallback {
 			s.log.Warn("the token in the file is refused, so the previous one is tried, too", "file", s.token.file.path)
 		}
+	// These statuses count as a sign that the token is known, even if the request itself was refused.
 	case http.StatusOK, http.StatusForbidden, http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed:
 		s.token.accept(token)
 	}
 }
 
-// Rotating reports whether a 401 may be part of a token rotation, and so may pass. That is not so if the
-// token was wrong from the start, or has been refused for longer than patience.
+// Rotating reports whether a 401 may be a temporary effect of a token rotation. It returns false if the token does not
+// come from a file, was wrong from the start, or has been refused for longer than patience.
 func (s *Source) Rotating(patience time.Duration) bool {
 	return s.token != nil && s.token.rotating(patience)
 }
 
-// Reread reads the files if the last read is older than maxAge. It waits for a read until that has taken
-// timeout. Nobody waits for its goroutine beyond that, not even Close: a read can't be interrupted.
+// Reread starts to reread the files in a goroutine, unless a reread is running or the latest one began less than maxAge
+// ago. If a reread is then running, Reread waits for it, but only until that reread has run for timeout.
+//
+// After that, nothing waits for the goroutine, not even the client's Close, because reading a file can't be
+// interrupted.
 func (s *Source) Reread(ctx context.Context, maxAge, timeout time.Duration) {
 	s.mu.Lock()
 	if s.reading == nil && time.Since(s.lastRead) >= maxAge {
@@ -153,19 +164,21 @@ func (s *Source) Reread(ctx context.Context, maxAge, timeout time.Duration) {
 	}
 }
 
+// reload rereads all files, wakes the callers of Reread, and logs a warning for each file that has become unusable.
 func (s *Source) reload() {
 	var files []*file
 	if s.token != nil {
-		_ = s.token.reload() // each file keeps its error
+		_ = s.token.reload() // the error is also stored in s.token.file.err, and logged below
 		files = append(files, &s.token.file)
 	}
 	if s.tls != nil {
 		_ = s.tls.reload()
-		files = append(files, &s.tls.ca, &s.tls.cert)
+		files = append(files, &s.tls.ca, &s.tls.cert) // cert also has the errors of the private key's file
 	}
 	broken := make(map[string]error)
 	for _, f := range files {
-		// A file that fails only briefly is being replaced.
+		// f.err is why the file is unusable, and f.failedAt since when. Warn once, and only after the file has been
+		// unusable for a while. A brief failure is normal while a file is being replaced.
 		if f.err != nil && !f.logged && time.Since(f.failedAt) >= RereadEvery {
 			broken[f.path] = f.err
 			f.logged = true

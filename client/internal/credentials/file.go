@@ -12,22 +12,23 @@ import (
 	"time"
 )
 
-// maxFileBytes has room for a system's whole CA bundle.
+// maxFileBytes limits the size of a file. It is enough for a system's whole CA bundle.
 const maxFileBytes = 4 << 20
 
-// file is a file that is read again and again, by one goroutine at a time.
+// A file is a token, CA, certificate or private key file, which is reread regularly. Only one goroutine at a time uses
+// it.
 type file struct {
-	path     string // absolute; "": none
-	content  []byte // of the last read
+	path     string // absolute; "" if no such file is configured
+	content  []byte // from the last successful read
 	readOnce bool   // the file is a pipe or a device, so it is read once, and content is reused
 
-	err      error // why its content is not in use
-	failedAt time.Time
-	logged   bool
+	err      error     // why the file's present content can't be used; nil if it can
+	failedAt time.Time // when the present series of failures began
+	logged   bool      // a warning was logged for that series
 }
 
-// newFile makes a path independent of the working directory. It neither follows links nor
-// resolves "..": the links may be what changes.
+// newFile returns a file for path, made absolute so that a change of the working directory doesn't affect it. It
+// neither follows symbolic links nor resolves "..", because a rotation may work by changing a link.
 func newFile(path string) (f file, err error) {
 	_, statErr := os.Lstat(path)
 	switch {
@@ -35,10 +36,10 @@ func newFile(path string) (f file, err error) {
 	// generates begin with "fp_".
 	case statErr != nil && (strings.HasPrefix(path, "fp_") || strings.Contains(path, "-----BEGIN")):
 		return f, errors.New("a token or PEM text was given in place of the path of a file")
-	case path == "" || filepath.IsAbs(path):
+	case path == "" || filepath.IsAbs(path): // nothing to do
 	case runtime.GOOS == "windows":
 		path, err = filepath.Abs(path)
-	default:
+	default: // not filepath.Abs, which would resolve ".."
 		var dir string
 		dir, err = os.Getwd()
 		path = strings.TrimSuffix(dir, "/") + "/" + path
@@ -46,7 +47,7 @@ func newFile(path string) (f file, err error) {
 	return file{path: path}, err
 }
 
-// read returns the content, without a byte order mark.
+// read reads the file, and returns its content without a leading byte order mark.
 func (f *file) read() ([]byte, error) {
 	if f.readOnce {
 		return f.content, nil
@@ -61,7 +62,7 @@ func (f *file) read() ([]byte, error) {
 		return nil, err
 	}
 	if len(content) > maxFileBytes {
-		size := fmt.Sprintf("more than %d", maxFileBytes) // a pipe does not tell
+		size := fmt.Sprintf("more than %d", maxFileBytes) // a pipe has no size to report
 		if info, err := r.Stat(); err == nil && info.Size() > maxFileBytes {
 			size = fmt.Sprint(info.Size())
 		}
@@ -76,7 +77,7 @@ func (f *file) read() ([]byte, error) {
 
 // recordResult stores the result of an attempt to load the file. err is nil after a success.
 func (f *file) recordResult(err error) {
-	if f.err == nil {
+	if f.err == nil { // the file was usable so far, so an error would begin a new series of failures
 		f.failedAt = time.Now()
 		f.logged = false
 	}

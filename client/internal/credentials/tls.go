@@ -16,19 +16,21 @@ import (
 	"fencepost/internal/keyfile"
 )
 
-// tlsFiles makes a tls.Config of the last good CA file, and the last good pair of certificate and key.
+// tlsFiles builds a tls.Config from the CA file and from the client's certificate and private key, and rebuilds it when
+// they change. If a file becomes unusable, its last good content stays in use.
 type tlsFiles struct {
-	base   *tls.Config // may be nil
-	config atomic.Pointer[tls.Config]
+	base   *tls.Config                // the application's configuration, to which the files are added; may be nil
+	config atomic.Pointer[tls.Config] // the current result
 
 	// Only reload uses what follows.
-	ca, cert, key          file
-	roots                  *x509.CertPool
-	pair                   *tls.Certificate
-	caPEM, certPEM, keyPEM []byte // that those were made of
+	ca, cert, key          file             // a path is "" if not configured; cert.err also covers the key's file
+	roots                  *x509.CertPool   // the last good CAs
+	pair                   *tls.Certificate // the last good certificate with its private key
+	caPEM, certPEM, keyPEM []byte           // the file contents from which roots and pair were parsed
 }
 
 func openTLSFiles(config Config) (*tlsFiles, error) {
+	// Either both files must be named, or neither.
 	if (config.CertFile == "") != (config.KeyFile == "") {
 		return nil, errors.New("TLS files: a certificate and its key go together, and one of them is missing")
 	}
@@ -42,6 +44,8 @@ func openTLSFiles(config Config) (*tlsFiles, error) {
 	return t, t.reload()
 }
 
+// reload rereads the files, and stores a new configuration if the CAs or the certificate have changed. It returns the
+// first error, but still applies a change of the other files.
 func (t *tlsFiles) reload() error {
 	oldRoots, oldPair := t.roots, t.pair
 	t.ca.recordResult(t.reloadRoots()) // stores the error, or nil, in t.ca.err
@@ -54,13 +58,15 @@ func (t *tlsFiles) reload() error {
 	conf.RootCAs = cmp.Or(t.roots, conf.RootCAs)
 	conf.ClientSessionCache = nil // a resumed session would keep the old certificates
 	if pair := t.pair; pair != nil {
-		// Shown whichever CAs the server names, so that it can say what it refuses.
+		// Always present the certificate, even if the server does not list its CA as acceptable. The server can then
+		// report why it refuses the certificate.
 		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return pair, nil }
 	}
 	t.config.Store(conf)
 	return err
 }
 
+// reloadRoots rereads the CA file, and replaces t.roots if the file has changed and is usable.
 func (t *tlsFiles) reloadRoots() error {
 	if t.ca.path == "" {
 		return nil
@@ -83,6 +89,8 @@ func (t *tlsFiles) reloadRoots() error {
 	return nil
 }
 
+// reloadPair rereads the certificate and its private key, and replaces t.pair if they have changed and are usable. It
+// does not replace a currently valid certificate with one that is expired or not valid yet.
 func (t *tlsFiles) reloadPair() error {
 	if t.cert.path == "" {
 		return nil
@@ -105,6 +113,7 @@ func (t *tlsFiles) reloadPair() error {
 		// CheckUnencrypted returns a clearer error if the private key is protected by a passphrase, and otherwise nil.
 		return fmt.Errorf("certificate %s with key %s: %w", t.cert.path, t.key.path, cmp.Or(keyfile.CheckUnencrypted(key), err))
 	}
+	// Keep the old certificate if it is valid now, and the new one is not.
 	if t.pair != nil && validNow(t.pair.Leaf) && !validNow(pair.Leaf) {
 		return fmt.Errorf("certificate %s has expired, or is not valid yet", t.cert.path)
 	}
@@ -124,12 +133,15 @@ func isTruncated(text []byte) bool {
 	}
 }
 
+// validNow reports whether the current time is within the certificate's validity period. A nil certificate counts as
+// valid: tls.Certificate.Leaf is nil if a GODEBUG setting has switched it off.
 func validNow(c *x509.Certificate) bool {
 	now := time.Now()
-	return c == nil || !now.Before(c.NotBefore) && !now.After(c.NotAfter) // nil: GODEBUG has switched Leaf off
+	return c == nil || !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
-// Transport returns a transport like t that follows the TLS files, if there are any.
+// Transport returns a transport that behaves like t, but always uses the current TLS files. Without TLS files, it
+// returns t.
 func (s *Source) Transport(t *http.Transport) http.RoundTripper {
 	if s.tls == nil {
 		return t
@@ -137,14 +149,15 @@ func (s *Source) Transport(t *http.Transport) http.RoundTripper {
 	return &reloadingTransport{files: s.tls, current: t}
 }
 
-// reloadingTransport replaces its transport when the TLS files change. So net/http verifies names
-// as always, also through a proxy, and no request uses a connection that a removed CA vouched for.
+// A reloadingTransport replaces its whole http.Transport when the TLS files change. That way, net/http still verifies
+// host names in its usual way, also through a proxy. And no new request uses a connection that was verified by a CA
+// which has since been removed.
 type reloadingTransport struct {
 	files *tlsFiles
 
 	mu      sync.Mutex // guards what follows
 	current *http.Transport
-	config  *tls.Config // of current
+	config  *tls.Config // the configuration that current was built with
 }
 
 func (r *reloadingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -158,7 +171,7 @@ func (r *reloadingTransport) RoundTrip(req *http.Request) (*http.Response, error
 	t := r.current
 	r.mu.Unlock()
 	if t != old {
-		old.CloseIdleConnections() // and the others, once their requests have ended
+		old.CloseIdleConnections() // busy connections are closed when their requests have ended
 	}
 	return t.RoundTrip(req)
 }

@@ -11,7 +11,8 @@ import (
 // maxTokenBytes bounds the token in a file.
 const maxTokenBytes = 16 << 10
 
-// CleanToken drops what editors and shells put around a token. Its errors don't repeat the token.
+// CleanToken removes a byte order mark and the white space that editors and shells put around a token, and validates
+// the rest. Its errors don't quote the token.
 func CleanToken(token string) (string, error) {
 	token = strings.TrimSpace(strings.TrimPrefix(token, "\ufeff"))
 	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r >= 0x7f }) {
@@ -20,18 +21,19 @@ func CleanToken(token string) (string, error) {
 	return token, nil
 }
 
-// tokenFile chooses the token to send. Only a node can tell that the file's token is half written,
-// or newer than the node's permissions. So the last accepted token stands in while it is refused.
+// A tokenFile reads the auth token from a file, and chooses the token to send. The file's token may be half written, or
+// so new that the nodes don't know it yet, and only a node's 401 reveals that. After such a 401, the client falls back
+// to the last accepted token for a second, and then tries the file's token again.
 type tokenFile struct {
-	file file
+	file file // reads the file, and remembers its last error
 
 	mu           sync.Mutex // guards what follows
-	latest       string     // in the file
-	accepted     string     // by a node, most recently; "": none yet
-	replaced     bool       // the file has had more than one token
-	warned       bool       // about latest
-	fallBackEnd  time.Time  // until then, accepted is sent
-	refusedSince time.Time  // the first 401 since a token was accepted, or the file changed
+	latest       string     // the last valid token read from the file
+	accepted     string     // the token that a node has accepted most recently; "" if none has been
+	replaced     bool       // the file's token has changed at least once
+	warned       bool       // a warning was logged that latest is refused, and accepted is sent instead
+	fallBackEnd  time.Time  // until then, accepted is sent in place of latest
+	refusedSince time.Time  // the first 401 since a token was accepted or the file changed; zero if none
 }
 
 func openTokenFile(path string) (*tokenFile, error) {
@@ -43,6 +45,7 @@ func openTokenFile(path string) (*tokenFile, error) {
 	return t, t.reload()
 }
 
+// reload rereads the file. A new token ends any fallback. After an error, the previous token stays in use.
 func (t *tokenFile) reload() error {
 	token, err := t.read()
 	t.file.recordResult(err)
@@ -52,7 +55,7 @@ func (t *tokenFile) reload() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if token != t.latest {
-		t.replaced = t.latest != ""
+		t.replaced = t.latest != "" // the first read is not a change
 		t.latest = token
 		t.warned = false
 		t.fallBackEnd = time.Time{}
@@ -78,6 +81,7 @@ func (t *tokenFile) read() (string, error) {
 	return token, nil
 }
 
+// current returns the token to send now.
 func (t *tokenFile) current() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -87,17 +91,21 @@ func (t *tokenFile) current() string {
 	return t.latest
 }
 
-// accept notes that a node knows the token.
+// accept records that a node has accepted token.
 func (t *tokenFile) accept(token string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if token == t.latest || t.accepted != t.latest { // else it is the late answer to an older token
+	// Record the token if it is the file's token, or if the file's token has not been accepted yet. Otherwise this is a
+	// late answer to a request with an older token, and is ignored.
+	if token == t.latest || t.accepted != t.latest {
 		t.accepted = token
 		t.refusedSince = time.Time{}
 	}
 }
 
-// refuse notes a 401, and says whether it is the first that makes the client fall back.
+// refuse records that a node has answered token with a 401, and switches between the file's token and the last accepted
+// one. It returns true if the client now falls back to the accepted token, and has not done so since the file last
+// changed. The caller then logs a warning.
 func (t *tokenFile) refuse(token string) (first bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -105,17 +113,18 @@ func (t *tokenFile) refuse(token string) (first bool) {
 		t.refusedSince = time.Now()
 	}
 	switch {
-	case token == t.accepted:
+	case token == t.accepted: // the last accepted token is now refused, so send the file's token
 		t.fallBackEnd = time.Time{}
-	case token == t.latest && t.accepted != "":
-		t.fallBackEnd = time.Now().Add(RereadEvery)
+	case token == t.latest && t.accepted != "": // the file's token is refused, so fall back
+		t.fallBackEnd = time.Now().Add(RereadEvery) // one second, the interval at which the file is reread
 		first = !t.warned
 		t.warned = true
 	}
 	return first
 }
 
-// rotating says whether a 401 may be part of a rotation. A token that was wrong from the start is not.
+// rotating reports whether a 401 may be a temporary effect of a rotation. That requires that a token was accepted
+// before or the file has changed, and that the 401s have lasted less than patience.
 func (t *tokenFile) rotating(patience time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,4 +1,4 @@
-// Package defaultlog is the log of a client that was given none.
+// Package defaultlog provides the logger of a client for which the application has set none.
 package defaultlog
 
 import (
@@ -6,8 +6,8 @@ import (
 	"log/slog"
 )
 
-// New returns a logger that passes warnings and errors to slog's default logger. It looks that up for
-// each record, because a program may set it after it has made its client.
+// New returns a logger that passes warnings and errors to slog's default logger. It calls slog.Default for each record,
+// because a program may set the default logger after it has created its client.
 func New() *slog.Logger { return slog.New(handler{}) }
 
 type handler struct{}

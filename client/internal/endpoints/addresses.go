@@ -8,17 +8,27 @@ import (
 	"fencepost/client/internal/transport"
 )
 
-// newEndpoint returns an endpoint for a base URL. Each has its own connections. With a DNS name, all go to one address.
+// This file handles URLs whose host is a DNS name. Such a URL gets one Endpoint for each IP address of the name, so
+// that the client can fail over between the addresses as it does between nodes.
+//
+// In an Endpoint, name is the DNS name, addr its one IP address, and HTTP its connection pool. In the Set, all lists
+// the endpoints, with the configured ones first, current is the one in use, and names is the DNS cache.
+
+// newEndpoint returns an endpoint for a base URL, with its own connection pool. If the URL has a DNS name that the
+// client resolves itself, the pool connects only to the endpoint's one address.
 func (s *Set) newEndpoint(base string) *Endpoint {
+	// This calls the plain function of the same name, which only fills the struct.
 	e := newEndpoint(base, transport.New(s.config, s.names.addresses))
 	e.name = e.HTTP.NameToResolve(base)
-	if e.name == "" {
+	if e.name == "" { // the host is an IP address or a non-ASCII name, or a proxy or a custom transport resolves it
 		return e
 	}
+	// Replace the pool with one that asks this function which address to dial.
 	e.HTTP = e.HTTP.Direct(func(ctx context.Context, _ string) ([]string, error) {
 		if addr := s.Address(e); addr != "" {
 			return []string{addr}, nil
 		}
+		// The endpoint has no address yet, so wait for DNS. setAddresses then assigns one to it.
 		addrs, err := s.names.addresses(ctx, e.name)
 		if err != nil {
 			return nil, err
@@ -36,7 +46,7 @@ func (s *Set) Address(e *Endpoint) string {
 	return e.addr
 }
 
-// Siblings returns how many other addresses the endpoint's name has.
+// Siblings returns how many other endpoints have e's URL: one for each further address of its DNS name.
 func (s *Set) Siblings(e *Endpoint) (count int) {
 	for _, other := range s.List() {
 		if other != e && other.URL == e.URL {
@@ -46,50 +56,56 @@ func (s *Set) Siblings(e *Endpoint) (count int) {
 	return count
 }
 
-// refreshNames looks up the names of all endpoints, in the background.
+// refreshNames starts a background lookup of each endpoint's DNS name. An endpoint without an address gets one
+// immediately, if the name was resolved before.
 func (s *Set) refreshNames() {
 	for _, e := range s.List() {
 		if e.name == "" {
 			continue
 		}
-		known := s.names.state(e.name).addrs
-		if known != nil && s.Address(e) == "" {
-			s.setAddresses(e.name, known)
+		// cached has the addresses from the last successful lookup, or is nil.
+		cached := s.names.state(e.name).addrs
+		if cached != nil && s.Address(e) == "" {
+			s.setAddresses(e.name, cached)
 		}
 		s.names.refresh(e.name)
 	}
 }
 
-// setAddresses gives each address of a name its own endpoint, so that each fails on its own.
+// setAddresses updates the set after a DNS lookup, so that each address of name has its own endpoint, and can fail
+// independently. It closes the idle connections of the endpoints that it drops.
 func (s *Set) setAddresses(name string, addrs []string) {
 	s.mu.Lock()
 	var all []*Endpoint
-	configured := 0
+	configured := 0 // how many endpoints at the start of all are configured ones
+	// Rebuild the list in its order. Endpoints of other names stay as they are. The endpoints of each URL with this
+	// name are replaced as a group, at the position of the first one.
 	for i, e := range s.all {
 		switch {
 		case e.name != name:
 			all = append(all, e)
-		case s.find(e.URL) == e:
+		case s.find(e.URL) == e: // e is the first endpoint of its URL; the later ones match no case
 			all = append(all, s.endpointsFor(e, addrs)...)
 		}
 		if i < s.configured {
 			configured = len(all)
 		}
 	}
-	dropped := s.replace(all, configured)
+	dropped := s.replace(all, configured) // installs the new list, and returns the endpoints that are not in it
 	s.mu.Unlock()
 	closeIdle(dropped)
 }
 
-// endpointsFor returns the endpoints for all addresses of first's URL. The address in use stays
-// until it fails, whatever DNS says. The caller holds the mutex.
+// endpointsFor returns one endpoint for each of addrs, all with the URL of first. It reuses existing endpoints. It also
+// keeps the endpoint in use until that fails, even if DNS no longer lists its address. The caller holds the mutex.
 func (s *Set) endpointsFor(first *Endpoint, addrs []string) (group []*Endpoint) {
-	if first.unresolved() { // it has only failed because it had no address
+	// If first has no address yet, give it one. Forget its failures, which were only for lack of an address.
+	if first.unresolved() {
 		first.addr = addrs[0]
 		first.markHealthy()
 	}
 	for _, e := range s.all {
-		inUse := e == s.current && e.failedAt.IsZero()
+		inUse := e == s.current && e.failedAt.IsZero() // in use, and has not failed since its last answer
 		if e.URL == first.URL && (inUse || slices.Contains(addrs, e.addr)) {
 			group = append(group, e)
 		}

@@ -31,6 +31,7 @@ func Parse(endpoints []string, hasTLSSettings bool) (bases []string, err error) 
 	return bases, nil
 }
 
+// baseURL validates an endpoint that has a scheme, and returns it with a cleaned path and without a trailing slash.
 func baseURL(endpoint string) (string, error) {
 	if i := strings.IndexAny(endpoint, "?#"); i >= 0 {
 		return "", fmt.Errorf("endpoint %q must not have a query or fragment", endpoint[:i])
@@ -39,8 +40,11 @@ func baseURL(endpoint string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("endpoint %q: %w", endpoint, err)
 	}
+	// prefix is the URL's path, which goes before the API's paths. It is usually "".
 	prefix := strings.TrimSuffix(path.Clean("/"+u.EscapedPath()), "/")
 	switch {
+	// The URL must be http or https, with a host and without a user. The last condition catches a mistyped scheme. If
+	// the user types "http:/x", WithSchemes makes that "http://http:/x", which has the host "http:" and the path "/x".
 	case u.Scheme != "http" && u.Scheme != "https", u.Host == "", u.User != nil, prefix != "" && strings.HasSuffix(u.Host, ":"):
 		return "", fmt.Errorf("endpoint %q is not a URL like http://host:port", endpoint)
 	case strings.Contains(u.Path, " "), strings.Contains(u.Path, "://"):

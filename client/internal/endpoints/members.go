@@ -5,8 +5,15 @@ import (
 	"time"
 )
 
-// setMembers makes the members at these URLs usable beside the configured endpoints. They replace the
-// members from before. Empty URLs are skipped.
+// This file has the methods through which Discovery compares a Set with the cluster's members, and updates it. A Set
+// has two kinds of endpoint: those that the application configured, which always stay, and discovered members.
+//
+// s.all lists the endpoints: the first s.configured of them are the configured ones, and the rest are discovered.
+// s.current is the one in use. An endpoint is "gone" if it is configured, but is not a member and has stopped serving.
+// A failover prefers other endpoints to it.
+
+// setMembers replaces the discovered members with those at urls, and skips empty URLs. A member that stays keeps its
+// endpoint and connections.
 func (s *Set) setMembers(urls []string) {
 	s.mu.Lock()
 	all := slices.Clone(s.all[:s.configured])
@@ -20,28 +27,34 @@ func (s *Set) setMembers(urls []string) {
 			all = append(all, s.newEndpoint(url))
 		}
 	}
-	dropped := s.replace(all, s.configured)
+	dropped := s.replace(all, s.configured) // installs the new list, and returns the endpoints that are not in it
 	s.mu.Unlock()
 	closeIdle(dropped)
 }
 
-// knows reports whether each of the URLs is an endpoint.
+// knows reports whether the set has an endpoint for every one of urls.
 func (s *Set) knows(urls ...string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !slices.ContainsFunc(urls, func(url string) bool { return s.find(url) == nil })
 }
 
-// behindGateways reports whether several URLs are configured, of which none is a member's own.
+// behindGateways reports whether the configured endpoints seem to be gateways in front of the cluster: there are
+// several different URLs, and none of them is among the members' URLs.
 func (s *Set) behindGateways(members []string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	configured := s.all[:s.configured]
+	// A URL with a DNS name has several endpoints, which are adjacent. So there are several different URLs exactly if
+	// the first and the last differ.
 	several := configured[0].URL != configured[len(configured)-1].URL
 	return several && !slices.ContainsFunc(configured, func(e *Endpoint) bool { return e.isAmong(members) })
 }
 
-// nonMembers returns the configured endpoints that are neither in use nor members. Members no longer count as gone.
+// nonMembers returns the configured endpoints whose URLs are not among members, so that the caller can check whether
+// they are gone. It leaves out the endpoint in use, and those whose DNS name has no address yet (unresolved).
+//
+// As a side effect, it clears the mark "gone" of the configured endpoints that are members.
 func (s *Set) nonMembers(members []string) (list []*Endpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,12 +68,13 @@ func (s *Set) nonMembers(members []string) (list []*Endpoint) {
 	return list
 }
 
-// setGone notes whether an endpoint that is no member has stopped serving.
+// setGone records whether a configured endpoint that is not a member has stopped serving. If so, it also counts as
+// failed.
 func (s *Set) setGone(e *Endpoint, gone bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e.gone = gone
-	if gone && e.failedAt.IsZero() {
+	if gone && e.failedAt.IsZero() { // failedAt is zero if e has not failed since its last answer
 		e.failedAt = time.Now()
 	}
 }

@@ -8,39 +8,46 @@ import (
 	"fencepost/client/internal/transport"
 )
 
-// A poll is needless while renewals show that the members are unchanged. Other polls can wait, so they give way to renewals.
+// This file keeps polls (Discovery's requests for the list of members) from disturbing lease renewals, which matter
+// more. It has three rules:
+//
+//   - The answer to a renewal carries a digest of the members. While that is unchanged, no poll is needed.
+//   - A poll runs right after a renewal, on the connection that the renewal has left idle.
+//   - Polls are skipped while renewals are slow.
+//
+// "Recent" means within pollEvery, the usual interval between polls (5 seconds).
 
 const (
-	// slowRenewal shows a cluster that has enough to do.
+	// A renewal that takes slowRenewal or longer shows that the cluster is busy.
 	slowRenewal = 250 * time.Millisecond
-	// pollWindow is how soon after a renewal a poll may begin.
+	// While leases are being renewed, a poll may begin only within pollWindow after a renewal.
 	pollWindow = 100 * time.Millisecond
-	// maxPollPause is how long polls give way at most.
+	// maxPollPause is the longest time for which polls are skipped in favour of renewals.
 	maxPollPause = 20 * time.Second
 )
 
 var errPollSkipped = errors.New("the poll has given way to renewals")
 
-// A renewal is the latest one of any lease.
+// A renewal describes the client's latest renewal, of whichever lease.
 type renewal struct {
 	at   time.Time // when an attempt last ended, or became overdue
-	slow bool
+	slow bool      // it has taken slowRenewal or longer
 }
 
-// NoteRenewal notes how long the latest renewal has taken so far, with all its attempts.
+// NoteRenewal records how long the latest renewal has taken so far, with all its attempts.
 func (s *Set) NoteRenewal(took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.renewal = renewal{at: time.Now(), slow: took >= slowRenewal}
 }
 
-// A membersDigest is from the latest answer that had one.
+// A membersDigest is a digest of the cluster's members, with the time at which an answer brought it.
 type membersDigest struct {
 	value string
 	at    time.Time
 }
 
-// NoteMembers notes the digest of the members in an answer, unless it is "".
+// NoteMembers records the digest of the members that an answer carried. It ignores an empty digest.
 func (s *Set) NoteMembers(digest string) {
 	if digest == "" {
 		return
@@ -50,11 +57,12 @@ func (s *Set) NoteMembers(digest string) {
 	s.members = membersDigest{digest, time.Now()}
 }
 
-// confirms reports whether a recent and quick renewal has shown that a listing, which may be nil, still holds.
-func (s *Set) confirms(l *Listing) bool {
+// confirms reports whether listing, the answer to an earlier poll, is still up to date. That is so if the latest digest
+// (s.members) matches it and is recent, and the latest renewal was not slow. It returns false for a nil listing.
+func (s *Set) confirms(listing *Listing) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return l != nil && l.digest == s.members.value && time.Since(s.members.at) < pollEvery && !s.renewal.slow
+	return listing != nil && listing.digest == s.members.value && time.Since(s.members.at) < pollEvery && !s.renewal.slow
 }
 
 func (s *Set) latestRenewal() renewal {
@@ -63,31 +71,35 @@ func (s *Set) latestRenewal() renewal {
 	return s.renewal
 }
 
-// isRecent reports whether the next renewal is likely to come before the next poll.
+// isRecent reports whether the renewal was less than a poll interval ago. If so, the next renewal is likely to come
+// before the next poll.
 func (r renewal) isRecent() bool { return time.Since(r.at) < pollEvery }
 
-// delaysPoll reports whether a poll waits for the next renewal. Right after one, the node has just answered,
-// and the poll can't have the only connection when a renewal needs it.
+// delaysPoll reports whether a poll should be put off until just after the next renewal: leases are being renewed, but
+// the pollWindow after the latest renewal has passed. Just after a renewal is the best moment, because the node has
+// just answered, and the poll won't occupy the only connection when a renewal needs it.
 func (r renewal) delaysPoll() bool { return r.isRecent() && time.Since(r.at) > pollWindow }
 
-// pickForPoll goes where the renewals go, if there are any.
+// pickForPoll returns the endpoint for a poll. While leases are being renewed, it chooses as the renewals do: the
+// argument true makes pick prefer an endpoint that is already connected, to avoid a TLS handshake.
 func (s *Set) pickForPoll() *Endpoint {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.pick(s.renewal.isRecent())
 }
 
-// askBesideRenewals asks a node for the members, or returns errPollSkipped. While leases are renewed often,
-// it asks only if that is quick, and leaves it to them to connect.
+// askBesideRenewals asks node for the members. While leases are being renewed, it returns errPollSkipped instead if the
+// latest renewal was slow, or if the poll would need a new connection. After maxPollPause without a poll, it asks
+// regardless.
 func (d *Discovery) askBesideRenewals(ctx context.Context, node *Endpoint) (*Listing, error) {
 	latest := d.set.latestRenewal()
-	if latest.isRecent() && time.Since(d.askedAt) < maxPollPause {
+	if latest.isRecent() && time.Since(d.askedAt) < maxPollPause { // askedAt is the time of the last poll
 		if latest.slow {
 			return nil, errPollSkipped
 		}
-		ctx = transport.WithoutDial(ctx)
+		ctx = transport.WithoutDial(ctx) // fail with ErrNoIdleConnection rather than open a connection
 	}
-	cluster, err := node.Cluster(ctx)
+	cluster, err := node.Cluster(ctx) // the poll itself
 	if errors.Is(err, transport.ErrNoIdleConnection) {
 		return nil, errPollSkipped
 	}

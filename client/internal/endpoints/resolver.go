@@ -13,36 +13,40 @@ import (
 )
 
 const (
-	// Names in use are looked up every lookupEvery, and after a failure, but at most every minLookupPause.
+	// The DNS names in use are looked up every lookupEvery. A node's failure causes an earlier lookup, but lookups of a
+	// name are at least minLookupPause apart.
 	lookupEvery    = 30 * time.Second
 	minLookupPause = time.Second
 	lookupTimeout  = 30 * time.Second
-	// lookupWait is how long a connection waits for the first addresses of a name. The lookup goes on.
+	// lookupWait is how long a dial waits for the first lookup of a name. The lookup itself continues after that.
 	lookupWait = 1500 * time.Millisecond
-	// nextServerAfter is when the next name server is asked, too. The system waits five seconds.
+	// nextServerAfter is how long to wait for a name server before also asking the next one. The system's resolver
+	// would wait five seconds.
 	nextServerAfter = 500 * time.Millisecond
-	maxNameServers  = 3  // as in resolv.conf
-	maxAddresses    = 32 // of one name
-	forgetNameAfter = time.Hour
+	maxNameServers  = 3         // as in resolv.conf
+	maxAddresses    = 32        // further addresses of a name are ignored
+	forgetNameAfter = time.Hour // a name that was not looked up for this long may be dropped from the cache
 )
 
-// resolver looks names up in the background, and keeps the last good addresses of each.
+// A resolver is a DNS cache. It looks names up in the background, and keeps the last good addresses of each name. So a
+// slow or failing name server does not delay requests such as renewals.
 type resolver struct {
-	tasks      *background.Group
+	tasks      *background.Group                 // the client's goroutines; stopped when the client is closed
 	onResolved func(name string, addrs []string) // called after each successful lookup
 
-	mu      sync.Mutex // guards records, and each of them
-	records map[string]*record
+	mu      sync.Mutex         // guards records, and each of them
+	records map[string]*record // by name
 }
 
+// A record is what is known about one DNS name.
 type record struct {
-	addrs   []string
-	err     error         // of the last lookup
-	began   time.Time     // the last lookup
-	running chan struct{} // closed when the lookup ends; nil: none runs
+	addrs   []string      // from the last successful lookup; nil if there was none
+	err     error         // the error of the last lookup
+	began   time.Time     // when the last lookup began
+	running chan struct{} // closed when the running lookup ends; nil if none is running
 }
 
-// state is a copy of the name's record.
+// state returns a copy of the name's record, or the zero record for an unknown name.
 func (r *resolver) state(name string) record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -52,14 +56,15 @@ func (r *resolver) state(name string) record {
 	return record{}
 }
 
-// addresses returns those of a name. It waits only if the name has never had any.
+// addresses returns the cached IP addresses of name, and starts a lookup to refresh them. It waits for the lookup only
+// if the name has no addresses yet, and then for at most lookupWait.
 func (r *resolver) addresses(ctx context.Context, name string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupWait)
 	defer cancel()
 	clientOpen := r.refresh(name) // false if the client is closed
 	rec := r.state(name)
 	switch {
-	case rec.addrs != nil:
+	case rec.addrs != nil: // no need to wait
 	// A closed client can still make calls, but runs nothing in the background. So do the lookup in this goroutine.
 	case !clientOpen:
 		return lookUp(ctx, name)
@@ -79,7 +84,8 @@ func (r *resolver) addresses(ctx context.Context, name string) ([]string, error)
 	return nil, &net.DNSError{Name: name, Err: "no name server has answered yet", IsTimeout: true}
 }
 
-// refresh starts a lookup, unless one runs or has just run. False: the client is closed.
+// refresh starts a background lookup of name, unless one is running or began less than minLookupPause ago. It returns
+// false if the client is closed.
 func (r *resolver) refresh(name string) bool {
 	if r.tasks.Stopped() {
 		return false
@@ -104,6 +110,7 @@ func (r *resolver) refresh(name string) bool {
 	return true
 }
 
+// update looks name up, and stores the result in rec. After a failure, rec keeps its earlier addresses.
 func (r *resolver) update(name string, rec *record) {
 	addrs, err := lookUp(r.tasks.Context(), name)
 	if err == nil {
@@ -119,8 +126,9 @@ func (r *resolver) update(name string, rec *record) {
 	rec.running = nil
 }
 
-// lookUp asks the system's resolver, and the later name servers while that is silent.
-// Only the system's resolver can say that a name does not exist.
+// lookUp returns the IP addresses of name. It asks the system's resolver first. While that has not answered, it also
+// asks the second and then the third name server, at intervals of nextServerAfter. The first success wins. Only the
+// system's resolver can make the lookup fail, as by reporting that the name does not exist.
 func lookUp(ctx context.Context, name string) ([]string, error) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -144,7 +152,7 @@ func lookUp(ctx context.Context, name string) ([]string, error) {
 	asking.Go(func() { query(net.DefaultResolver, true) })
 	tick := time.NewTicker(nextServerAfter)
 	defer tick.Stop()
-	for skip := 1; ; skip++ {
+	for skip := 1; ; skip++ { // skip is how many name servers the next query leaves out
 		select {
 		case found := <-results:
 			return found.addrs, found.err
@@ -156,7 +164,8 @@ func lookUp(ctx context.Context, name string) ([]string, error) {
 	}
 }
 
-// skippingServers is a resolver that passes over the first count name servers.
+// skippingServers returns a resolver that skips the first count name servers. Go's resolver dials the servers in turn.
+// This Dial function fails for the first count different servers that it sees, so the resolver moves on to the next.
 func skippingServers(count int) *net.Resolver {
 	dial := net.DefaultResolver.Dial
 	if dial == nil {

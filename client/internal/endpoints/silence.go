@@ -18,8 +18,9 @@ import (
 // timeout. So all retries of one renewal need only one ping. The check also stops being valid when a call is answered.
 const checkValidTimeouts = 4
 
-// CheckNetwork is for a request that has had no answer from e for half its timeout. It pings the next node
-// to which there is an idle connection, unless a recent check still counts.
+// CheckNetwork starts a network check in the background: it pings the next endpoint after e that has an idle
+// connection. It does nothing if an earlier check is still valid, or a ping is in flight. Call it when a request to e
+// has had no answer for half of its timeout.
 func (s *Set) CheckNetwork(e *Endpoint, timeout time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -36,8 +37,9 @@ func (s *Set) CheckNetwork(e *Endpoint, timeout time.Duration) {
 	}
 }
 
-// CloseSuspects is for a request that has had no answer from e for its timeout. It closes the idle
-// connections to e, and all others unless the network is known to work.
+// CloseSuspects closes the idle connections to e, and retires its stream, which then takes no new operations. Unless
+// the network is known to work, it does the same for all other endpoints. Call it when a request to e has had no answer
+// for its whole timeout.
 func (s *Set) CloseSuspects(e *Endpoint, timeout time.Duration) {
 	suspects := []*Endpoint{e}
 	s.mu.Lock()
@@ -51,8 +53,9 @@ func (s *Set) CloseSuspects(e *Endpoint, timeout time.Duration) {
 	}
 }
 
-// networkWorks reports whether a recent check still counts, or another node has answered in the second half of
-// the timeout. An earlier answer may have passed the NAT just before it forgot. The caller holds the mutex.
+// networkWorks reports whether a network check is still valid, or a node other than e has answered within the last half
+// of timeout. An earlier answer proves nothing: it may have passed the NAT just before the NAT dropped the connections.
+// The caller holds the mutex.
 func (s *Set) networkWorks(e *Endpoint, timeout time.Duration) bool {
 	now := time.Now()
 	// heardAt is when the endpoint last answered a call or a ping.
@@ -60,7 +63,7 @@ func (s *Set) networkWorks(e *Endpoint, timeout time.Duration) bool {
 	return now.Before(s.networkOKUntil) || slices.ContainsFunc(s.all, answeredRecently)
 }
 
-// isPinging needs the mutex.
+// isPinging reports whether a ping to any endpoint is in flight. The caller holds the mutex.
 func (s *Set) isPinging() bool {
 	return slices.ContainsFunc(s.all, func(e *Endpoint) bool { return e.pinging })
 }

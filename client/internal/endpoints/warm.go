@@ -12,39 +12,45 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A TLS handshake costs a node several times as much as a renewal, and after a failover all clients would
-// make one at once. So a client that holds or awaits a lease connects to the other nodes ahead of time.
+// This file keeps connections "warm". A TLS handshake costs a node several times as much as a renewal, and after a
+// failover all clients would perform one at the same time. So a client that holds or awaits a lease connects ahead of
+// time to a few endpoints that it is not using, called spares, and pings them to keep those connections open. This work
+// has no timer of its own: it is done after each poll for the members.
 
 const (
-	// warmFor is how long one call of KeepWarm lasts. Holders and waiters call it every second.
+	// warmFor is how long one call of KeepWarm stays in effect. Holders and waiters call it every second.
 	warmFor = 2 * time.Second
-	// A poll that takes maxQueueing longer than the fastest shows a cluster that has enough to do.
+	// If a poll's duration exceeds that of the fastest poll so far by maxQueueing or more, the cluster counts as busy.
 	maxQueueing = 100 * time.Millisecond
-	// A spare node is pinged at random intervals, well within the 90 seconds after which an idle connection
-	// is closed.
+	// A spare is pinged at random intervals between these two, well within the 90 seconds after which an idle
+	// connection is closed.
 	minWarmPause = 15 * time.Second
 	maxWarmPause = 45 * time.Second
-	maxWarm      = 4 // nodes, beside the one in use
+	maxWarm      = 4 // the maximum number of spares
 	pingTimeout  = 8 * time.Second
-	// A spare without a connection is pinged at each turn, until quickPings in a row have failed.
-	// In a rolling restart, it is needed again within seconds.
+	// A spare without a connection is always due for a ping, without the pause above, until quickPings pings in a row
+	// have failed. The reason is that during a rolling restart, a restarted node is needed again within seconds.
 	quickPings = 3
-	// These are parts of the process's descriptors. The gap keeps a spare from being opened and closed in turn.
+	// These are fractions of the process's limit on file descriptors. The client connects to spares while it uses less
+	// than half (warmBelow), and closes those connections at three quarters (closeSparesFrom). The gap prevents
+	// alternating between opening and closing.
 	warmBelow, closeSparesFrom = 0.5, 0.75
 )
 
-// KeepWarm is Refresh for a client that holds or awaits a lease.
+// KeepWarm asks for spare connections to be maintained for the next two seconds (warmFor). It also calls Refresh, which
+// starts a poll if one is due. A client calls KeepWarm regularly while it holds or awaits a lease.
 func (d *Discovery) KeepWarm() {
 	d.mu.Lock()
+	// Spares are maintained from warmFrom to warmUntil. If the last such period is over, begin a new one.
 	if time.Now().After(d.warmUntil) {
-		d.warmFrom = time.Now().Add(time.Second) // a short job needs no spare connection
+		d.warmFrom = time.Now().Add(time.Second) // only after a second, since a short job needs no spare
 	}
 	d.warmUntil = time.Now().Add(warmFor)
 	d.mu.Unlock()
 	d.Refresh()
 }
 
-// warmIfPrompt follows a poll that has taken so long.
+// warmIfPrompt calls warm after a poll that took pollTook, unless that duration shows a busy cluster.
 func (d *Discovery) warmIfPrompt(pollTook time.Duration) {
 	d.mu.Lock()
 	if d.fastestPoll == 0 || pollTook < d.fastestPoll {
@@ -57,7 +63,8 @@ func (d *Discovery) warmIfPrompt(pollTook time.Duration) {
 	}
 }
 
-// warm opens or refreshes at most one connection. If the program needs the descriptors, it closes the spare ones instead.
+// warm opens or refreshes at most one spare connection, if KeepWarm is in effect. If the process is short of file
+// descriptors, it closes the spare connections instead.
 func (d *Discovery) warm() {
 	now := time.Now()
 	d.mu.Lock()
@@ -83,29 +90,35 @@ func (s *Set) closeSpares() {
 	}
 }
 
-// pingDueSpare pings the spare endpoint whose ping has been due for longest, if there is one.
+// pingDueSpare pings one spare whose ping is due, if there is any. It chooses the one with the earliest pingDue.
 func (s *Set) pingDueSpare(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var next *Endpoint
 	for _, e := range s.spares() {
+		// A ping is due if its time has come, or if the spare has no connection and few of its pings have failed.
 		due := now.After(e.pingDue) || !e.HTTP.Connected() && e.failedPings < quickPings
 		if due && !e.pinging && (next == nil || e.pingDue.Before(next.pingDue)) {
 			next = e
 		}
 	}
 	if next != nil {
-		s.ping(s.tasks.Context(), next, 0)
+		s.ping(s.tasks.Context(), next, 0) // 0: this ping only keeps the connection open
 	}
 }
 
-// spares returns the endpoints with TLS that are next in turn. The caller holds the mutex.
+// spares returns up to maxWarm endpoints that follow the one in use (s.current) in the list of endpoints. The caller
+// holds the mutex.
 func (s *Set) spares() (list []*Endpoint) {
+	// The candidates are the configured endpoints. Discovered members are added if only one endpoint is configured, or
+	// if the one in use is itself a discovered member.
 	candidates := s.all[:s.configured]
 	if len(candidates) == 1 || !s.isConfigured(s.current) {
 		candidates = s.all
 	}
 	for _, e := range othersAfter(s.current, candidates) {
+		// A spare uses TLS, and has an IP address. It is not "gone" (a configured endpoint that has stopped serving).
+		// And it does not use the application's own transport, whose connections the client can't see.
 		if strings.HasPrefix(e.URL, "https:") && !e.gone && !e.unresolved() && e.HTTP.OwnsConnections() {
 			list = append(list, e)
 		}
@@ -119,12 +132,13 @@ func (s *Set) spares() (list []*Endpoint) {
 // wants to know whether the network works. After any response, the network counts as working for that duration.
 func (s *Set) ping(ctx context.Context, e *Endpoint, validFor time.Duration) {
 	e.postponePing()
-	answersBefore := s.answers
+	answersBefore := s.answers // s.answers counts the calls that were answered
 	e.pinging = s.tasks.Start(func() {
 		resp, err := e.Ping(ctx, "/livez", pingTimeout)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		e.pinging = false
+		// ErrNoIdleConnection is no failure of the node: a network check opens no connection, so it was not sent.
 		if err != nil && !errors.Is(err, transport.ErrNoIdleConnection) {
 			e.failedPings++
 		}
@@ -141,11 +155,14 @@ func (s *Set) ping(ctx context.Context, e *Endpoint, validFor time.Duration) {
 	})
 }
 
-// connectedSpare returns a spare with an idle connection that has worked, or nil. It chooses at random, since a
-// follower would have to forward for all clients that came to it together. The caller holds the mutex.
+// connectedSpare returns a spare that has an idle connection, and has answered since its last failure. It returns nil
+// if there is none. It chooses at random, because otherwise all clients would go to the same follower, which would have
+// to forward all their requests. The caller holds the mutex.
 func (s *Set) connectedSpare() *Endpoint {
+	// Drop the spares that would bypass a configured endpoint, have no idle connection, or have not answered since
+	// their last failure.
 	usable := slices.DeleteFunc(s.spares(), func(e *Endpoint) bool {
-		bypasses := s.isConfigured(s.current) && !s.isConfigured(e) // a configured one may be a gateway that must be used
+		bypasses := s.isConfigured(s.current) && !s.isConfigured(e) // a configured endpoint may be a mandatory gateway
 		return bypasses || !e.HTTP.HasIdle() || !e.heardAt.After(e.failedAt)
 	})
 	if len(usable) == 0 {
@@ -154,7 +171,7 @@ func (s *Set) connectedSpare() *Endpoint {
 	return usable[rand.N(len(usable))]
 }
 
-// postponePing needs the mutex of the Set.
+// postponePing schedules the endpoint's next ping after a random pause. The caller holds the mutex of the Set.
 func (e *Endpoint) postponePing() {
 	e.pingDue = time.Now().Add(minWarmPause + rand.N(maxWarmPause-minWarmPause))
 }

@@ -5,21 +5,24 @@ import (
 	"errors"
 )
 
-// ErrOtherCluster ends a watch from [WithinCluster].
+// ErrOtherCluster is the error of a watch that was bound by [WithinCluster], and has reached another cluster.
 var ErrOtherCluster = errors.New("the cluster was replaced by a new one")
 
 type clusterKey struct{}
 
-// WithinCluster returns the context of a watch that ends with ErrOtherCluster if it reaches another cluster, such as
-// one that has started again empty. Its position means nothing there. Without an id, the watch keeps to the first
-// cluster that it reaches.
+// WithinCluster returns a context that binds a watch to the cluster with the given id. If id is "", the watch is bound
+// to the first cluster that it reaches.
 //
-// This is no field of client.Watch, because package presence needs it, and applications must not see it.
+// The watch ends with ErrOtherCluster if it reaches another cluster, such as one that was started again without its
+// data. The watch's position is a log index, which means nothing in another cluster.
+//
+// The id is a context value and not a field of client.Watch, so that it stays out of the public API. Package presence,
+// which lists the replicas of a service that are up, needs it.
 func WithinCluster(ctx context.Context, id string) context.Context {
 	return context.WithValue(ctx, clusterKey{}, id)
 }
 
-// ClusterOf returns what was passed to WithinCluster. bound is false for a plain watch.
+// ClusterOf returns the id that was passed to WithinCluster. bound is false if ctx does not come from WithinCluster.
 func ClusterOf(ctx context.Context) (id string, bound bool) {
 	id, bound = ctx.Value(clusterKey{}).(string)
 	return id, bound

@@ -7,30 +7,29 @@ import (
 	"io"
 )
 
-// maxLine bounds one line: an event is a name, a holder and
-// metadata, so what is longer is not fencepost's.
+// maxLine limits the length of a line. An event has little more than a name, a holder and metadata, so a longer line
+// can't come from a fencepost node.
 const maxLine = 1 << 20
 
-// message is what a stream has between two empty lines, as the standard of
-// server-sent events reads it.
+// A message is one server-sent event: the fields between two empty lines.
 type message struct {
 	event, id string
-	data      []byte // valid during the call
+	data      []byte // reused for the next message, so valid only during the callback
 }
 
-// readMessages gives each message to take, and calls alive at each line, until
-// the stream ends or take fails. A message that is cut off is dropped. It never
-// returns nil.
-func readMessages(r io.Reader, alive func(), take func(message) error) error {
+// readMessages parses server-sent events from r. It calls onLine for each line, and onMessage for each complete message
+// that has an id or data. An incomplete message at the end is dropped. It never returns nil: the error is that of
+// onMessage or of the reading, or io.EOF at the end of r.
+func readMessages(r io.Reader, onLine func(), onMessage func(message) error) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxLine)
 	var m message
 	for lines.Scan() {
-		alive()
+		onLine()
 		line := lines.Bytes()
 		if len(line) == 0 {
 			if m.id != "" || len(m.data) > 0 {
-				if err := take(m); err != nil {
+				if err := onMessage(m); err != nil {
 					return err
 				}
 			}

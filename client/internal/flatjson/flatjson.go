@@ -1,8 +1,10 @@
-// Package flatjson decodes the most frequent answers several times as fast as encoding/json. That gives
-// 256 goroutines about 15% more reads a second. The client's core may not use another library.
+// Package flatjson decodes the most frequent answers several times as fast as encoding/json. With 256 goroutines, that
+// gives about 15% more reads a second. It is written by hand because the client's core may not depend on another
+// library.
 //
-// It only reads a flat object without white space, whose values are whole numbers, booleans, empty
-// objects, and ASCII strings without escapes. It leaves all other input, and every error, to encoding/json.
+// Its fast path only parses a flat object without white space, whose values are unsigned integers, booleans, empty
+// objects, and ASCII strings without escapes. It passes all other input to encoding/json, which also reports all
+// errors.
 package flatjson
 
 import (
@@ -14,11 +16,12 @@ import (
 )
 
 const (
-	maxMembers = 16
-	maxDigits  = 19 // any such number fits into a uint64
+	maxMembers = 16 // an object with more members is left to encoding/json
+	maxDigits  = 19 // any number with this many digits fits into a uint64
 )
 
-// A member is a field of a struct, and the value that was read for it.
+// A member is one name-value pair of a JSON object: the struct field for its name, and its parsed value. The field's
+// kind determines which of text, number and boolean is set.
 type member struct {
 	field
 	text    []byte
@@ -40,7 +43,7 @@ func Unmarshal(data []byte, document any) error {
 	return nil
 }
 
-// parse appends the members of an object. It returns false for all that it does not read.
+// parse appends the members of the JSON object in data to members. It returns false if the fast path can't handle data.
 func parse(members []member, data []byte, fields map[string]field) ([]member, bool) {
 	rest, ok := bytes.CutPrefix(bytes.TrimSuffix(data, []byte("\n")), []byte("{"))
 	for ok && len(members) < maxMembers {
@@ -58,6 +61,8 @@ func parse(members []member, data []byte, fields map[string]field) ([]member, bo
 	return nil, false
 }
 
+// cutMember parses one "name":value pair at the start of data, and returns it with the rest of data. ok is false if the
+// fast path can't handle the pair. cutString, cutNumber and cutBool do the same for single values.
 func cutMember(data []byte, fields map[string]field) (m member, rest []byte, ok bool) {
 	name, rest, ok := cutString(data)
 	if !ok {
@@ -67,9 +72,10 @@ func cutMember(data []byte, fields map[string]field) (m member, rest []byte, ok 
 	if !ok {
 		return m, nil, false
 	}
+	// The kind of the struct's field says what value to expect. An unknown name has the zero kind.
 	m.field = fields[string(name)]
 	switch m.kind {
-	case reflect.String, reflect.Pointer:
+	case reflect.String, reflect.Pointer: // the only supported pointer is *string
 		m.text, rest, ok = cutString(rest)
 	case reflect.Uint64:
 		m.number, rest, ok = cutNumber(rest)
@@ -77,7 +83,7 @@ func cutMember(data []byte, fields map[string]field) (m member, rest []byte, ok 
 		m.boolean, rest, ok = cutBool(rest)
 	case reflect.Map:
 		rest, ok = bytes.CutPrefix(rest, []byte("{}"))
-	default:
+	default: // the struct has no supported field of this name
 		ok = false
 	}
 	return m, rest, ok
@@ -118,6 +124,7 @@ func cutBool(data []byte) (boolean bool, rest []byte, ok bool) {
 	return false, rest, ok
 }
 
+// store writes the member's value to target, its struct field.
 func (m *member) store(target reflect.Value) {
 	switch m.kind {
 	case reflect.String:
@@ -138,16 +145,16 @@ func (m *member) store(target reflect.Value) {
 	}
 }
 
-// A field is one that this package can fill. Its kind is reflect.Pointer for a *string.
+// A field is a struct field that this package can fill.
 type field struct {
-	index int
-	kind  reflect.Kind
+	index int          // its index in the struct
+	kind  reflect.Kind // reflect.Pointer stands for *string, and reflect.Map for map[string]string
 }
 
-// knownFields caches fieldsOf for each type.
+// knownFields caches the result of fieldsOf for each struct type.
 var knownFields sync.Map
 
-// fieldsOf returns the fields of a struct by their names in JSON.
+// fieldsOf returns the fields of a struct type that this package can fill, by their JSON names.
 func fieldsOf(document reflect.Type) map[string]field {
 	if known, ok := knownFields.Load(document); ok {
 		return known.(map[string]field)

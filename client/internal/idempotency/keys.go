@@ -1,7 +1,9 @@
-// Package idempotency makes the Idempotency-Keys of a client's calls, so that they cost the cluster little memory.
+// Package idempotency creates the idempotency keys of a client's calls, in a way that costs the cluster little memory.
+// In this package, "key" always means an idempotency key.
 //
-// Keys are made in lanes (see [wire.Lane]). The cluster keeps one record for each lane, so its memory
-// follows how many calls are in flight, and not how many were made.
+// Keys are created in lanes (see [wire.Lane]). A lane is a series of keys, used by one call at a time, of which the
+// cluster remembers only the latest. So the cluster's memory grows with the number of concurrent calls, and not with
+// the number of all calls. A key can also carry an expiry on the cluster clock, after which the cluster forgets it.
 package idempotency
 
 import (
@@ -16,32 +18,37 @@ import (
 const (
 	// Lifetime is how long a call may be retried under one key. The cluster remembers a key for ten minutes.
 	Lifetime = 9 * time.Minute
-	// UsableAfter is how long the key of a call can still be used when the call has ended.
+	// UsableAfter is a safety margin: how long an expiring key stays valid after the last moment at which its call may
+	// be retried.
 	UsableAfter = time.Minute
-	// AskClockEvery is after how many keys the client asks for the cluster clock, unless it has a reading
-	// that is younger than maxClockAge. A client that makes few calls needs no clock.
+	// AskClockEvery is how many keys the client creates before it asks for the cluster clock, and at least how many
+	// between later requests for it. So a client that makes few calls never asks.
 	AskClockEvery = 100
-	maxClockAge   = 10 * time.Minute
+	// maxClockAge is the age up to which a reading of the cluster clock is not refreshed.
+	maxClockAge = 10 * time.Minute
 	// maxIdleLanes bounds the lanes that are kept for later calls, at 16 bytes each.
 	maxIdleLanes = 1 << 16
 )
 
-// Keys makes keys. The zero value is ready for use. It is safe for concurrent use.
+// Keys creates the idempotency keys of one client. The zero value is ready for use. It is safe for concurrent use.
 type Keys struct {
-	clock atomic.Pointer[clusterClock] // nil: not known
-	made  atomic.Uint64
+	clock atomic.Pointer[clusterClock] // nil if the cluster clock is not known
+	made  atomic.Uint64                // how many keys were created
 
-	mu   sync.Mutex  // guards idle
-	idle []wire.Lane // the last is taken first, so that the cluster forgets those that are not needed
+	mu sync.Mutex // guards idle
+	// idle has the lanes that no call is using. It is a stack, so that the same few lanes are reused, and the cluster
+	// can forget the others.
+	idle []wire.Lane
 }
 
 // clusterClock is a reading of the cluster clock.
 type clusterClock struct {
-	ms uint64
-	at time.Time
+	ms uint64    // the cluster time, in milliseconds
+	at time.Time // the local time at which the request for it was sent
 }
 
-// TakeLane returns a lane that no other call is using.
+// TakeLane returns a lane that no other call is using. If none is idle, it returns the zero Lane, which starts a new
+// lane.
 func (k *Keys) TakeLane() wire.Lane {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -54,9 +61,10 @@ func (k *Keys) TakeLane() wire.Lane {
 	return lane
 }
 
-// ReturnLane keeps a lane for a later call. Its next key voids the last one, so nobody must need that any more.
+// ReturnLane keeps a lane for a later call. The lane's next key will invalidate its latest key, so return a lane only
+// when that key is no longer needed.
 func (k *Keys) ReturnLane(lane wire.Lane) {
-	if lane.Sequence() == 0 {
+	if lane.Sequence() == 0 { // the lane was never used
 		return
 	}
 	k.mu.Lock()
@@ -66,39 +74,47 @@ func (k *Keys) ReturnLane(lane wire.Lane) {
 	}
 }
 
-// Next returns the next key of a lane, for a call that is retried for at most retryFor. askClock says
-// that the caller should read the cluster clock in the background, and pass it to SetClock.
+// Next advances lane and returns its next key, for a call that is retried for at most retryFor. If askClock is true,
+// the caller should read the cluster clock in the background, and pass it to SetClock.
 //
-// If the clock is known, the key expires. Then the cluster forgets it a minute after the call, and not
-// after ten. That matters for lanes that are not used again, and for clusters that know no lanes.
+// If the cluster clock is known and retryFor is short enough, the key gets an expiry: retryFor from now, plus a margin
+// of one minute (UsableAfter). The cluster can then forget the key sooner than after the usual ten minutes. That
+// matters for lanes that are not used again, and for clusters of a version without lanes.
 func (k *Keys) Next(lane *wire.Lane, retryFor time.Duration) (key string, askClock bool) {
 	clock := k.clock.Load()
 	made := k.made.Add(1)
+	// With every hundredth key, ask for the clock if there is no reading, or only an old one.
 	askClock = made%AskClockEvery == 0 && (clock == nil || time.Since(clock.at) > maxClockAge)
+	// Set no expiry if the clock is unknown, or if retryFor plus the margin would exceed Lifetime.
 	if clock == nil || retryFor > Lifetime-UsableAfter {
-		return lane.NextKey(0), askClock
+		return lane.NextKey(0), askClock // 0 means no expiry
 	}
+	// The expiry is the clock's reading, plus the reading's age, plus the time for which the key is needed.
 	usableFor := time.Since(clock.at) + retryFor + UsableAfter
 	return lane.NextKey(clock.ms + uint64(usableFor.Milliseconds())), askClock
 }
 
-// SetClock notes what the cluster clock showed in the answer to a request that was sent at the given time.
-// A reading of 0, from a node that did not tell it, is ignored.
+// SetClock records the cluster time ms from the answer to a request that was sent at the given time. It ignores a
+// reading of 0, which means that the node did not report its clock.
 func (k *Keys) SetClock(ms uint64, sent time.Time) {
 	if ms > 0 {
 		k.clock.Store(&clusterClock{ms, sent})
 	}
 }
 
-// KnowsClock reports whether new keys can expire.
+// KnowsClock reports whether the cluster clock is known, so that new keys can carry an expiry.
 func (k *Keys) KnowsClock() bool { return k.clock.Load() != nil }
 
-// Expired notes that a node has refused a lane's last key as expired, and reports whether a key of a new lane can help.
+// Expired records that a node has refused key, the latest key of lane, with key_expired. It reports whether the caller
+// should retry with a key of a new lane. That can succeed if the refusal may have one of these causes:
 //
-// There are two causes. The client may be wrong about the cluster clock, as after the machine has slept, so
-// it forgets its reading. Or a clone of this process has gone on in the same lane.
+//   - The key has an expiry, and the client's estimate of the cluster clock is wrong, as after the machine has slept.
+//     So Expired discards its reading of the clock.
+//   - The lane was used before, and this process was then copied with its memory, as when a virtual machine is cloned.
+//     The copy has since sent later keys in the same lane.
 func (k *Keys) Expired(lane wire.Lane, key string) (replace bool) {
 	k.clock.Store(nil)
+	// A key ends with KeyUntilMark and its expiry, or 0 if it has none. Sequence is how many keys the lane has made.
 	hadExpiry := !strings.HasSuffix(key, wire.KeyUntilMark+"0")
 	return hadExpiry || lane.Sequence() > 1
 }

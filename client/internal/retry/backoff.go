@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// The pauses between the attempts of a call. The client ignores Retry-After, because that counts in
-// whole seconds, and a failover takes less.
+// FirstPause and MaxPause bound the pauses between the attempts of a call. The client ignores the Retry-After header,
+// because that counts in whole seconds, and a failover takes less than one.
 const (
 	FirstPause = 20 * time.Millisecond
 	MaxPause   = 500 * time.Millisecond
@@ -17,7 +17,7 @@ const (
 type Backoff struct {
 	First, Max time.Duration
 
-	last time.Duration // 0: the series has not begun
+	last time.Duration // the pause that Next last returned; 0 if the series has not begun
 }
 
 // DefaultBackoff returns the backoff of a call.
@@ -35,10 +35,11 @@ func (b *Backoff) Begun() bool { return b.last > 0 }
 // Reset starts the series again.
 func (b *Backoff) Reset() { b.last = 0 }
 
-// sleep waits for the next pause, or until ctx ends. Jitter shortens the pause by up to half, so that
+// sleep waits for the next pause of the series, or until ctx is done. Jitter shortens the pause by up to half, so that
 // clients that failed together don't retry together.
 func (b *Backoff) sleep(ctx context.Context) {
 	half := b.Next() / 2
+	// A random time between half the pause and the whole pause. The +1 keeps the argument of rand.N positive.
 	timer := time.NewTimer(half + rand.N(half+1))
 	defer timer.Stop()
 	select {
@@ -47,11 +48,12 @@ func (b *Backoff) sleep(ctx context.Context) {
 	}
 }
 
-// A Schedule paces background work that nobody waits for, such as polling. The first run is due at once.
+// A Schedule tells when recurring background work, such as polling, is due. The first run is due immediately, and the
+// pauses between later runs follow Backoff.
 type Schedule struct {
 	Backoff Backoff
 
-	next time.Time
+	next time.Time // when the next run is due
 }
 
 // Due reports whether to do the work now. If so, it schedules the next run.
@@ -69,7 +71,7 @@ func (s *Schedule) Reset() {
 	s.next = time.Time{}
 }
 
-// SlowDown goes straight to the longest pause.
+// SlowDown skips to the backoff's longest pause, and schedules the next run after that pause.
 func (s *Schedule) SlowDown(now time.Time) {
 	s.Backoff.last = s.Backoff.Max
 	s.next = now.Add(s.Backoff.Max)

@@ -1,8 +1,9 @@
 // Package retry has the client's only retry loop, and its only backoff.
 //
-// Whatever the client repeats is a function that makes one attempt and returns a [Verdict].
-// A [Loop] adds the verdicts up to an [Outcome], and decides whether and when to try again.
-// The package knows nothing of HTTP or of nodes.
+// A call is one operation of the client, and an attempt is one sending of it. The caller passes a [Loop] a function
+// that makes one attempt, and returns a [Result]. The result's [Verdict] says what that attempt did. The loop combines
+// the verdicts of all attempts into an [Outcome], which says whether the call may have been applied, and decides
+// whether and when to retry. The package knows nothing of HTTP or of particular nodes.
 package retry
 
 import (
@@ -11,53 +12,71 @@ import (
 	"time"
 )
 
-// Limits say when a loop gives up, apart from the end of its context. Zero means no limit.
+// The loop acts on these verdicts of an attempt:
+//
+//   - Answered: the call has succeeded.
+//   - Refused: no attempt of the call was applied. The call ends.
+//   - Rejected: this attempt was not applied, and a retry would fare no better. The call ends.
+//   - Unavailable: this attempt was not applied. It is retried.
+//   - Unknown: this attempt may have been applied. It is retried.
+//
+// A Result's other fields can override that. Temporary has a Refused or Rejected attempt retried. Next can demand an
+// immediate retry (AtOnce), or forbid any (Never). Sent means that the request may have reached a node.
+
+// Limits say when a loop stops retrying, apart from its context being done. Zero means no limit.
 type Limits struct {
-	// Wait is how long the call may take by design, as in a lease's queue. It is added to Patience and KeyLifetime.
+	// Wait is how long the call may block on purpose, as in a lease's queue. It is added to Patience and KeyLifetime.
 	Wait time.Duration
 	// Patience limits the retries of a call whose context has no deadline.
 	Patience time.Duration
-	// ConnectTimeout limits the retries of a call that has reached no node. Each spare node is tried first.
+	// ConnectTimeout limits the retries of a call that has reached no node. It applies only after each node has had an
+	// attempt, that is, after 1 + Loop.Spare attempts.
 	ConnectTimeout time.Duration
 	// KeyLifetime limits the retries of a call that may have been applied. Later, the cluster may have
 	// forgotten the idempotency key, and would apply the call again.
 	KeyLifetime time.Duration
 }
 
-// A Loop repeats the attempts of one call. An attempt may change the loop's fields.
-// It is not safe for concurrent use.
+// A Loop runs the attempts of one call. The attempt function may change the loop's exported fields. A Loop is not safe
+// for concurrent use.
 type Loop struct {
 	Backoff Backoff
 	Limits  Limits
-	// ReadOnly says that the call changes nothing, so its outcome is never in doubt.
+	// ReadOnly is true if the call changes nothing, so that its attempts never change Outcome.
 	ReadOnly bool
-	// Spare is how many other nodes there are. An attempt that was not sent has put no load on the
-	// cluster, so that many of them are retried without a pause.
+	// Spare is the number of other nodes that the call can try. The loop skips up to that many pauses, so that it tries
+	// those nodes immediately. It skips a pause only after an attempt that was not sent, since that has put no load on
+	// the cluster.
 	Spare int
-	// Urgent skips the first Spare pauses even after attempts that were sent.
+	// Urgent lets the loop skip those pauses even after attempts that were sent. Lease renewals set it.
 	Urgent bool
 	// Check, if set, is called before each attempt. An error ends the call.
 	Check func() error
 
-	// Outcome and Attempts describe the attempts so far.
+	// Outcome says whether the call may have been applied so far. It is NotApplied, MaybeApplied, or
+	// MaybeAppliedEarlier if only an earlier call with the same idempotency key may have been.
 	Outcome  Outcome
-	Attempts int
+	Attempts int // how many attempts were made
 
-	began   time.Time
-	skipped int    // pauses
-	last    Result // the last attempt that was sent; if there is none, the last attempt
+	began   time.Time // when Run was called
+	skipped int       // how many pauses were skipped
+	last    Result    // the failure to report if the loop gives up: see record
 }
 
-// Run makes attempts until one succeeds, and then returns nil. If the call is refused, or is rejected
-// while none of its attempts is in doubt, Run returns that attempt's error. Otherwise it returns an *Error.
+// Run makes attempts until one ends the call, or the loop gives up. It returns:
+//
+//   - nil, if an attempt has succeeded;
+//   - the attempt's own error, if it was Refused or Rejected, and no attempt of this call may have been applied;
+//   - an *Error in all other cases, such as when a limit is reached or ctx is done.
 func (l *Loop) Run(ctx context.Context, attempt func() Result) error {
 	l.began = time.Now()
 	for {
 		if cause := l.interrupted(ctx); cause != nil {
 			return l.giveUp(cause)
 		}
+		// If the call may have been applied, stop before the cluster can forget its idempotency key.
 		if l.Outcome != NotApplied && l.exceeded(l.Limits.KeyLifetime) {
-			return l.giveUp(nil)
+			return l.giveUp(nil) // nil: neither the context nor Check is the cause
 		}
 
 		l.Attempts++
@@ -65,13 +84,15 @@ func (l *Loop) Run(ctx context.Context, attempt func() Result) error {
 		if result.Verdict == Answered {
 			return nil
 		}
+		// If ctx ended this attempt before it was sent, report the previous failure, if there is one. That is more
+		// informative than "context canceled".
 		if !result.Sent && ctx.Err() != nil && l.last.Err != nil {
-			result.Err = l.last.Err // the end of ctx says less than the failure before it
+			result.Err = l.last.Err
 		}
 		l.record(result)
 
 		switch {
-		case result.Next == AtOnce:
+		case result.Next == AtOnce: // retry without checking the patience, and without a pause
 		case l.isFinal(ctx, result):
 			return l.finalError(result)
 		case result.Next == Never, l.outOfPatience(ctx), l.unreachable():
@@ -82,14 +103,14 @@ func (l *Loop) Run(ctx context.Context, attempt func() Result) error {
 	}
 }
 
-// Until calls done until it returns true or ctx ends, with a pause after each failure. It is for work that
-// repeats whole calls, and so has no outcome of its own. done is called at least once, even if ctx has ended.
+// Until calls done until it returns true or ctx is done, with a pause after each false. It is for work that repeats
+// whole calls, each of which has its own outcome. done is called at least once, even if ctx is already done.
 func (l *Loop) Until(ctx context.Context, done func() bool) {
-	_ = l.Run(ctx, func() Result { // done keeps its own error
+	_ = l.Run(ctx, func() Result { // the caller gets any error through its done function
 		if done() {
 			return Result{Verdict: Answered}
 		}
-		return Result{Verdict: Unavailable, Sent: true}
+		return Result{Verdict: Unavailable, Sent: true} // with Sent, the loop skips a pause only if it is Urgent
 	})
 	if l.Attempts == 0 {
 		done()
@@ -99,7 +120,8 @@ func (l *Loop) Until(ctx context.Context, done func() bool) {
 // Elapsed returns how long the loop has been running.
 func (l *Loop) Elapsed() time.Duration { return time.Since(l.began) }
 
-// Overlap counts an attempt that starts while an earlier one is still open, and so may have been applied.
+// Overlap counts an additional attempt that the attempt function starts while an earlier one is still open. The earlier
+// one is recorded as Unknown, since it may have been applied.
 func (l *Loop) Overlap() {
 	l.record(Result{Verdict: Unknown, Sent: true, Next: AtOnce})
 	l.Attempts++
@@ -111,22 +133,28 @@ func (l *Loop) ResetBackoff() {
 	l.skipped = 0
 }
 
+// record updates Outcome after a failed attempt, and keeps the most informative failure in l.last.
 func (l *Loop) record(result Result) {
 	if !l.ReadOnly {
-		l.Outcome = l.Outcome.after(result.Verdict)
+		l.Outcome = l.Outcome.after(result.Verdict) // Unknown makes it MaybeApplied, and Refused makes it NotApplied
 	}
 	switch {
-	case result.Next == AtOnce: // its error is not worth reporting
+	// The attempt ended as planned, as one request of a long wait does. Its error is not worth reporting, so only
+	// remember whether it was sent.
+	case result.Next == AtOnce:
 		l.last.Sent = l.last.Sent || result.Sent
 	// An earlier attempt found a node that doesn't speak TLS (NoTLS), and this one could not connect. Keep the earlier
 	// error, which tells the user what to fix. A node that is merely down must not hide it, although a lack of
 	// resources in this process (Local) may.
 	case l.last.NoTLS && !result.Sent && !result.Local:
-	case result.Sent || !l.last.Sent: // what a node said tells more than that another one is down
+	// Store this result if it was sent, or if no earlier one was. The result of an attempt that was sent is more
+	// informative than a later failure to connect.
+	case result.Sent || !l.last.Sent:
 		l.last = result
 	}
 }
 
+// interrupted returns the error of Check or of ctx, or nil if the loop may continue.
 func (l *Loop) interrupted(ctx context.Context) error {
 	if l.Check != nil {
 		if err := l.Check(); err != nil {
@@ -136,7 +164,8 @@ func (l *Loop) interrupted(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// isFinal reports whether an attempt was turned down for good.
+// isFinal reports whether the attempt was refused or rejected, and will not be retried. A temporary refusal or
+// rejection is retried while the patience lasts.
 func (l *Loop) isFinal(ctx context.Context, result Result) bool {
 	if result.Verdict != Refused && result.Verdict != Rejected {
 		return false
@@ -144,7 +173,8 @@ func (l *Loop) isFinal(ctx context.Context, result Result) bool {
 	return !result.Temporary || result.Next == Never || l.outOfPatience(ctx)
 }
 
-// finalError returns the error of an attempt that was turned down, unless an earlier one may have been applied.
+// finalError returns the error of an attempt that was refused or rejected. If an earlier attempt may have been applied,
+// that error would wrongly suggest that nothing changed, so finalError returns an *Error instead.
 func (l *Loop) finalError(result Result) error {
 	if l.Outcome == MaybeApplied {
 		return &Error{Outcome: l.Outcome, Attempts: l.Attempts, Last: result.Err}
@@ -152,25 +182,29 @@ func (l *Loop) finalError(result Result) error {
 	return result.Err
 }
 
+// giveUp returns the *Error that ends the loop. cause is the error of the context or of Check, or nil.
 func (l *Loop) giveUp(cause error) error {
 	return &Error{Outcome: l.Outcome, Attempts: l.Attempts, Last: l.last.Err, Cause: cause}
 }
 
+// outOfPatience reports whether the patience is used up. If ctx has a deadline, the patience does not apply.
 func (l *Loop) outOfPatience(ctx context.Context) bool {
 	_, hasDeadline := ctx.Deadline()
 	return !hasDeadline && l.exceeded(l.Limits.Patience)
 }
 
-// exceeded reports whether the call has taken longer than its wait plus a limit. It subtracts, because the sum can overflow.
+// exceeded reports whether the call has taken longer than Limits.Wait plus limit. A limit of 0 is never exceeded. It
+// subtracts limit from the elapsed time, because the sum could overflow.
 func (l *Loop) exceeded(limit time.Duration) bool {
 	return limit > 0 && l.Elapsed()-limit > l.Limits.Wait
 }
 
-// unreachable reports whether each node was tried, and none took a connection within the connect timeout.
+// unreachable reports whether every node was tried, and none accepted a connection within the connect timeout.
 func (l *Loop) unreachable() bool {
 	if l.last.Sent || l.Attempts <= l.Spare || l.Limits.ConnectTimeout == 0 {
 		return false
 	}
+	// This process lacks a resource, such as a file descriptor. A call that may still wait also waits for that.
 	if l.last.Local && l.Elapsed() < l.Limits.Wait {
 		return false
 	}
@@ -186,17 +220,18 @@ func (l *Loop) pause(ctx context.Context, failure Result) {
 	l.Backoff.sleep(ctx)
 }
 
-// An Error says that a loop has given up without an answer that decides the call.
+// An Error reports that a loop has stopped without an answer that decides the call.
 type Error struct {
 	Outcome  Outcome
 	Attempts int
-	Last     error // of the last attempt that was sent; if there is none, of the last attempt
-	Cause    error // of the context or of Check, if either has ended the loop
+	Last     error // the error of the last attempt that was sent, or if none was sent, of the last attempt
+	Cause    error // the error of the context or of Check, if one of them stopped the loop; otherwise nil
 }
 
 func (e *Error) Error() string {
 	return fmt.Sprintf("no answer after %d attempts; last: %v", e.Attempts, e.Last)
 }
 
-// Unwrap returns Cause. It hides Last, because the fate of one attempt is not the outcome of the call.
+// Unwrap returns Cause. It does not expose Last, so that callers can't mistake the error of one attempt for the outcome
+// of the whole call.
 func (e *Error) Unwrap() error { return e.Cause }

@@ -6,19 +6,22 @@ import (
 	"time"
 )
 
-// MaxStretch is how many times the attempt timeout a slow answer may take.
+// MaxStretch is the greatest factor by which an attempt's timeout is lengthened for a slow answer.
 const MaxStretch = 4
 
-// A Stretch lengthens the timeouts of a call whose overdue attempts must be closed, so that it still
-// succeeds at a slow cluster. The zero Stretch leaves timeouts as they are.
+// A Stretch is a timeout multiplier that doubles after each attempt that timed out, up to MaxStretch. The zero Stretch
+// leaves timeouts as they are.
+//
+// Most calls keep an attempt open after its timeout, and still accept its late answer. A Stretch is for calls that must
+// close such an attempt, such as an acquire. With longer timeouts, they still succeed when the cluster is slow.
 type Stretch struct {
-	doublings int
+	doublings int // the current factor is 2 to this power
 }
 
-// Of returns the timeout for the next attempt.
+// Of returns timeout multiplied by the current factor.
 func (s Stretch) Of(timeout time.Duration) time.Duration { return timeout << s.doublings }
 
-// After doubles the timeouts if err shows that the client gave up on an attempt.
+// After takes the error of an attempt, and doubles the factor if the attempt timed out or was cancelled.
 func (s *Stretch) After(err error) {
 	gaveUp := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 	if gaveUp && 1<<s.doublings < MaxStretch {

@@ -54,6 +54,7 @@ func appendStringField(b []byte, prefix, text string) []byte {
 	return appendQuoted(append(b, prefix...), text)
 }
 
+// appendQuoted appends text as a JSON string. It uses encoding/json only if a character needs escaping.
 func appendQuoted(b []byte, text string) []byte {
 	for i := range len(text) {
 		if c := text[i]; c < ' ' || c == '"' || c == '\\' {
@@ -64,25 +65,28 @@ func appendQuoted(b []byte, text string) []byte {
 	return append(append(append(b, '"'), text...), '"')
 }
 
-// parseAnswer reads a line of a stream. The result of a success is left for its caller to decode,
-// so that one goroutine doesn't do that for all.
+// parseAnswer parses one line from the node. It leaves the result of a success as raw JSON. The goroutine that waits
+// for the answer decodes that, so that the stream's one reader need not decode all results.
 func parseAnswer(line []byte) (wire.StreamAnswer, error) {
 	// The fast path is for a success in the exact form {"id":N,"index":N,"result":{...}}.
 	id, rest, hasID := cutNumber(line, `{"id":`)
 	index, rest, hasIndex := cutNumber(rest, `,"index":`)
 	result, hasResult := bytes.CutPrefix(rest, []byte(`,"result":`))
 	if hasID && hasIndex && hasResult && id != 0 && bytes.HasSuffix(result, []byte("}}")) {
+		// The last brace closes the line's object, and is not part of the result.
 		return wire.StreamAnswer{ID: id, Index: index, Result: bytes.Clone(result[:len(result)-1])}, nil
 	}
 	var a wire.StreamAnswer
 	err := json.Unmarshal(line, &a)
+	// A valid line has either a problem (a refusal), or both a result and the id of its request.
 	if err == nil && a.Problem == nil && (a.Result == nil || a.ID == 0) {
 		err = errors.New("a line has neither a result nor a problem")
 	}
 	return a, err
 }
 
-// cutNumber takes a prefix, and the whole number behind it.
+// cutNumber parses prefix and an unsigned integer of up to 16 digits at the start of b, and returns the rest of b. ok
+// is false if b does not begin that way.
 func cutNumber(b []byte, prefix string) (n uint64, rest []byte, ok bool) {
 	rest, ok = bytes.CutPrefix(b, []byte(prefix))
 	digits := 0

@@ -11,30 +11,32 @@ import (
 )
 
 const (
-	// BusyCalls is how many short calls at a node within a second make a client open a stream to it.
+	// BusyCalls is how many short calls to a node within one second make the client open a stream to that node.
 	BusyCalls = 5
-	// After a refusal, as by a follower, an old node or a proxy, the client tries less and less often.
+	// An upgrade is the request that opens a stream. It may be refused, as by a follower, a node of an older version,
+	// or a proxy. The pause before the next try then doubles from firstUpgradePause up to maxUpgradePause.
 	firstUpgradePause = 500 * time.Millisecond
 	maxUpgradePause   = time.Minute
-	// plainReads is how many reads are plain requests after one that was too large for the stream.
+	// plainReads is how many reads bypass the stream after a value was too large for it.
 	plainReads = 64
 )
 
 // A Slot holds the stream to one endpoint, and decides when to open one. It is safe for concurrent use.
 type Slot struct {
-	open        atomic.Pointer[opened] // nil: none
-	readsToSkip atomic.Int64
+	open        atomic.Pointer[opened] // the current stream; nil if there is none
+	readsToSkip atomic.Int64           // how many more reads bypass the stream, after a value was too large for it
 
-	mu          sync.Mutex // guards what follows
-	windowStart time.Time  // the start of the one-second window in which calls are counted
-	calls       int        // without a stream, since then
-	opening     bool
-	upgrades    retry.Schedule
+	mu          sync.Mutex     // guards what follows
+	windowStart time.Time      // the start of the one-second window in which calls are counted
+	calls       int            // how many calls in that window found no stream
+	opening     bool           // an upgrade is in progress
+	upgrades    retry.Schedule // when the next upgrade may be tried
 }
 
+// opened is a stream together with the credentials that its upgrade was sent with.
 type opened struct {
 	conn        *Conn
-	credentials credentials.Credentials // of the upgrade
+	credentials credentials.Credentials
 }
 
 // NewSlot returns a slot without a stream.
@@ -42,10 +44,11 @@ func NewSlot() *Slot {
 	return &Slot{upgrades: retry.Schedule{Backoff: retry.Backoff{First: firstUpgradePause, Max: maxUpgradePause}}}
 }
 
-// Conn returns the stream, or nil if there is no usable one. It retires a stream whose credentials have been replaced.
+// Conn returns the stream, or nil if there is no usable one. If the credentials have changed since the stream was
+// opened, it retires the stream and returns nil.
 func (s *Slot) Conn(ctx context.Context, source *credentials.Source) *Conn {
 	open := s.open.Load()
-	if open == nil || !open.conn.usable() {
+	if open == nil || !open.conn.usable() { // a retired or closed stream is not usable
 		return nil
 	}
 	if open.credentials != source.Current(ctx) {
@@ -55,8 +58,8 @@ func (s *Slot) Conn(ctx context.Context, source *credentials.Source) *Conn {
 	return open.conn
 }
 
-// ClaimUpgrade counts a call that found no stream, and reports whether the caller is to open one now.
-// If so, the caller must report the result with Opened.
+// ClaimUpgrade counts a call that found no stream, and reports whether the caller should open one now. If so, the
+// caller must report the result with Opened.
 func (s *Slot) ClaimUpgrade() bool {
 	now := time.Now()
 	s.mu.Lock()
@@ -69,6 +72,7 @@ func (s *Slot) ClaimUpgrade() bool {
 	if s.calls < BusyCalls || s.opening {
 		return false
 	}
+	// Due returns false during the pause after the previous upgrade. If it returns true, it starts the next pause.
 	s.opening = s.upgrades.Due(now)
 	return s.opening
 }
@@ -84,7 +88,7 @@ func (s *Slot) Opened(conn *Conn, openedWith credentials.Credentials) {
 	}
 }
 
-// Retire lets the stream end, if there is one.
+// Retire removes the stream from the slot, if there is one, and retires it.
 func (s *Slot) Retire() {
 	open := s.open.Swap(nil)
 	if open != nil {
@@ -92,10 +96,12 @@ func (s *Slot) Retire() {
 	}
 }
 
-// ReadTooLarge notes that a value did not fit on the stream. The next reads probably won't either.
+// ReadTooLarge records that a value was too large to be read on the stream. The next values probably are too, so the
+// next reads bypass the stream: SkipRead returns true for them.
 func (s *Slot) ReadTooLarge() { s.readsToSkip.Store(plainReads) }
 
 // SkipRead counts a read, and reports whether it should be a plain request because of ReadTooLarge.
 func (s *Slot) SkipRead() bool {
+	// If reads are left to skip, use one up. The second test fails if a concurrent read has just taken the last one.
 	return s.readsToSkip.Load() > 0 && s.readsToSkip.Add(-1) >= 0
 }

@@ -6,16 +6,17 @@ import (
 	"net"
 )
 
-// CertificateRefused reports whether the server has refused this client's certificate, or that it
-// has none. A server of TLS 1.3 says so when the client's part of the handshake is over
-// and the request may be on its way; it has not looked at that.
+// CertificateRefused reports whether err means that the server refused the client's TLS certificate, or required one
+// that the client lacks. With TLS 1.3, this error arrives after the client has finished its part of the handshake, and
+// may have sent the request. Even so, the server has not processed the request.
 func CertificateRefused(err error) bool {
 	var op *net.OpError
 	if !errors.As(err, &op) || op.Op != "remote error" {
 		return false
 	}
-	// The type of an alert that came over TCP is not exported, its text is the same.
-	// From 42 to 49: something is wrong with the certificate; 116: it is missing.
+	// A "remote error" is a TLS alert from the server. crypto/tls does not export the type of an alert received over
+	// TCP, so compare its text with that of tls.AlertError. The alerts are: bad (42), unsupported (43), revoked (44),
+	// expired (45) and unknown (46) certificate, unknown CA (48), access denied (49), and certificate required (116).
 	for _, alert := range []tls.AlertError{42, 43, 44, 45, 46, 48, 49, 116} {
 		if op.Err.Error() == alert.Error() {
 			return true

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// Each waiting acquire and each watch occupies a connection for a long time. Together they must not
-// use up the process's file descriptors, or a renewal could not connect. So they leave the last
-// eighth of the descriptors alone, up to maxReserved.
+// Each waiting acquire and each watch occupies a connection for a long time. Together they must not use up the
+// process's file descriptors, or a renewal could not connect. So some descriptors are a reserve, which those
+// connections may not use: the eighth with the highest numbers, but no more than maxReserved descriptors.
 const maxReserved = 64
 
 // OutOfDescriptors reports whether a request was not sent because this process has no file descriptor
@@ -18,8 +18,9 @@ func OutOfDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// leaveReserve refuses a new socket that has one of the reserved descriptors. The kernel hands out the
-// lowest free number, so that also counts what other clients and the application have open.
+// leaveReserve is a net.Dialer's Control function that fails if the new socket's descriptor is in the reserve. The
+// kernel assigns the lowest free number, so a high number shows that the process as a whole is short of descriptors,
+// whether this client, another client or the application uses them.
 func leaveReserve(_, _ string, socket syscall.RawConn) error {
 	limit, known := descriptorLimit()
 	if !known {
@@ -38,7 +39,8 @@ func leaveReserve(_, _ string, socket syscall.RawConn) error {
 	return nil
 }
 
-// DescriptorsUsed returns which part of its descriptors the process uses at least, from 0 to 1. It goes by the lowest free number.
+// DescriptorsUsed estimates the fraction of its file descriptors that the process uses, from 0 to 1. It opens a file to
+// learn the lowest free number, so the result is a lower bound. It returns 0 if it can't tell.
 func DescriptorsUsed() float64 {
 	limit, known := descriptorLimit()
 	if !known {

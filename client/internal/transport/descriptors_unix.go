@@ -4,6 +4,7 @@ package transport
 
 import "syscall"
 
+// descriptorLimit returns how many file descriptors the process may have open.
 func descriptorLimit() (limit uint64, known bool) {
 	var limits syscall.Rlimit
 	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limits)

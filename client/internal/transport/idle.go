@@ -5,29 +5,37 @@ import (
 	"errors"
 )
 
+// This file lets the client find, use and close the idle connections of a Pool, which has the connections to one
+// endpoint. Requests that stay open for long, such as waits and watches, use a second pool inside it, p.Waiting.
+
 // ErrNoIdleConnection is the error of a request that would have needed a new connection. It was not sent.
 var ErrNoIdleConnection = errors.New("no idle connection")
 
+// withoutDial is the context key for WithoutDial.
 type withoutDial struct{}
 
-// WithoutDial returns a context whose requests use an idle connection, or fail with ErrNoIdleConnection.
-// net/http passes nothing else from a request to its dial. The application's transport ignores it.
+// WithoutDial returns a context whose requests either use an idle connection, or fail with ErrNoIdleConnection. The
+// flag is in the context because net/http passes nothing else from a request to its dial function. It has no effect if
+// the application supplied its own transport.
 func WithoutDial(ctx context.Context) context.Context {
 	return context.WithValue(ctx, withoutDial{}, true)
 }
 
-// OwnsConnections is false for the application's transport, whose connections the pool can't see.
+// OwnsConnections reports whether the pool makes its own connections. It does not if the application supplied its own
+// transport, whose connections the pool can't see.
 func (p *Pool) OwnsConnections() bool { return p.config.Custom == nil }
 
-// Connected reports whether a connection is open, apart from those of Waiting.
+// Connected reports whether the pool has an open connection, not counting those of p.Waiting.
 func (p *Pool) Connected() bool { return p.usage.open.Load() > 0 }
 
-// HasIdle reports whether a request would probably find an open connection.
+// HasIdle reports whether the pool probably has an idle connection: it has more connections than requests in flight.
 func (p *Pool) HasIdle() bool { return p.usage.open.Load() > p.usage.requests.Load() }
 
-// DiscardIdle is CloseIdle, but does nothing if all connections are busy. Go's transport would close those,
-// too, as soon as their answers have shown that they work.
+// DiscardIdle closes the idle connections of p and of p.Waiting. The client calls it when a NAT may have dropped them,
+// or to free file descriptors.
 func (p *Pool) DiscardIdle() {
+	// Skip p if it has connections and all are busy. CloseIdleConnections would make net/http close them as soon as
+	// they become idle, although their answers would then have just shown that they work.
 	if p.HasIdle() || !p.Connected() {
 		p.client.CloseIdleConnections()
 	}

@@ -7,14 +7,21 @@ import (
 	"time"
 )
 
+// This file counts the connections of a pool, and closes surplus idle ones when the process runs out of file
+// descriptors.
+
 const (
-	// fewConnections is what a holder needs for its streams, renewals and probes.
+	// fewConnections is how many connections a lease holder needs for its streams, renewals and health checks of nodes.
 	fewConnections    = 6
 	closeSurplusEvery = time.Second
 )
 
-// CloseSurplus frees file descriptors for waiters, at most once a second. It closes the idle connections
-// of each Waiting, and those of the pools if they have more than a few together. A stream's connection is never idle.
+// CloseSurplus frees file descriptors for waiting requests. Each pool has two sets of connections: those for ordinary
+// requests such as renewals (p.client), and those for long requests such as waits and watches (p.Waiting).
+//
+// CloseSurplus always closes the idle connections for long requests. It closes the idle ordinary ones only if all pools
+// together have more than fewConnections of that kind open. It acts on each pool at most once a second. It never closes
+// a stream, whose connection does not count as idle.
 func CloseSurplus(pools []*Pool) {
 	var open int64
 	for _, p := range pools {
@@ -33,10 +40,10 @@ func CloseSurplus(pools []*Pool) {
 
 // usage counts the connections and requests of a pool. It is safe for concurrent use.
 type usage struct {
-	open     atomic.Int64 // connections, idle or not
-	requests atomic.Int64 // in Exchange
+	open     atomic.Int64 // open connections, idle or not
+	requests atomic.Int64 // requests in flight in Pool.Exchange, which sends all but streams, watches and backups
 
-	mu        sync.Mutex // guards lastTurn
+	mu        sync.Mutex // guards lastClose
 	lastClose time.Time  // when CloseSurplus last acted on the pool
 }
 
@@ -51,7 +58,7 @@ func (u *usage) claimClose() bool {
 	return true
 }
 
-// count returns a connection that counts as open until it is closed.
+// count wraps conn, so that it counts in u.open until it is closed.
 func (u *usage) count(conn net.Conn) net.Conn {
 	u.open.Add(1)
 	return &countedConn{Conn: conn, usage: u}

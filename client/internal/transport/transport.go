@@ -23,15 +23,18 @@ import (
 )
 
 const (
-	// maxAnswerBytes bounds what is read of one answer. A page of values is the largest that a node sends.
+	// maxAnswerBytes limits what is read of one response. The largest that a node sends is a page of a list of keys
+	// with their values.
 	maxAnswerBytes = 1 << 30
-	// maxShownBytes is how much of a name or URL an error repeats. It has room for every valid name.
+	// maxShownBytes is how much of a name or URL an error message quotes. Every valid name fits.
 	maxShownBytes = 1 << 10
 	dialTimeout   = time.Second
-	// handshakeTimeout outlasts an attempt. A slow handshake goes on, and the next attempt uses its connection.
+	// handshakeTimeout is longer than an attempt's timeout. So a slow TLS handshake continues after its attempt has
+	// ended, and the next attempt can use the connection.
 	handshakeTimeout = 8 * time.Second
 	idleTimeout      = 90 * time.Second
-	// A wait is silent by design, so it would not notice that the network has forgotten its connection.
+	// waitingIdleTimeout is the short idle timeout of the Waiting pool. A NAT may drop a connection that is idle for
+	// longer, and a waiting request would not notice, because it expects no response for a long time anyway.
 	waitingIdleTimeout = 5 * time.Second
 )
 
@@ -39,10 +42,10 @@ var errDialTimeout = fmt.Errorf("no connection within %s: %w", dialTimeout, cont
 
 // Config says how to connect.
 type Config struct {
-	Credentials *credentials.Source
-	TLS         *tls.Config       // may be nil
-	Custom      http.RoundTripper // the application's own transport; may be nil
-	Wrapper     *Wrapper          // may be nil
+	Credentials *credentials.Source // provides the auth token and the TLS files, and rereads them
+	TLS         *tls.Config         // may be nil
+	Custom      http.RoundTripper   // the application's own transport; may be nil
+	Wrapper     *Wrapper            // the application's middleware around the transport; may be nil
 }
 
 // A Lookup returns the IP addresses to try for a DNS name.
@@ -52,11 +55,11 @@ type Lookup func(ctx context.Context, name string) ([]string, error)
 type Pool struct {
 	config Config
 	client http.Client
-	proxy  func(*http.Request) (*url.URL, error) // nil: it uses no proxy
-	usage  usage
+	proxy  func(*http.Request) (*url.URL, error) // nil if the pool uses no proxy
+	usage  usage                                 // counts the open connections and the requests in flight
 
-	// Waiting is for requests that stay open for long. Its connections are apart from this pool's,
-	// and leave some file descriptors free. It has no Waiting of its own.
+	// Waiting is a separate pool for requests that stay open for long, such as waits and watches. Its dials fail when
+	// the process is nearly out of file descriptors, so that renewals can still connect. Its own Waiting field is nil.
 	Waiting *Pool
 }
 
@@ -65,23 +68,27 @@ func New(config Config, lookup Lookup) *Pool {
 	return newPool(config, lookup, http.ProxyFromEnvironment)
 }
 
-// Direct returns a new pool that uses no proxy, and connects only to the addresses that lookup returns.
-// Requests keep the name in their URL, for TLS and the Host header.
+// Direct returns a new pool that uses no proxy, and connects only to the addresses that lookup returns. Requests
+// keep the name in their URL, for TLS and the Host header.
 func (p *Pool) Direct(lookup Lookup) *Pool { return newPool(p.config, lookup, nil) }
 
+// newPool returns a pool together with its Waiting pool.
 func newPool(config Config, lookup Lookup, proxy func(*http.Request) (*url.URL, error)) *Pool {
 	p := newSinglePool(config, dialer{lookup: lookup}, idleTimeout, proxy)
+	// leaveReserve fails a dial that would take one of the process's last file descriptors.
 	p.Waiting = newSinglePool(config, dialer{lookup: lookup, control: leaveReserve}, waitingIdleTimeout, proxy)
 	return p
 }
 
+// newSinglePool returns a pool without a Waiting pool. idle is how long an unused connection stays open.
 func newSinglePool(config Config, dialer dialer, idle time.Duration, proxy func(*http.Request) (*url.URL, error)) *Pool {
 	p := &Pool{config: config}
 	dialer.usage = &p.usage
-	// Nodes don't redirect our requests. So a redirect comes from something else, which must not get the token.
+	// Don't follow redirects. Nodes send none, so a redirect comes from another server, which must not get the auth
+	// token.
 	p.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	if config.Custom != nil {
-		p.client.Transport = config.Wrapper.around(config.Custom)
+		p.client.Transport = config.Wrapper.around(config.Custom) // around adds the middleware, if there is any
 		return p
 	}
 	p.proxy = proxy
@@ -102,13 +109,14 @@ func newSinglePool(config Config, dialer dialer, idle time.Duration, proxy func(
 // A dialer makes the connections of a pool.
 type dialer struct {
 	lookup  Lookup
-	usage   *usage
-	control func(network, address string, socket syscall.RawConn) error // may be nil
+	usage   *usage                                                      // counts the pool's open connections
+	control func(network, address string, socket syscall.RawConn) error // as in net.Dialer; may be nil
 }
 
-// dial connects to an IP address, or to the first address of a name that accepts.
+// dial connects to address. If its host is a DNS name, dial tries the name's IP addresses in order, and returns the
+// first connection that succeeds, or else the first error.
 func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if ctx.Value(withoutDial{}) != nil {
+	if ctx.Value(withoutDial{}) != nil { // the request may only use an idle connection
 		return nil, ErrNoIdleConnection
 	}
 	host, port, err := net.SplitHostPort(address)
@@ -129,6 +137,7 @@ func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, er
 	return nil, err
 }
 
+// connect dials one IP address, for at most dialTimeout.
 func (d dialer) connect(ctx context.Context, network, address string) (net.Conn, error) {
 	// clock.WithTimeout is like context.WithTimeout, but allows extra time if this process was stalled.
 	dialCtx, timeout := clock.WithTimeout(ctx, dialTimeout)
@@ -142,13 +151,14 @@ func (d dialer) connect(ctx context.Context, network, address string) (net.Conn,
 	return conn, err
 }
 
+// isName reports whether host is a DNS name rather than an IP address.
 func isName(host string) bool {
 	_, err := netip.ParseAddr(host)
 	return host != "" && err != nil
 }
 
-// NameToResolve returns the DNS name in a base URL, if it is up to the client to choose among its addresses.
-// It returns "" for an IP address, and if a proxy or the application's transport resolves the name.
+// NameToResolve returns the DNS name in a base URL, if the client should resolve the name itself and choose among its
+// addresses. It returns "" for an IP address, and if a proxy or the application's transport resolves the name.
 func (p *Pool) NameToResolve(base string) string {
 	u, err := url.Parse(base)
 	if err != nil || p.config.Custom != nil || p.Proxy(&http.Request{URL: u}) != "" {
@@ -156,13 +166,14 @@ func (p *Pool) NameToResolve(base string) string {
 	}
 	name := u.Hostname()
 	international := strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII })
-	if !isName(name) || international { // only net/http can encode an international name
+	if !isName(name) || international { // only net/http can convert a non-ASCII name to its DNS form
 		return ""
 	}
 	return name
 }
 
-// Proxy describes the proxy that a request goes through, without its credentials. It returns "" if there is none.
+// Proxy describes, for an error message, the proxy that req goes through. It omits the proxy's credentials, and returns
+// "" if there is no proxy.
 func (p *Pool) Proxy(req *http.Request) string {
 	if p.proxy == nil {
 		return ""
@@ -174,7 +185,7 @@ func (p *Pool) Proxy(req *http.Request) string {
 	return fmt.Sprintf("proxy %s (from %s_proxy)", u.Host, req.URL.Scheme)
 }
 
-// NewRequest returns a request that carries the bearer token.
+// NewRequest returns a request that carries the auth token, if the client has one.
 func (p *Pool) NewRequest(ctx context.Context, method, url string, body io.Reader) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
@@ -184,10 +195,11 @@ func (p *Pool) NewRequest(ctx context.Context, method, url string, body io.Reade
 	return req, nil
 }
 
-// Send returns the response to a request as soon as its header has arrived. Errors name the proxy.
+// Send sends req, and returns the response as soon as its header has arrived. The caller must close the body. If the
+// request went through a proxy, the error names the proxy.
 func (p *Pool) Send(req *http.Request) (*http.Response, error) {
 	resp, err := p.client.Do(req)
-	p.config.Credentials.Observe(req, resp)
+	p.config.Credentials.Observe(req, resp) // rereads the credentials' files if they may have been refused
 	if failure, ok := errors.AsType[*url.Error](err); ok {
 		failure.URL = Abbreviate(failure.URL)
 		if errors.Is(err, http.ErrSchemeMismatch) {
@@ -216,7 +228,7 @@ func (p *Pool) Exchange(req *http.Request) (*http.Response, []byte, error) {
 	return resp, body, nil
 }
 
-// RoundTrip sends a request and leaves its response untouched, as a protocol upgrade needs.
+// RoundTrip passes req directly to the transport, and leaves the response untouched, as a protocol upgrade needs.
 func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	return p.client.Transport.RoundTrip(req)
 }
@@ -229,7 +241,7 @@ func (p *Pool) CloseIdle() {
 	}
 }
 
-// Abbreviate returns the beginning of a name or URL that is too long for an error message.
+// Abbreviate shortens a name or URL that is too long for an error message. It returns a short one unchanged.
 func Abbreviate(s string) string {
 	if len(s) <= maxShownBytes {
 		return s

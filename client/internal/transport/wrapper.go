@@ -9,20 +9,32 @@ import (
 	"sync/atomic"
 )
 
-// headerRequest identifies a request when it leaves the wrapper. Its context can't, since a wrapper may
-// replace that. The header is sent on, since a wrapper may have signed it.
+// This file lets the application wrap the client's HTTP transport in its own middleware, here called the wrapper. A
+// client has many pools, each with its own base transport, but only one wrapper. So a request takes this path:
+//
+//	outerTransport (one per pool) -> wrapper -> innerTransport (shared) -> the pool's base transport
+//
+// outerTransport gives each request an id, by which innerTransport finds the right pool again. The two also detect
+// whether the wrapper has resent or withheld the request, or replaced its result, because the client then can't know
+// whether the request was applied.
+
+// headerRequest is the header that carries a request's id through the wrapper. The context can't carry the id, since
+// the wrapper may replace the context. The header is sent to the node too, since the wrapper may have signed it.
 const headerRequest = "Fencepost-Client-Request"
 
+// errNotOurRequest is returned to a wrapper that sends a request of its own, drops the header with the id, or passes a
+// request on after its RoundTrip has returned.
 var errNotOurRequest = errors.New("a transport wrapper can only pass on a request of the client, with its headers, and before it returns")
 
-// A Wrapper is the application's layer around the transports of all pools. It is safe for concurrent use.
+// A Wrapper holds the application's middleware around the transports of all pools. It is safe for concurrent use.
 type Wrapper struct {
-	outer    http.RoundTripper
-	lastID   atomic.Uint64
-	inFlight sync.Map // maps the id of each request that is inside the middleware to its *wrappedRequest
+	outer    http.RoundTripper // the outermost middleware; the innermost calls innerTransport
+	lastID   atomic.Uint64     // the latest request id
+	inFlight sync.Map          // maps the id of each request that is inside the middleware to its *wrappedRequest
 }
 
-// NewWrapper calls each function once. The first one is the innermost. Without any, it returns nil.
+// NewWrapper builds the chain of middleware by calling each function of wraps once. The first is the innermost. It
+// returns nil if wraps is empty.
 func NewWrapper(wraps []func(http.RoundTripper) http.RoundTripper) (*Wrapper, error) {
 	if len(wraps) == 0 {
 		return nil, nil
@@ -38,7 +50,8 @@ func NewWrapper(wraps []func(http.RoundTripper) http.RoundTripper) (*Wrapper, er
 	return w, nil
 }
 
-// around returns a transport whose requests pass through the wrapper, if there is one, and then through base.
+// around returns a transport whose requests pass through the wrapper and then through base. If w is nil, it returns
+// base.
 func (w *Wrapper) around(base http.RoundTripper) http.RoundTripper {
 	if w == nil {
 		return base
@@ -49,10 +62,14 @@ func (w *Wrapper) around(base http.RoundTripper) http.RoundTripper {
 // Wrapped reports whether the pool's requests pass through a Wrapper.
 func (p *Pool) Wrapped() bool { return p.config.Wrapper != nil }
 
+// doubtKey is the context key for NoteDoubt.
 type doubtKey struct{}
 
-// NoteDoubt returns a context whose request sets doubt, unless the Wrapper has passed it on exactly once, and
-// returned that result. Like an httptrace, it is in the context because http.Client passes nothing else on.
+// NoteDoubt returns a context for a request. If the wrapper interferes with that request, the transport sets *doubt to
+// true: the client can't be sure what the node has received. The flag stays false only if the wrapper passes the
+// request on exactly once, and returns that result.
+//
+// As with httptrace, the flag is in the context because http.Client passes nothing else to its transport.
 func NoteDoubt(ctx context.Context, doubt *atomic.Bool) context.Context {
 	return context.WithValue(ctx, doubtKey{}, doubt)
 }
@@ -65,6 +82,8 @@ type outerTransport struct {
 
 func (t outerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	r := &wrappedRequest{base: t.base}
+	// Mark the context, with r itself as the context key. The method join later looks for this mark, to learn whether
+	// the wrapper has kept the client's context or replaced it.
 	r.ctx = context.WithValue(req.Context(), r, true)
 	id := strconv.FormatUint(t.wrapper.lastID.Add(1), 10)
 	t.wrapper.inFlight.Store(id, r)
@@ -80,12 +99,15 @@ func (t outerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
+// CloseIdleConnections closes the idle connections of the base transport. It goes through an http.Client, which checks
+// whether the transport has such a method.
 func (t outerTransport) CloseIdleConnections() {
 	client := http.Client{Transport: t.base}
 	client.CloseIdleConnections()
 }
 
-// innerTransport is what the wrapper calls. It returns each request to the pool that it came from.
+// innerTransport is the transport that the wrapper calls. It sends each request through the base transport of the pool
+// that the request came from.
 type innerTransport struct{ wrapper *Wrapper }
 
 func (t innerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -96,6 +118,7 @@ func (t innerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return r.(*wrappedRequest).send(req)
 }
 
+// refuseToSend fails a request that is unknown or already finished. It closes the body, as a RoundTripper must.
 func refuseToSend(req *http.Request) (*http.Response, error) {
 	if req.Body != nil {
 		req.Body.Close()
@@ -105,16 +128,18 @@ func refuseToSend(req *http.Request) (*http.Response, error) {
 
 // A wrappedRequest records what the wrapper does with one request.
 type wrappedRequest struct {
-	base http.RoundTripper
-	ctx  context.Context // the client's; it has a value under the wrappedRequest itself
+	base http.RoundTripper // the transport of the request's pool
+	ctx  context.Context   // the client's context, marked with a value whose context key is this wrappedRequest
 
 	mu       sync.Mutex // guards what follows
-	finished bool
-	sends    int
-	status   int   // of the last send; 0: no response
-	err      error // of the last send
+	finished bool       // the wrapper has returned
+	sends    int        // how often the wrapper has passed the request on
+	status   int        // the HTTP status of the latest response; 0 if there was none
+	err      error      // the error of the last send
 }
 
+// send sends the request that the wrapper has passed on, and records the result. It refuses to send once the wrapper
+// has returned.
 func (r *wrappedRequest) send(req *http.Request) (*http.Response, error) {
 	r.mu.Lock()
 	r.sends++
@@ -145,14 +170,16 @@ func (r *wrappedRequest) join(wrapperCtx context.Context) context.Context {
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
+	// Stop watching other once the result is done.
 	context.AfterFunc(ctx, func() { stop() })
-	if other.Err() != nil { // AfterFunc's goroutine could come after the sending
+	if other.Err() != nil { // cancel now, since AfterFunc's goroutine might run only after the request is sent
 		cancel(context.Cause(other))
 	}
 	return ctx
 }
 
-// finish forbids further sends, and reports whether the wrapper's result is that of the only send.
+// finish forbids further sends. It reports whether the request was sent exactly once, and resp and err, which the
+// wrapper has returned, match the result of that send.
 func (r *wrappedRequest) finish(resp *http.Response, err error) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
