@@ -19,6 +19,13 @@ import (
 	"fencepost/internal/yamlindent"
 )
 
+// This file defines the subcommands of 'fencepost auth', which show and edit the permissions file. In memory, that
+// file is an access.Policy: the principals, and the node secret, by which nodes recognize each other. A policy's
+// Digest is a short hash that shows whether two nodes have the same file. Only 'auth wait' contacts the cluster.
+//
+// "Token" here always means an auth token. The constructors take a pointer to the value of --auth-file, because the
+// flag is parsed only after they have run.
+
 func newAuthCommand(env *environment) *cobra.Command {
 	var path string
 	c := newGroupCommand("auth", "Manage who may use the cluster", newAuthAddCommand(env, &path), newAuthListCommand(env, &path), newAuthRemoveCommand(env, &path), newAuthCanCommand(env, &path),
@@ -44,10 +51,11 @@ Changes keep its owner, group, mode and comments, so you can make them as root.`
 		sub.Flags().StringVar(&path, "auth-file", "auth.yaml", "the file with principals and permissions")
 		options.Declare(sub.Flags(), "auth-file", options.File, options.Check, options.HandlesEmpty)
 		sub.PreRunE = func(cmd *cobra.Command, _ []string) error {
+			// The file is saved in place, so it can't be stdin ("-").
 			if path == stream.Stdio || path == "" {
 				return exit.UsageError(errors.New("--auth-file must name a file, not a stream; a file named - is ./-"))
 			}
-			if cmd.Name() != "list" && cmd.Name() != "can" { // these print all warnings about the file
+			if cmd.Name() != "list" && cmd.Name() != "can" { // list and can print all of the file's warnings themselves
 				env.warnOfInvisible(path)
 			}
 			return nil
@@ -57,16 +65,18 @@ Changes keep its owner, group, mode and comments, so you can make them as root.`
 	return options.DeclareCommand(c, options.Local)
 }
 
+// warnAbout prints a warning for each thing in p that is valid, but probably a mistake.
 func (e *environment) warnAbout(p *access.Policy) {
 	for _, w := range p.Warnings() {
 		e.warn("%v", w)
 	}
 }
 
-// warnOfInvisible warns of the invisible characters in a permissions file. It comes before a change,
-// which may write down what they have caused. If the file can't be read, the command says so later.
+// warnOfInvisible warns of invisible characters in a permissions file. Call it before editing the file: such
+// characters can make the YAML mean something other than what an editor shows, and the edit would save that meaning.
+// It ignores a file that can't be read, since the subcommand reports that error later.
 func (e *environment) warnOfInvisible(path string) {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // a pipe can't be read again
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // a pipe can't be read twice
 		return
 	}
 	text, _ := os.ReadFile(path)
@@ -75,7 +85,8 @@ func (e *environment) warnOfInvisible(path string) {
 	}
 }
 
-// editExisting is access.Edit for commands that make no new file. It returns the policy as it was saved.
+// editExisting loads the permissions file, applies change, and saves the file, as access.Edit does. But it fails if
+// the file does not exist, whereas access.Edit would create it. It returns the policy as it was saved.
 func editExisting(path string, change func(*access.Policy) error) (saved *access.Policy, err error) {
 	if _, err := os.Stat(path); err != nil {
 		return nil, fmt.Errorf("open the permissions: %w", err)
@@ -95,6 +106,7 @@ func editPrincipal(path, name string, change func(*access.Principal) error) (pri
 	return principal, err
 }
 
+// permissionFlags adds a flag for each kind of permission. The flags store their values in p.
 func permissionFlags(c *cobra.Command, p *access.Principal) {
 	f := c.Flags()
 	f.StringArrayVar(&p.Read, "read", nil, "may read leases and keys that begin with this; you can repeat the flag, as the next three")
@@ -127,7 +139,7 @@ const expiresNotInFuture = "--expires must be in the future; for a token that ne
 
 func newAuthAddCommand(env *environment, path *string) *cobra.Command {
 	principal := &access.Principal{}
-	var expires permissions.Deadline
+	var expires permissions.Deadline // --expires; its Time is zero if the flag was not given
 	var replace bool
 	c := &cobra.Command{
 		Use: "add NAME", Short: "Add a principal, and print its auth token", Args: arguments(1, "NAME"),
@@ -346,7 +358,7 @@ Any principal may ask.`,
 			if err != nil {
 				return err
 			}
-			members, err := permissions.Wait(ctx, c, p.Digest())
+			members, err := permissions.Wait(ctx, c, p.Digest()) // members is the number of nodes
 			if err != nil {
 				return err
 			}
@@ -408,7 +420,7 @@ have all expired may do nothing.`,
 				return err
 			}
 			env.warnAbout(policy)
-			action, prefix := access.Action(args[1]), strings.Join(args[2:], "")
+			action, prefix := access.Action(args[1]), strings.Join(args[2:], "") // prefix is "" if left out
 			if !slices.Contains(access.Actions(), action) {
 				return exit.UsageError(fmt.Errorf("%q is none of %v", args[1], access.Actions()))
 			}
@@ -417,8 +429,9 @@ have all expired may do nothing.`,
 				return fmt.Errorf("%s has no principal %q", *path, args[0])
 			}
 			if allowed && !permissions.CanAuthenticate(policy.Principals[args[0]]) {
-				allowed = false // warnAbout has said why
+				allowed = false // its auth tokens have expired, which warnAbout has reported
 			}
+			// "yes" goes to stdout, and "no" is returned as an error, for exit code 1. JSON is printed in both cases.
 			if allowed || env.output == outputJSON {
 				err = env.printf(map[string]bool{"allowed": allowed}, "yes\n")
 			}

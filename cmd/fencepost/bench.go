@@ -16,10 +16,14 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
+// This file defines 'fencepost bench'. Package bench generates the load. In its terms, a work is a workload, such as
+// "renew", and bench.Works lists them all. A cell is one measurement: one workload with one number of clients.
+
+// These are the upper limits of the flags.
 const (
-	benchMaxClients = 4096
-	benchMaxRate    = 10_000_000
-	benchMaxHeld    = 10_000_000
+	benchMaxClients = 4096       // for --clients, --shared-clients and --stopped-readers
+	benchMaxRate    = 10_000_000 // for --rate
+	benchMaxHeld    = 10_000_000 // for --hold
 )
 
 func newBenchCommand(env *environment) *cobra.Command {
@@ -65,6 +69,8 @@ and are removed at the end.
 			if cfg.Options, err = env.clientOptions(); err != nil {
 				return err
 			}
+			// These two are functions. They supply the credentials for the requests that bench sends without the Go
+			// client.
 			cfg.AuthToken, cfg.TLS = env.bearerToken, env.clientTLS
 			return bench.Run(cmd.Context(), cfg, env.stderr, func(cells []bench.Cell) error { return printCells(env, cells) })
 		},
@@ -80,6 +86,7 @@ and are removed at the end.
 	return options.DeclareCommand(c, options.QueuesMessages)
 }
 
+// printCells prints one row for each measurement.
 func printCells(env *environment, cells []bench.Cell) error {
 	rows := [][]string{{"WORK", "CLIENTS", "OPS/S", "P50 MS", "P99 MS", "ERRORS"}}
 	for _, c := range cells {
@@ -91,9 +98,10 @@ func printCells(env *environment, cells []bench.Cell) error {
 	return env.table(map[string]any{"results": cells}, rows...)
 }
 
-// leaderURL asks the cluster, so that no answer is measured through a forwarding
-// follower.
+// leaderURL asks the cluster for its leader's URL. The load goes there directly, so that the measurements don't
+// include forwarding by a follower.
 func leaderURL(ctx context.Context, env *environment) (string, error) {
+	// The 0 adds no time to --timeout, which sets the context's deadline.
 	c, ctx, done, err := env.connect(ctx, 0)
 	if err != nil {
 		return "", err

@@ -13,9 +13,11 @@ import (
 	"fencepost/cmd/fencepost/internal/rollout"
 )
 
-// newChartHookCommand is for deploy/chart alone.
+// newChartHookCommand returns the hidden subcommand 'cluster chart-hook', which only the Helm chart in deploy/chart
+// runs. Before a rollout (a change of the nodes' pods), it fails unless the cluster would keep its quorum throughout.
+// With --await-cluster it only waits until the pods have formed a cluster. Package rollout does both.
 func newChartHookCommand(env *environment) *cobra.Command {
-	plan := rollout.Plan{Replicas: 1}
+	plan := rollout.Plan{Replicas: 1} // describes the pods as they will be after the rollout
 	var awaitCluster bool
 	c := &cobra.Command{
 		Use: "chart-hook", Short: "Check that a rollout of the Helm chart is safe", Args: arguments(0), Hidden: true,
@@ -23,15 +25,17 @@ func newChartHookCommand(env *environment) *cobra.Command {
 			if plan.Replicas > len(env.endpoints) {
 				return exit.UsageError(errors.New("--endpoints must name every pod that --replicas counts"))
 			}
-			plan.Pods = env.endpoints
+			plan.Pods = env.endpoints // all pods that the chart can have, of which the first plan.Replicas are to run
 			plan.TLS = env.tls
 			plan.Timeout = env.timeout
+			// For a rollback, the chart sets two variables, which identify the revision to roll back to, and the one
+			// last applied. If they are equal, no pod will restart, which is what Applied tells the check.
 			revision := os.Getenv("CHART_REVISION")
 			plan.Applied = revision != "" && revision == os.Getenv("CHART_APPLIED_REVISION")
 			if awaitCluster {
 				return plan.AwaitCluster(cmd.Context())
 			}
-			env.warnOfInvisible(plan.AuthFile)
+			env.warnOfInvisible(plan.AuthFile) // warns of invisible characters, which can change what the YAML means
 			if err := plan.Check(cmd.Context()); err != nil {
 				return fmt.Errorf("this change is refused: %w. See 'If a change is refused' in docs/operations/kubernetes.md", err)
 			}

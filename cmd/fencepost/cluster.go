@@ -26,6 +26,16 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file defines the subcommands of 'fencepost cluster': status, transfer, remove and join.
+//
+// An endpoint may lead to a node whose view of the cluster is outdated. Its status (a wire.Cluster) shows that in one
+// of two ways:
+//   - Removed is set: the node was removed from the cluster.
+//   - ReplacedBy is set: 'fencepost recover' has made a new cluster, with that ID, and so this node has stopped
+//     serving.
+//
+// Several functions here then ask the other endpoints for a more useful status.
+
 func newClusterCommand(env *environment) *cobra.Command {
 	return newGroupCommand("cluster", "Show a running cluster, and change its members", newStatusCommand(env),
 		newTransferCommand(env), newRemoveCommand(env), newJoinCommand(env), newChartHookCommand(env))
@@ -52,17 +62,23 @@ The last table shows each limit for the node where it is fullest.`,
 			if err != nil {
 				return err
 			}
+			// A removed node answered. Use a current member's status instead, if an endpoint has one.
 			if s.Removed {
 				var notice string
 				if s, notice = env.statusFromMember(ctx, s); notice != "" && env.output != outputJSON {
 					fmt.Fprintln(env.stdout, notice)
 				}
 			}
+			// The node that answered has stopped because of a recovery. Prefer the status of a cluster that still
+			// works, but also tell the user about the stopped node.
 			if stopped := s; stopped.ReplacedBy != "" {
 				s = env.clusterInsteadOf(ctx, stopped)
 				switch {
+				// s describes the stopped node's own cluster: add that node's warnings to those in s.
 				case s.ClusterID == stopped.ClusterID:
 					status.AddProblems(s, stopped.Problems)
+				// s describes the new cluster. Report the old one among the warnings in JSON, or else before the
+				// text.
 				case env.output == outputJSON:
 					status.AddProblems(s, status.ReplacedProblems(stopped))
 				default:
@@ -74,25 +90,27 @@ The last table shows each limit for the node where it is fullest.`,
 			switch {
 			case env.output == outputJSON:
 				err = env.printJSON(s)
-			case s.Removed: // what it knows is of the past
+			case s.Removed: // a removed node's view of the cluster is outdated, so print no table
 			default:
 				err = status.Print(env.stdout, s)
 			}
 			if err == nil && !hasQuorum {
-				err = exit.With(exit.Unavailable, nil)
+				err = exit.With(exit.Unavailable, nil) // only sets the exit code: the output has given the reason
 			}
 			return err
 		}),
 	}
 }
 
-// warnOfOwnCertificate tells of a client certificate that is about to expire. The nodes report only theirs.
+// warnOfOwnCertificate warns if the user's client certificate expires within a week. The cluster's status covers only
+// the nodes' certificates.
 func (e *environment) warnOfOwnCertificate() {
 	for _, file := range []string{e.tls.Cert, e.tls.Key} {
-		if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { // a pipe can't be read again
+		if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { // a pipe can't be read twice
 			return
 		}
 	}
+	// The option Use is only a label for messages. own.Left is the time until it expires.
 	own, err := certs.Open(certs.Files{Cert: e.tls.Cert, Key: e.tls.Key}, certs.Options{Use: "client"})
 	if err == nil && own.Left() < 7*24*time.Hour {
 		e.warn("your client certificate %s is valid only until %s", e.tls.Cert, time.Now().Add(own.Left()).UTC().Format("2006-01-02 15:04 UTC"))
@@ -108,15 +126,18 @@ func (e *environment) statusFromMember(ctx context.Context, removed *wire.Cluste
 	for url, answer := range e.eachStatus(ctx) {
 		if answer.Removed {
 			removedURLs = append(removedURLs, url)
-		} else if s.Removed {
+		} else if s.Removed { // no member's status has been found yet
 			s = answer
 		}
 	}
 	return s, "REMOVED: " + cmp.Or(strings.Join(removedURLs, ", "), "a node") + " was removed from its cluster. Stop it, or wipe its data directory, and it joins again as a new member."
 }
 
-// clusterInsteadOf returns the status to show if a node has stopped for a recovery. That is the status of
-// its own cluster if that still serves, or else of the new cluster, or else the stopped node's.
+// clusterInsteadOf chooses the status to show after a node has answered that it stopped because of a recovery. It
+// asks every endpoint, and returns, in this order of preference:
+//   - the status of the stopped node's own cluster, if that still has a leader and a quorum;
+//   - the status of the new cluster that the recovery made;
+//   - stopped itself.
 func (e *environment) clusterInsteadOf(ctx context.Context, stopped *wire.Cluster) *wire.Cluster {
 	shown := stopped
 	for _, answer := range e.eachStatus(ctx) {
@@ -131,13 +152,13 @@ func (e *environment) clusterInsteadOf(ctx context.Context, stopped *wire.Cluste
 	return shown
 }
 
-// eachStatus yields the endpoints' answers in their order, and leaves out those that give none.
-// It asks all at once, so that a silent endpoint doesn't use up the others' time.
+// eachStatus yields each endpoint's URL and status, in the order of --endpoints, and skips endpoints that fail. It
+// asks them concurrently, so that an unresponsive endpoint doesn't use up the timeout for the others.
 func (e *environment) eachStatus(ctx context.Context) iter.Seq2[string, *wire.Cluster] {
 	return func(yield func(string, *wire.Cluster) bool) {
 		opts, err := e.clientOptions()
 		if err != nil {
-			return // the caller's own client would have met it
+			return // can't normally happen: the caller has already created a client with these options
 		}
 		opts = append(opts, client.WithoutRetry(), client.WithLogger(slog.New(slog.DiscardHandler)))
 		var wg sync.WaitGroup
@@ -157,7 +178,7 @@ func (e *environment) eachStatus(ctx context.Context) iter.Seq2[string, *wire.Cl
 	}
 }
 
-// statusAt returns the answer of one endpoint, or nil.
+// statusAt returns the cluster's status as one endpoint reports it, or nil after any error.
 func statusAt(ctx context.Context, url string, opts []client.Option) *wire.Cluster {
 	c, err := client.New([]string{url}, opts...)
 	if err != nil {
@@ -171,10 +192,11 @@ func statusAt(ctx context.Context, url string, opts []client.Option) *wire.Clust
 	return answer
 }
 
-// needMember fails if all endpoints that answer were removed. They answer like nodes in an election,
-// so a call would be retried until it times out. Other failures are left to that call.
+// needMember returns an error if every node that answers was removed from the cluster. A removed node answers
+// requests as if an election were in progress, so the caller's request would be retried until it timed out.
+// needMember ignores all other failures: the caller's request will report them.
 func (e *environment) needMember(ctx context.Context, c *client.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, e.timeout/4)
+	ctx, cancel := context.WithTimeout(ctx, e.timeout/4) // leaves most of the time for the caller's request
 	defer cancel()
 	s, err := c.Cluster(ctx)
 	if err != nil || !s.Removed {
@@ -202,7 +224,7 @@ with SIGTERM hands over by itself.`,
 					env.warn("NAME is empty, and counts as left out")
 				}
 			}
-			leader, err := c.Transfer(ctx, to)
+			leader, err := c.Transfer(ctx, to) // "" lets the leader choose
 			if err != nil {
 				return err
 			}
@@ -235,6 +257,8 @@ comes back with an empty data directory, under its old name, takes its own place
 				return env.printJSON(wire.MemberRemoved{Removed: true, Name: args[0]})
 			}
 			fmt.Fprintf(env.stdout, "removed %s from the cluster\n", args[0])
+			// Also print how many more nodes may now fail. The removal has succeeded even if this status can't be
+			// read.
 			if s, err := c.Cluster(ctx); err == nil && !s.Removed {
 				text, _ := status.Health(s)
 				fmt.Fprintln(env.stdout, text)

@@ -12,9 +12,11 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
+// This file provides shell completion. It asks the cluster for the names of leases, keys and nodes.
+
 const (
-	completionTimeout = time.Second // a shell waits for so long after Tab
-	completionsShown  = 100
+	completionTimeout = time.Second // the longest that the user waits for the cluster after pressing Tab
+	completionsShown  = 100         // the most leases or keys that are offered
 )
 
 // A lister finds names that begin with a prefix.
@@ -32,7 +34,7 @@ func listLeases(ctx context.Context, c *client.Client, prefix string) (names []s
 }
 
 func listKeys(ctx context.Context, c *client.Client, prefix string) (names []string, err error) {
-	keys, _, err := c.List(ctx, client.Page{Prefix: prefix, Limit: completionsShown}, false)
+	keys, _, err := c.List(ctx, client.Page{Prefix: prefix, Limit: completionsShown}, false) // false: without values
 	for _, k := range keys {
 		names = append(names, k.Key)
 	}
@@ -52,15 +54,16 @@ func listNodes(ctx context.Context, c *client.Client, prefix string) (names []st
 	return names, nil
 }
 
-// addCompletions tells the shell what Tab can complete: names come from the cluster.
+// addCompletions registers the completions for the arguments and flags of all subcommands.
 func addCompletions(env *environment, root *cobra.Command) {
 	completeCommand(env, root)
 	completeFlag(root, "output", func(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		return outputs(cmd), cobra.ShellCompDirectiveNoFileComp
+		return outputs(cmd), cobra.ShellCompDirectiveNoFileComp // the formats that cmd can print
 	})
 }
 
-// completeCommand follows the declarations of a command, its flags and its subcommands.
+// completeCommand registers completions for cmd and, recursively, its subcommands. The traits of a command say what
+// kind of name its first argument is. A flag completes to a lease name, or to its declared choices.
 func completeCommand(env *environment, cmd *cobra.Command) {
 	switch {
 	case cmd.HasSubCommands():
@@ -83,12 +86,13 @@ func completeCommand(env *environment, cmd *cobra.Command) {
 	})
 }
 
+// firstArgument restricts complete to the first argument. Later arguments get the shell's default completion.
 func firstArgument(complete cobra.CompletionFunc) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(args) > 0 { // such as the command behind 'lock NAME --'
+	return func(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) > 0 { // such as the job's command after 'lock NAME --'
 			return nil, cobra.ShellCompDirectiveDefault
 		}
-		return complete(cmd, args, begun)
+		return complete(cmd, args, typed)
 	}
 }
 
@@ -98,20 +102,22 @@ func completeFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc
 	}
 }
 
-// completion asks the cluster. Where it does not answer there is nothing to complete.
+// completion returns a completion function that offers the names that list fetches from the cluster. After any error,
+// it offers nothing.
 func (e *environment) completion(list lister) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, _ []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		nothing := cobra.ShellCompDirectiveNoFileComp
+	return func(cmd *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		noFileNames := cobra.ShellCompDirectiveNoFileComp
+		// Apply the environment variables and the configuration file, which may name the endpoints and credentials.
 		if configure(e, cmd, nil) != nil {
-			return nil, nothing
+			return nil, noFileNames
 		}
 		e.timeout = min(e.timeout, completionTimeout)
-		c, ctx, done, err := e.connect(cmd.Context(), 0)
+		c, ctx, done, err := e.connect(cmd.Context(), 0) // 0: no time beyond e.timeout
 		if err != nil {
-			return nil, nothing
+			return nil, noFileNames
 		}
 		defer done()
-		names, _ := list(ctx, c, begun) // none after an error
-		return names, nothing
+		names, _ := list(ctx, c, typed)
+		return names, noFileNames
 	}
 }

@@ -24,6 +24,8 @@ import (
 	"fencepost/cmd/fencepost/internal/stream"
 )
 
+// This file turns the global flags (endpoints, auth token, TLS files, timeout) into a client of the cluster.
+
 // defaultTimeout is the default of --timeout.
 const defaultTimeout = 10 * time.Second
 
@@ -32,10 +34,11 @@ const defaultTimeout = 10 * time.Second
 // node, other nodes still accept connections, so the longer defaultTimeout applies.
 const defaultConnectTimeout = 500 * time.Millisecond
 
-// connected makes a command of a function that needs the client of this run.
+// connected returns a cobra RunE function that creates a client, calls do with it, and closes the client. The context
+// that do gets expires after --timeout.
 func (e *environment) connected(do func(ctx context.Context, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		c, ctx, done, err := e.connect(cmd.Context(), 0)
+		c, ctx, done, err := e.connect(cmd.Context(), 0) // 0: no time beyond --timeout
 		if err != nil {
 			return err
 		}
@@ -44,8 +47,10 @@ func (e *environment) connected(do func(ctx context.Context, c *client.Client, a
 	}
 }
 
-// connect makes the client of this run, and bounds the run by --timeout and a wait. The
-// caller calls done.
+// connect creates a client, and the context bounded, which expires after wait plus --timeout and carries any
+// --idempotency-key. wait is extra time for a call that takes long, such as an acquire that waits in a queue. If wait
+// is client.Forever, the context has no deadline. The caller must call done, which cancels the context and closes the
+// client.
 func (e *environment) connect(ctx context.Context, wait time.Duration) (c *client.Client, bounded context.Context, done func(), err error) {
 	if c, err = e.client(client.WithConnectTimeout(e.connectTimeout)); err != nil {
 		return nil, nil, nil, err
@@ -68,28 +73,30 @@ func (e *environment) client(extra ...client.Option) (*client.Client, error) {
 	// was already printed when the flags were read.
 	throwaway, err := client.New(e.endpoints, client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
+		// e.sources.Of names what has set a flag: the flag itself, an environment variable, or a line of --config.
 		return nil, exit.UsageError(fmt.Errorf("%s: %w", e.sources.Of("endpoints"), err))
 	}
 	throwaway.Close()
 	// This logger prints only the client's warnings about auth token files and TLS files.
 	c, err := client.New(e.endpoints, slices.Concat(opts, []client.Option{client.WithLogger(display.FileWarnings(e.stderr))}, extra)...)
-	return c, exit.UsageError(err)
+	return c, exit.UsageError(err) // nil if err is nil
 }
 
-// clientTLS is for requests that bypass the client, with what the files have now; nil: the system's
-// authorities, and no certificate.
+// clientTLS reads the TLS files, and returns the configuration for HTTP requests that bypass package client. Without
+// TLS flags it returns nil, which means the system's CAs and no client certificate.
 func (e *environment) clientTLS() (*tls.Config, error) {
 	if e.tls == (certs.Files{}) {
 		return nil, nil
 	}
-	s, err := certs.Open(e.tls, certs.Options{Use: "client"})
+	s, err := certs.Open(e.tls, certs.Options{Use: "client"}) // the option Use is only a label for messages
 	if err != nil {
 		return nil, exit.UsageError(err)
 	}
 	return s.ClientConfig(), nil
 }
 
-// directClient gives a request that bypasses the client its auth token, and returns what to send it with.
+// directClient prepares a request that bypasses package client. It adds the auth token to req, and returns the HTTP
+// client with which to send req.
 func (e *environment) directClient(req *http.Request) (*http.Client, error) {
 	token, err := e.bearerToken()
 	if err != nil {
@@ -110,7 +117,7 @@ func (e *environment) directClient(req *http.Request) (*http.Client, error) {
 	}, nil
 }
 
-// clientOptions are those of every client of this run.
+// clientOptions returns the options for the auth token and the TLS files, which every client of this run needs.
 func (e *environment) clientOptions() ([]client.Option, error) {
 	if (e.tls.Cert == "") != (e.tls.Key == "") {
 		return nil, exit.UsageError(errors.New("--tls-cert and --tls-key go together: one of them is missing"))
@@ -126,11 +133,11 @@ func (e *environment) clientOptions() ([]client.Option, error) {
 	return []client.Option{auth, client.WithTLSFiles(e.tls.CA, e.tls.Cert, e.tls.Key)}, nil
 }
 
-// bearerToken is --auth-token, or what --auth-token-file has now. A file that can be read only once
-// counts as --auth-token from then on.
+// bearerToken returns the value of --auth-token, or the current content of --auth-token-file. If that file can be
+// read only once, as a pipe can, bearerToken stores its content in e as if it had been given with --auth-token.
 func (e *environment) bearerToken() (string, error) {
 	switch {
-	case e.tokenFile == "":
+	case e.tokenFile == "": // no file; the error is nil unless the auth token has invalid characters
 		return e.authToken, exit.UsageError(options.CheckToken(e.authToken, e.sources.Of("auth-token")))
 	case e.authToken != "":
 		return "", exit.UsageError(fmt.Errorf("%s and %s are both set: give one of them", e.sources.Of("auth-token"), e.sources.Of("auth-token-file")))
@@ -145,24 +152,28 @@ func (e *environment) bearerToken() (string, error) {
 	return token, nil
 }
 
-// connectionVariables hand the flags on to a command that is run, wherever it goes to. It gets
-// the path of a token file and not the token, which would go out of date.
+// connectionVariables returns the connection flags as NAME=value environment variables, for the job's command that
+// 'fencepost lock' runs. Paths are absolute, because that command may change its directory. For --auth-token-file it
+// passes the path and not the auth token, since the file may be replaced while the command runs.
 func (e *environment) connectionVariables() (list []string) {
 	if e.authToken != "" {
 		list = append(list, "FENCEPOST_AUTH_TOKEN="+e.authToken)
 	}
+	// Each pair is the end of a variable's name, and the path to put into that variable.
 	for _, v := range [][2]string{{"AUTH_TOKEN_FILE", e.tokenFile}, {"TLS_CA", e.tls.CA}, {"TLS_CERT", e.tls.Cert}, {"TLS_KEY", e.tls.Key}} {
 		if v[1] != "" {
 			list = append(list, "FENCEPOST_"+v[0]+"="+absolute(v[1]))
 		}
 	}
-	if config := os.Getenv("FENCEPOST_CONFIG"); config != "" && config != stream.Stdio { // the command inherits it, and may change its directory
+	// The job's command inherits FENCEPOST_CONFIG anyway, so make that path absolute, too, unless it is "-" (stdin).
+	if config := os.Getenv("FENCEPOST_CONFIG"); config != "" && config != stream.Stdio {
 		list = append(list, "FENCEPOST_CONFIG="+absolute(config))
 	}
 	return append(list, "FENCEPOST_ENDPOINTS="+strings.Join(e.endpoints, ","))
 }
 
-// absolute differs from filepath.Abs in leaving ".." to the kernel, which knows the symbolic links before it.
+// absolute makes path absolute. Unlike filepath.Abs, it keeps ".." elements, because removing them gives the wrong
+// file if they follow a symbolic link.
 func absolute(path string) string {
 	dir, err := os.Getwd()
 	if err != nil || filepath.IsAbs(path) {

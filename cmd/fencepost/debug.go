@@ -19,9 +19,10 @@ func newDebugCommand(env *environment) *cobra.Command {
 	return options.DeclareCommand(c, options.Local)
 }
 
+// newDebugLogCommand returns 'fencepost debug log', which prints the Raft log from a stopped node's data directory.
 func newDebugLogCommand(env *environment) *cobra.Command {
 	var dir string
-	var from, to uint64
+	var from, to uint64 // the first and the last index to print; 0 means no limit
 	c := &cobra.Command{
 		Use:   "log --data-dir DIR",
 		Short: "Print the log of a stopped node, entry by entry",

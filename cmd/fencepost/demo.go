@@ -15,6 +15,7 @@ import (
 	"fencepost/guard"
 )
 
+// newDemoCommand returns 'fencepost demo'. Package demo runs the scenario.
 func newDemoCommand(env *environment) *cobra.Command {
 	var database string
 	c := &cobra.Command{
@@ -34,10 +35,11 @@ PGHOST and so on as usual; the demo makes a database of its own, and drops it.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 			defer stop()
-			d := guard.Dialect(database)
+			d := guard.Dialect(database) // the kind of SQL database; "" uses the built-in key-value store
 			if d != "" && d != guard.SQLite && d != guard.Postgres {
 				return exit.UsageError(fmt.Errorf("--sql %q is neither sqlite nor postgres", database))
 			}
+			// Story receives the narration for people. With -o json it is discarded, and Report prints the findings.
 			if env.output == outputJSON {
 				return demo.Run(ctx, demo.Config{Database: d, Story: io.Discard, Report: env.printJSON})
 			}
@@ -46,12 +48,13 @@ PGHOST and so on as usual; the demo makes a database of its own, and drops it.`,
 	}
 	c.Flags().StringVar(&database, "sql", "", "tell it with a real database: sqlite or postgres")
 	options.DeclareChoices(c.Flags(), "sql", string(guard.SQLite), string(guard.Postgres))
-	c.Flags().Lookup("sql").NoOptDefVal = string(guard.SQLite)
+	c.Flags().Lookup("sql").NoOptDefVal = string(guard.SQLite) // --sql without a value means SQLite
 	c.AddCommand(newDemoWorkerCommand(env))
 	notOnWindows(c, "run and pause servers")
 	return options.DeclareCommand(c, options.Local)
 }
 
+// newDemoWorkerCommand returns the hidden subcommand that the demo starts as a process for each of its two writers.
 func newDemoWorkerCommand(env *environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "worker NAME", Short: "A writer of the demo", Args: arguments(1, "NAME"), Hidden: true,
@@ -61,6 +64,7 @@ func newDemoWorkerCommand(env *environment) *cobra.Command {
 				return err
 			}
 			defer c.Close()
+			// The demo directs this writer through stdin, and reads its results from stdout.
 			return demo.Work(cmd.Context(), c, args[0], env.stdin, env.stdout)
 		},
 	}

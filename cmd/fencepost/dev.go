@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	devHTTPPort = 7001 // of the first node; the others follow
+	devHTTPPort = 7001 // the first node's port; the other nodes use the next ones
 	devMaxNodes = 5
 )
 
@@ -41,30 +41,33 @@ fixtures do all this for you: see docs/guide/testing.md.`,
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
+			// env.messages is stderr behind a queue, so that a slow reader of the log can't block the nodes.
 			return server.RunDev(ctx, cfg, env.stdin, env.stdout, env.messages)
 		},
 	}
 	options.Number(c.Flags(), &cfg.Nodes, "nodes", 1, devMaxNodes, "how many nodes")
+	// A node's Raft port is its HTTP port plus server.DevRaftPort. The upper limit keeps all these ports below 65536.
 	options.Number(c.Flags(), &cfg.Port, "port", 0, 1<<16-1-server.DevRaftPort-devMaxNodes, "HTTP port of the first node; 0 picks free ports for all")
 	options.Number(c.Flags(), &cfg.WatchHistory, "watch-history", 1, options.MaxCount, "events that are kept to resume a watch, and as many renewals")
 	c.Flags().StringVar(&cfg.DataDir, "data-dir", "", "directory that keeps the data")
 	options.Declare(c.Flags(), "data-dir", options.Directory)
 	c.Flags().BoolVar(&cfg.ExitWithParent, "exit-with-parent", false, "stop when standard input ends: give it a pipe, which closes however the parent ends")
 	c.Flags().BoolVar(&cfg.Control, "control", false, "for test fixtures: like --exit-with-parent, and take requests on standard input that revoke leases and replace their holders")
-	logFlags(c.Flags(), &cfg.Log, "error")
+	logFlags(c.Flags(), &cfg.Log, "error") // adds --log-level, with the default "error", and --log-json
 	notOnWindows(c, "lock and sync a data directory")
 	return options.DeclareCommand(c, options.Local, options.QueuesMessages)
 }
 
 // checkDev refuses settings that can't work together.
 func checkDev(env *environment, cfg server.DevConfig) error {
+	// With either flag, the cluster stops when stdin reaches its end.
 	readsStdin := cfg.ExitWithParent || cfg.Control
 	switch {
 	case cfg.Control && (cfg.Nodes != 1 || !cfg.JSON):
 		return errors.New("--control needs --nodes 1 and -o json")
-	case readsStdin && env.config == stream.Stdio:
+	case readsStdin && env.config == stream.Stdio: // --config -
 		return errors.New("--config has already read standard input, whose end would stop the cluster: give it a file")
-	case readsStdin && stream.Names(os.DevNull, env.stdin):
+	case readsStdin && stream.Names(os.DevNull, env.stdin): // stdin is the null device
 		return errors.New("standard input is " + os.DevNull + ", so the cluster would stop at once: give it a pipe that the parent keeps open")
 	}
 	return nil

@@ -24,6 +24,7 @@ func claimFlags(f *pflag.FlagSet, claim *lock.Claim) {
 	claim.Slots, claim.Take = 1, 1 // the defaults: an exclusive lease
 	ttlFlag(f, &claim.TTL, "the lease expires this long after you acquired or last renewed it")
 	options.Wait(f, &claim.Wait, "wait", "how long to wait if somebody else holds the lease: 10s, for example, or forever")
+	// The trait Milliseconds warns if a value has to be rounded up to whole milliseconds for the API.
 	options.Declare(f, "wait", options.Milliseconds)
 	options.Duration(f, &claim.Grace, "grace", 0, fromMillis(limits.MaxGraceMS), "extra time after the lease has expired, before anybody else can get it (at most 1m)")
 	options.Declare(f, "grace", options.Milliseconds)
@@ -31,6 +32,7 @@ func claimFlags(f *pflag.FlagSet, claim *lock.Claim) {
 	options.Number(f, &claim.Take, "take", 1, fsm.MaxSlots, "how many slots to take: 1 to share the lease, all of them to have it alone")
 }
 
+// ttlFlag adds --ttl, limited to the range that the API accepts.
 func ttlFlag(f *pflag.FlagSet, ttl *time.Duration, usage string) {
 	limits := httpapi.DefaultLimits()
 	options.Duration(f, ttl, "ttl", fromMillis(limits.MinTTLMS), fromMillis(limits.MaxTTLMS), usage)
@@ -39,10 +41,12 @@ func ttlFlag(f *pflag.FlagSet, ttl *time.Duration, usage string) {
 
 func fromMillis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
+// tokenFlag adds --token, for a fencing token.
 func tokenFlag(f *pflag.FlagSet, token *uint64) {
 	options.Number(f, token, "token", 1, wire.MaxNumber, "fencing token, as 'acquire' printed it; also as FENCEPOST_TOKEN")
 }
 
+// needToken returns a usage error if --token was not given, which leaves token at 0.
 func needToken(token uint64) error {
 	if token == 0 {
 		return exit.UsageError(errors.New("--token is missing: it is the number that 'fencepost acquire' printed"))
@@ -50,6 +54,8 @@ func needToken(token uint64) error {
 	return nil
 }
 
+// keyFlag adds --idempotency-key. Its name is the constant exit.KeyFlag, because package exit prints advice on using
+// it.
 func keyFlag(c *cobra.Command, env *environment) {
 	c.Flags().StringVar(&env.idempotencyKey, exit.KeyFlag, "", "repeats an earlier request safely: it is applied only once, and you get its outcome (default: a random key)")
 }

@@ -9,8 +9,8 @@ import (
 	"fencepost/cmd/fencepost/internal/reference"
 )
 
-// With the build tag gendocs, this replaces the program's main, and writes the reference of the
-// commands. No other program can do that, because Go can't import the commands from a package main.
+// With the build tag gendocs, this replaces the program's main, and writes docs/reference/commands.md, the reference
+// page of the subcommands. No other program can do that, because Go can't import the subcommands from a package main.
 // 'make docs' runs it in the top directory of the repository.
 func main() {
 	root := newRootCommand(&environment{timeout: defaultTimeout})

@@ -16,6 +16,10 @@ import (
 	"fencepost/guard/outbox"
 )
 
+// This file defines 'fencepost guard sql', which prints the SQL that installs or removes the SQL guard, protected
+// tables and login fences (see the glossary). It connects to nothing: users pipe its output into their database's
+// command-line client, such as psql.
+
 func newGuardCommand(env *environment) *cobra.Command {
 	c := newGroupCommand("guard", "Have your own database refuse outdated tokens", newGuardSQLCommand(env))
 	return options.DeclareCommand(c, options.ObviouslyLocal, options.NoJSON)
@@ -50,6 +54,8 @@ For a job under 'fencepost lock --fence-login', on PostgreSQL 17 or later, run t
 as an administrator. It changes no table of yours. See docs/guide/fence-login.md.
 
   fencepost guard sql --dialect postgres --protect-login jobs=payroll | psql shop`,
+		// Every error, also one in the arguments or flags, passes through failPipe. That prints invalid SQL, so that
+		// a database client which reads the output fails, too.
 		Args: func(c *cobra.Command, args []string) error { return failPipe(env, arguments(0)(c, args)) },
 		RunE: func(c *cobra.Command, _ []string) error {
 			setup.hasTimeout = c.Flags().Changed("takeover-timeout")
@@ -83,48 +89,58 @@ as an administrator. It changes no table of yours. See docs/guide/fence-login.md
 	return c
 }
 
-// guardSetup is the flags of 'guard sql'.
+// guardSetup holds the flags of 'guard sql'.
 type guardSetup struct {
 	dialect                           string
-	protect, unprotect                []string
-	protectLogin, unprotectLogin      []string
-	timeout                           time.Duration
-	hasTimeout, outbox, plain, remove bool
+	protect, unprotect                []string      // tables; an item of protect may be TABLE:COLUMN
+	protectLogin, unprotectLogin      []string      // LOGIN=LEASE to protect, LOGIN to unprotect
+	timeout                           time.Duration // --takeover-timeout, which counts only if hasTimeout is set
+	hasTimeout, outbox, plain, remove bool          // whether --takeover-timeout was given; --outbox, --plain and --remove
 }
 
+// script returns all the SQL that the flags ask for. It has up to three parts:
+//   - loginSQL, for the login fences;
+//   - tableSQL, for the SQL guard and its protected tables;
+//   - warning, which makes PostgreSQL warn if a publication includes fencepost's own tables. Logical replication
+//     would stop at a subscriber that lacks them.
 func (s guardSetup) script() (string, error) {
 	if s.dialect == "" {
 		return "", fmt.Errorf("--dialect is missing: use one of %v", guard.Dialects())
 	}
 	d := guard.Dialect(s.dialect)
-	logins, err := pgfence.LoginSetUp(s.protectLogin, s.unprotectLogin)
+	loginSQL, err := pgfence.LoginSetUp(s.protectLogin, s.unprotectLogin) // "" if both lists are empty
 	if err != nil {
 		return "", err
 	}
-	if logins != "" && d != guard.Postgres {
+	if loginSQL != "" && d != guard.Postgres {
 		return "", errors.New("only PostgreSQL can fence a login: use --dialect postgres, or --protect TABLE")
 	}
-	var tables string
+	var tableSQL string
 	switch {
 	case s.remove:
-		tables, err = s.uninstall(d)
-	case logins == "" || len(s.protect) > 0 || len(s.unprotect) > 0 || s.hasTimeout || s.outbox:
-		tables, err = s.install(d)
+		tableSQL, err = s.uninstall(d)
+	// Install the SQL guard, unless the flags ask only for changes to login fences.
+	case loginSQL == "" || len(s.protect) > 0 || len(s.unprotect) > 0 || s.hasTimeout || s.outbox:
+		tableSQL, err = s.install(d)
 	}
 	if err != nil {
 		return "", err
 	}
 	var warning string
-	createsTables := len(s.protectLogin) > 0 || tables != "" && !s.remove
+	// Both a new login fence and the installation of the SQL guard create tables of their own.
+	createsTables := len(s.protectLogin) > 0 || tableSQL != "" && !s.remove
 	if d == guard.Postgres && createsTables {
 		warning = pgfence.PublicationWarning
 	}
+	// Both methods join the parts. Script adds what the database's command-line client needs, and Plain does not.
 	if s.plain {
-		return d.Plain(logins, tables, warning), nil
+		return d.Plain(loginSQL, tableSQL, warning), nil
 	}
-	return d.Script(logins, tables, warning), nil
+	return d.Script(loginSQL, tableSQL, warning), nil
 }
 
+// uninstall returns the SQL for --remove, which drops the SQL guard. If --unprotect is also given, it puts the result
+// of install first, because that has the SQL which unprotects those tables.
 func (s guardSetup) uninstall(d guard.Dialect) (string, error) {
 	if len(s.protect) > 0 || s.hasTimeout || s.outbox {
 		return "", errors.New("--remove takes the whole guard away: leave out --protect, --takeover-timeout and --outbox")
@@ -137,12 +153,14 @@ func (s guardSetup) uninstall(d guard.Dialect) (string, error) {
 	return unprotection + removal, err
 }
 
+// install returns the SQL that installs the SQL guard, followed by the SQL for --takeover-timeout, --unprotect,
+// --protect and --outbox. It joins the errors of all these flags.
 func (s guardSetup) install(d guard.Dialect) (string, error) {
-	text, failures := d.Schema()
-	if failures != nil {
-		return "", failures
+	text, errs := d.Schema() // the SQL guard itself
+	if errs != nil {
+		return "", errs
 	}
-	add := func(more string, err error) { text, failures = text+more, errors.Join(failures, err) }
+	add := func(more string, err error) { text, errs = text+more, errors.Join(errs, err) }
 	if s.hasTimeout {
 		add(d.TakeoverTimeout(s.timeout))
 	}
@@ -160,17 +178,20 @@ func (s guardSetup) install(d guard.Dialect) (string, error) {
 		text += "\n"
 		add(outbox.Schema(d))
 	}
-	return text, failures
+	return text, errs
 }
 
-// failPipe makes the database's command line fail too, if there is an error. A pipeline has the
-// exit code of its last command, and all of them accept empty input.
+// failPipe returns err. If err is not nil and stdout is a pipe or a file, it first prints invalid SQL there.
+//
+// A pipeline such as "fencepost guard sql … | psql" has the exit code of its last command, and every database's
+// client succeeds on empty input. The invalid SQL makes that client fail, so that a script notices the error.
 func failPipe(env *environment, err error) error {
 	out, ok := env.stdout.(*os.File)
 	if err == nil || !ok {
 		return err
 	}
-	if info, failed := out.Stat(); failed == nil && info.Mode()&os.ModeCharDevice == 0 {
+	if info, statErr := out.Stat(); statErr == nil && info.Mode()&os.ModeCharDevice == 0 {
+		// The first line makes psql exit with an error code after a failure, and the second is the invalid statement.
 		fmt.Fprint(out, "\\set ON_ERROR_STOP on\nfencepost_guard_sql_failed;\n")
 	}
 	return err

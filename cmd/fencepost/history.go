@@ -11,7 +11,7 @@ import (
 )
 
 func newHistoryCommand(env *environment) *cobra.Command {
-	var p client.Past
+	var query client.Past // selects the part of the history to show; the flags below fill it
 	c := &cobra.Command{
 		Use:   "history NAME",
 		Short: "Show who held a lease, how each ended, and its refused writes",
@@ -24,10 +24,11 @@ may be missing. Times are local, by the clock of the node that led then.
   fencepost history nightly-report --since 12h`,
 		Args: arguments(1, "NAME"),
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
-			if p.Limit == 0 && !p.Since.IsZero() {
-				p.Limit = pageSize
+			// With --since but no --limit, ask for as many records as the API allows, instead of its default.
+			if query.Limit == 0 && !query.Since.IsZero() {
+				query.Limit = pageSize // 1000, the most that the API returns at once
 			}
-			h, err := c.History(ctx, args[0], p)
+			h, err := c.History(ctx, args[0], query)
 			switch {
 			case err != nil:
 				return err
@@ -37,8 +38,8 @@ may be missing. Times are local, by the clock of the node that led then.
 			return display.History(env.stdout, h)
 		}),
 	}
-	options.Since(c.Flags(), &p.Since, "since", "leave out what ended before")
-	options.Number(c.Flags(), &p.Limit, "limit", 1, pageSize, "at most so many holders, and refused writes (default 100; with --since, 1000)")
-	c.Flags().BoolVar(&p.Stale, "stale", false, "let a node answer that may be behind, or has no leader")
+	options.Since(c.Flags(), &query.Since, "since", "leave out what ended before")
+	options.Number(c.Flags(), &query.Limit, "limit", 1, pageSize, "at most so many holders, and refused writes (default 100; with --since, 1000)")
+	c.Flags().BoolVar(&query.Stale, "stale", false, "let a node answer that may be behind, or has no leader")
 	return options.DeclareCommand(c, options.LeaseArgument)
 }

@@ -12,17 +12,27 @@ import (
 	"fencepost/cmd/fencepost/internal/setup"
 )
 
+// This file defines 'fencepost init' and its subcommands. They maintain a directory on the operator's machine that
+// describes one cluster. It has the certificate authorities (CAs), the permissions file, and one folder for each
+// node, with that node's configuration and certificates. Package setup edits the directory: each subcommand is a
+// method of setup.Directory. 'init push' (initpush.go) copies the folders to the nodes' machines.
+
 func newInitCommand(env *environment) *cobra.Command {
 	d := &setup.Directory{ValidFor: 365 * 24 * time.Hour}
+	// directory returns the cluster's directory as the flags describe it. Call it only after the flags were parsed.
 	directory := func() setup.Directory {
-		d.Config = env.config
+		d.Config = env.config // the file of --config, which may be in a cluster's admin folder
+		// Give setup a tree of all subcommands. From their flags, it learns which settings of a node's configuration
+		// file are paths or addresses.
 		d.Program = newRootCommand(new(environment))
 		return *d
 	}
+	// withNodes returns the run function of a subcommand whose arguments name nodes.
 	withNodes := func(do func(setup.Directory, []string) (*setup.Report, error)) func(*cobra.Command, []string) error {
 		return func(_ *cobra.Command, args []string) error { return env.printSetup(do(directory(), args)) }
 	}
-	plain := func(use, short string, do func(setup.Directory) (*setup.Report, error)) *cobra.Command {
+	// withoutArgs returns a subcommand that takes no arguments.
+	withoutArgs := func(use, short string, do func(setup.Directory) (*setup.Report, error)) *cobra.Command {
 		return &cobra.Command{Use: use, Short: short, Args: arguments(0), RunE: func(*cobra.Command, []string) error { return env.printSetup(do(directory())) }}
 	}
 	c := &cobra.Command{
@@ -50,20 +60,21 @@ repeated, also after an interruption. Without arguments, init updates the folder
 you edit auth.yaml.`,
 	}
 	ca := newGroupCommand("ca", "Replace the CAs while the cluster runs",
-		plain("new", "Step 1: make new CAs, and trust them beside the old ones", setup.Directory.NewCA),
-		plain("use", "Step 2: give all nodes new keys, and certificates from the new CAs", setup.Directory.UseCA),
-		plain("drop", "Step 3: stop trusting the old CAs", setup.Directory.DropCA))
+		withoutArgs("new", "Step 1: make new CAs, and trust them beside the old ones", setup.Directory.NewCA),
+		withoutArgs("use", "Step 2: give all nodes new keys, and certificates from the new CAs", setup.Directory.UseCA),
+		withoutArgs("drop", "Step 3: stop trusting the old CAs", setup.Directory.DropCA))
 	ca.Long = `Replace the CAs while the cluster runs: new, use, drop.
 
 After each step, run 'fencepost init push'. After the first and the last, copy admin/api-ca.crt
 to all clients. A client that misses the first step can't connect after the second. Nor can a
 node, if you copy its folder by hand.`
-	renew := plain("renew", "Issue new certificates for the nodes' keys", setup.Directory.Renew)
+	renew := withoutArgs("renew", "Issue new certificates for the nodes' keys", setup.Directory.Renew)
 	c.AddCommand(ca, newPushCommand(env, directory),
 		&cobra.Command{Use: "add NAME=ADDRESS...", Short: "Write the folder of another node, with the settings that all others share", RunE: withNodes(setup.Directory.Add)},
 		&cobra.Command{Use: "move NAME=ADDRESS...", Short: "Give nodes new addresses, and certificates for them", RunE: withNodes(setup.Directory.Move)},
 		&cobra.Command{Use: "remove NAME...", Short: "Retire the folder of a node that has left the cluster", RunE: withNodes(setup.Directory.Remove)},
 		renew)
+	// Both 'init' and 'init renew' take these two flags.
 	for _, f := range []*pflag.FlagSet{c.Flags(), renew.Flags()} {
 		f.StringSliceVar(&d.AddNames, "extra-name", nil, "add a host name, a wildcard or an IP address to all certificates; you can repeat the flag")
 		f.StringSliceVar(&d.RemoveNames, "remove-extra-name", nil, "take an extra name out of all certificates")
@@ -76,6 +87,8 @@ node, if you copy its folder by hand.`
 	return options.DeclareCommand(c, options.Local)
 }
 
+// printSetup takes the results of a setup.Directory method. It returns err if there is one, and else prints the
+// report.
 func (e *environment) printSetup(r *setup.Report, err error) error {
 	if err != nil {
 		return err
@@ -89,10 +102,14 @@ func (e *environment) printSetup(r *setup.Report, err error) error {
 	return r.Print(e.stdout)
 }
 
-// updatingFolders makes the commands under auth find the permissions of init, and pass their changes on to its folders.
+// updatingFolders adds two hooks to auth, the command 'fencepost auth', and returns it. They make its subcommands
+// work with a directory of 'fencepost init':
+//   - Before a subcommand, if --auth-file was not given, the flag is set to that directory's permissions file.
+//   - After a subcommand has changed the file, the copies in the nodes' folders are updated, and the user is told how
+//     to install them.
 func updatingFolders(env *environment, auth *cobra.Command) *cobra.Command {
 	for _, sub := range auth.Commands() {
-		check := sub.PreRunE
+		originalPreRun := sub.PreRunE
 		sub.PreRunE = func(cmd *cobra.Command, args []string) error {
 			if file := cmd.Flags().Lookup("auth-file"); !file.Changed {
 				path, err := setup.DefaultPermissions(env.config)
@@ -103,18 +120,20 @@ func updatingFolders(env *environment, auth *cobra.Command) *cobra.Command {
 					return exit.UsageError(err)
 				}
 			}
-			return check(cmd, args)
+			return originalPreRun(cmd, args)
 		}
 	}
 	auth.PersistentPostRun = func(cmd *cobra.Command, _ []string) {
 		file := cmd.Flags().Lookup("auth-file")
+		// list, can and wait don't change the file.
 		if file == nil || cmd.Name() == "list" || cmd.Name() == "can" || cmd.Name() == "wait" {
 			return
 		}
-		if next, err := setup.PermissionsChanged(file.Value.String()); err != nil {
+		// PermissionsChanged updates the copies. nextStep is "" if there is nothing to tell the user.
+		if nextStep, err := setup.PermissionsChanged(file.Value.String()); err != nil {
 			env.warn("%v", err)
-		} else if next != "" {
-			fmt.Fprintln(env.stderr, next)
+		} else if nextStep != "" {
+			fmt.Fprintln(env.stderr, nextStep)
 		}
 	}
 	return auth

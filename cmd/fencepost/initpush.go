@@ -33,19 +33,25 @@ other nodes may have their files then; the output says which.`
 // pushWait is how long a push waits for a node if there is no --timeout.
 const pushWait = 30 * time.Second
 
+// newPushCommand returns 'fencepost init push', which copies each node's folder from the cluster's directory (see
+// init.go) to that node's machine. Package push does the work. directory returns the directory that init's flags
+// name.
 func newPushCommand(env *environment, directory func() setup.Directory) *cobra.Command {
-	o := push.Options{Wait: pushWait, Check: checkFolder, SSH: push.SSH{ConnectTimeout: 5 * time.Second}}
+	// checkFolder tests, before anything is installed, that a node could start with its folder.
+	opts := push.Options{Wait: pushWait, Check: checkFolder, SSH: push.SSH{ConnectTimeout: 5 * time.Second}}
 	c := &cobra.Command{
 		Use: "push [NAME...]", Short: "Install the folders on their machines, and wait until the nodes use them", Long: pushHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.Nodes = args
+			opts.Nodes = args
 			if cmd.Flags().Changed("timeout") {
-				o.Wait = env.timeout
+				opts.Wait = env.timeout
 			}
+			// On a terminal, the user can answer prompts, such as for a password.
 			if stream.IsTerminal(env.stdin) {
-				o.SSH.Terminal = &push.Terminal{In: env.stdin, Out: env.stderr}
+				opts.SSH.Terminal = &push.Terminal{In: env.stdin, Out: env.stderr}
 			}
-			export, err := directory().Export(o.DryRun)
+			// Export brings the nodes' folders up to date, and reads them. In a dry run, it writes nothing.
+			export, err := directory().Export(opts.DryRun)
 			if err != nil {
 				return err
 			}
@@ -53,7 +59,7 @@ func newPushCommand(env *environment, directory func() setup.Directory) *cobra.C
 			for _, w := range export.Warnings {
 				env.warn("%s", w)
 			}
-			report, err := push.Run(cmd.Context(), export, o)
+			report, err := push.Run(cmd.Context(), export, opts)
 			if err != nil {
 				return err
 			}
@@ -65,21 +71,22 @@ func newPushCommand(env *environment, directory func() setup.Directory) *cobra.C
 			if err != nil {
 				return err
 			}
-			return report.Err()
+			return report.Err() // nil unless some nodes are not done
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&o.DryRun, "dry-run", false, "show what would change, and change nothing")
+	f.BoolVar(&opts.DryRun, "dry-run", false, "show what would change, and change nothing")
 	options.Declare(f, "dry-run", options.Check)
-	f.BoolVar(&o.Start, "start", false, "enable and start the systemd unit of nodes that are stopped")
-	f.BoolVar(&o.NewCluster, "new-cluster", false, "let --start form a new, empty cluster, although this directory has had one; it lifts join-only until then")
-	f.BoolVar(&o.Restart, "restart", false, "restart nodes whose settings have changed, one at a time, while all others are ready")
-	f.StringArrayVar(&o.Overwrite, "overwrite", nil, "replace this NODE/FILE, although it was changed on the machine; you can repeat the flag")
-	f.StringVar(&o.NodeDir, "node-dir", "/etc/fencepost", "where the files go on each machine")
-	f.StringVar(&o.Owner, "owner", "fencepost", "the user that the node runs as, who gets the files")
-	f.StringVar(&o.SSH.User, "ssh-user", "", "the user to log in as (default: as in your ssh configuration)")
-	f.StringVar(&o.SSH.Config, "ssh-config", "", "ssh configuration file to use in place of ~/.ssh/config")
+	f.BoolVar(&opts.Start, "start", false, "enable and start the systemd unit of nodes that are stopped")
+	f.BoolVar(&opts.NewCluster, "new-cluster", false, "let --start form a new, empty cluster, although this directory has had one; it lifts join-only until then")
+	f.BoolVar(&opts.Restart, "restart", false, "restart nodes whose settings have changed, one at a time, while all others are ready")
+	f.StringArrayVar(&opts.Overwrite, "overwrite", nil, "replace this NODE/FILE, although it was changed on the machine; you can repeat the flag")
+	f.StringVar(&opts.NodeDir, "node-dir", "/etc/fencepost", "where the files go on each machine")
+	f.StringVar(&opts.Owner, "owner", "fencepost", "the user that the node runs as, who gets the files")
+	f.StringVar(&opts.SSH.User, "ssh-user", "", "the user to log in as (default: as in your ssh configuration)")
+	f.StringVar(&opts.SSH.Config, "ssh-config", "", "ssh configuration file to use in place of ~/.ssh/config")
+	// WorkingDirectoryFirst: even if --config gives this path, look for the file in the working directory first.
 	options.Declare(f, "ssh-config", options.File, options.WorkingDirectoryFirst)
-	options.Duration(f, &o.SSH.ConnectTimeout, "connect-timeout", time.Second, time.Hour, "after how long a machine that ssh can't connect to counts as unreachable")
-	return options.DeclareCommand(c, options.UsesTimeout)
+	options.Duration(f, &opts.SSH.ConnectTimeout, "connect-timeout", time.Second, time.Hour, "after how long a machine that ssh can't connect to counts as unreachable")
+	return options.DeclareCommand(c, options.UsesTimeout) // UsesTimeout: unlike the rest of init, push uses --timeout
 }

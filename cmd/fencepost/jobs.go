@@ -16,6 +16,9 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
+// This file defines 'fencepost jobs', which lists the jobs that run once per period or value. Each such job notes its
+// runs in a key, the job's record. Package jobs finds and formats those records.
+
 const outputPrometheus = "prometheus"
 
 const jobsHelp = `List the jobs that run once per period or value ('fencepost lock --once-per'), unfinished
@@ -58,9 +61,9 @@ func newJobsCommand(env *environment) *cobra.Command {
 	var maxAge time.Duration
 	c := &cobra.Command{
 		Use: "jobs [PREFIX]", Short: "List once-per jobs, and check that they have succeeded", Long: jobsHelp, Args: arguments(0, "PREFIX"),
-		Annotations: map[string]string{outputsKey: outputPrometheus},
+		Annotations: map[string]string{outputsKey: outputPrometheus}, // -o accepts this format besides text and json
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
-			return env.listJobs(ctx, c, strings.Join(args, ""), maxAge)
+			return env.listJobs(ctx, c, strings.Join(args, ""), maxAge) // the prefix is "" if left out
 		}),
 	}
 	options.Duration(c.Flags(), &maxAge, "max-age", time.Second, options.MaxSpan, "fail unless every job has a success this recent, such as 26h for a nightly job")
@@ -68,14 +71,20 @@ func newJobsCommand(env *environment) *cobra.Command {
 	return options.DeclareCommand(c, options.PrefixArgument)
 }
 
-// listJobs prints the jobs. Unless maxAge is 0, it also checks them.
+// listJobs prints the jobs whose records begin with prefix. jobsHelp lists the exit codes.
+//
+// If maxAge is not 0, listJobs acts as a check: it fails if a job is overdue, or if no job is found. A job is overdue
+// if it has no success within maxAge, a time far in the future, or a damaged record. The check prints only the
+// overdue jobs, except with -o prometheus.
 func (e *environment) listJobs(ctx context.Context, c *client.Client, prefix string, maxAge time.Duration) error {
-	all, cut := e.findJobs(ctx, c, prefix)
-	if exit.Code(cut) == exit.Usage {
-		return cut
+	// If the search fails halfway, findJobs returns the jobs found so far together with the error.
+	all, searchErr := e.findJobs(ctx, c, prefix)
+	// A mistake in the command line keeps its exit code. Any other failure of the search exits with 3 (Unavailable).
+	if exit.Code(searchErr) == exit.Usage {
+		return searchErr
 	}
-	if cut != nil && len(all) == 0 {
-		return exit.With(exit.Unavailable, fmt.Errorf("can't list the jobs: %w", cut))
+	if searchErr != nil && len(all) == 0 {
+		return exit.With(exit.Unavailable, fmt.Errorf("can't list the jobs: %w", searchErr))
 	}
 	now := time.Now()
 	check := maxAge > 0
@@ -84,12 +93,12 @@ func (e *environment) listJobs(ctx context.Context, c *client.Client, prefix str
 	if check && e.output != outputPrometheus {
 		shown = overdue
 	}
-	if err := e.printJobs(shown, now, cut == nil); err != nil {
+	if err := e.printJobs(shown, now, searchErr == nil); err != nil {
 		return exit.With(exit.Unavailable, err)
 	}
 	switch {
-	case cut != nil:
-		return exit.With(exit.Unavailable, fmt.Errorf("the list is cut short after %d jobs: %w", len(all), cut))
+	case searchErr != nil:
+		return exit.With(exit.Unavailable, fmt.Errorf("the list is cut short after %d jobs: %w", len(all), searchErr))
 	case len(all) == 0 && check:
 		return exit.With(exit.Unavailable, fmt.Errorf("found no job: no record that you may read begins with %q", prefix))
 	case len(all) == 0 && e.output == outputText:
@@ -100,20 +109,27 @@ func (e *environment) listJobs(ctx context.Context, c *client.Client, prefix str
 	return nil
 }
 
-// findJobs asks twice what the caller may read, because only the search outlasts an outage.
+// findJobs returns the jobs under prefix that the user may read.
+//
+// It first asks the cluster which prefixes the user may read (readablePrefixes), and then searches under those.
+// During an outage, that first request fails, and readablePrefixes assumes that all names are readable. The search
+// itself retries until the cluster is back, and may then be forbidden. In that case findJobs asks for the prefixes
+// again, and repeats the search if they have changed.
 func (e *environment) findJobs(ctx context.Context, c *client.Client, prefix string) ([]jobs.Job, error) {
-	skip := func(key string) { e.warn("%q is left out: it is a damaged record, or none", key) }
+	warnSkipped := func(key string) { e.warn("%q is left out: it is a damaged record, or none", key) }
 	readable := e.readablePrefixes(ctx)
-	found, err := jobs.Find(ctx, c, prefix, readable, skip)
+	found, err := jobs.Find(ctx, c, prefix, readable, warnSkipped)
 	if refusal, ok := errors.AsType[*client.Error](err); !ok || refusal.Code != client.CodeForbidden {
 		return found, err
 	}
-	if now := e.readablePrefixes(ctx); !slices.Equal(now, readable) {
-		return jobs.Find(ctx, c, prefix, now, skip)
+	if current := e.readablePrefixes(ctx); !slices.Equal(current, readable) {
+		return jobs.Find(ctx, c, prefix, current, warnSkipped)
 	}
 	return found, err
 }
 
+// printJobs prints list in the format of --output. complete is false if the search failed before it had found all
+// jobs.
 func (e *environment) printJobs(list []jobs.Job, now time.Time, complete bool) error {
 	switch e.output {
 	case outputJSON:
@@ -129,14 +145,14 @@ func (e *environment) printJobs(list []jobs.Job, now time.Time, complete bool) e
 	return err
 }
 
-// firstTitles names as many jobs as fit into a message.
+// firstTitles joins the titles of the first ten jobs, for an error message.
 func firstTitles(list []jobs.Job) string {
-	const most = 10
+	const maxTitles = 10
 	var titles []string
-	for _, job := range list[:min(len(list), most)] {
+	for _, job := range list[:min(len(list), maxTitles)] {
 		titles = append(titles, job.Title())
 	}
-	if len(list) > most {
+	if len(list) > maxTitles {
 		titles = append(titles, "and others")
 	}
 	return strings.Join(titles, ", ")

@@ -19,6 +19,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file defines the subcommands of 'fencepost kv', which read and write the built-in key-value store.
+//
+// get and list use the type reader. It adds the flag --stale, and makes stale reads if that flag is given. It then
+// keeps their lag, which is how far behind the answering node may be: printLag prints the lag on stderr, and
+// lagDocument adds it to the JSON.
+
 func newKVCommand(env *environment) *cobra.Command {
 	c := newGroupCommand("kv", "Read keys, and write them with a token",
 		newGetCommand(env), newPutCommand(env), newDeleteCommand(env), newDeletePrefixCommand(env), newKeyListCommand(env), newFenceCommand(env), newMoveCommand(env))
@@ -27,16 +33,16 @@ func newKVCommand(env *environment) *cobra.Command {
 Every write needs the token of a lease. A write is refused if somebody else has
 acquired that lease since. Each key remembers the newest token that changed it (its
 watermark), and refuses older ones.`
-	return options.DeclareCommand(c, options.KeyArgument)
+	return options.DeclareCommand(c, options.KeyArgument) // the shell completes the first argument as a key
 }
 
 // writeFlags holds the flags that put, delete and fence share.
 type writeFlags struct {
-	token     uint64
-	guard     string
-	lease     string
-	version   uint64
-	absent    bool
+	token     uint64                 // --token; 0 if it was not given
+	guard     string                 // --guard: the guard mode
+	lease     string                 // --lease
+	version   uint64                 // --if-version
+	absent    bool                   // --if-absent
 	flagGiven func(name string) bool // reports whether the user has set a flag
 }
 
@@ -53,7 +59,7 @@ func (w *writeFlags) register(c *cobra.Command, env *environment) {
 	options.Declare(f, "if-version", options.Check)
 	f.BoolVar(&w.absent, "if-absent", false, "only if the key does not exist")
 	options.Declare(f, "if-absent", options.Check)
-	keyFlag(c, env)
+	keyFlag(c, env) // --idempotency-key
 	w.flagGiven = f.Changed
 }
 
@@ -70,7 +76,7 @@ func (w *writeFlags) write() (client.Write, error) {
 	}
 	out := client.Write{Token: w.token, Guard: client.Guard(w.guard), Lease: w.lease}
 	if w.absent || w.flagGiven("if-version") {
-		out.IfVersion = &w.version
+		out.IfVersion = &w.version // with --if-absent this is 0, which means that the key must not exist
 	}
 	return out, nil
 }
@@ -88,12 +94,13 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 		Args: arguments(1, "KEY", "VALUE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := w.write(); err != nil {
-				return err // before stdin is waited for
+				return err // report bad flags now, because reading the value may block on stdin
 			}
 			value, err := env.readValue(cmd.Context(), args[1:], file)
 			if err != nil {
 				return err
 			}
+			// Connect only now, so that the time spent reading the value does not count towards --timeout.
 			return w.connected(env, func(ctx context.Context, c *client.Client, key string, write client.Write) error {
 				write.ContentType, write.Open = contentType, open
 				r, err := c.Put(ctx, key, value, write)
@@ -116,11 +123,12 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 // exactly one source: the argument, stdin ("-"), or the file of --file.
 func (e *environment) readValue(ctx context.Context, args []string, file string) ([]byte, error) {
 	switch {
-	case (len(args) == 1) == (file != ""):
+	case (len(args) == 1) == (file != ""): // both were given, or neither
 		return nil, exit.UsageError(errors.New("give the value once: as an argument, as - for stdin, or with --file"))
-	case file == "" && args[0] != stream.Stdio:
+	case file == "" && args[0] != stream.Stdio: // the argument is the value itself, and not "-"
 		return []byte(args[0]), nil
 	}
+	// Read the file, or else stdin, up to the greatest size that a value may have.
 	b, err := e.input().ReadAtMost(ctx, cmp.Or(file, stream.Stdio), httpapi.DefaultLimits().ValueBytes)
 	if err != nil {
 		return nil, fmt.Errorf("read the value: %w", err)
@@ -175,6 +183,8 @@ func newDeletePrefixCommand(env *environment) *cobra.Command {
 			switch {
 			case deletion.Prefix == "":
 				return exit.UsageError(errors.New("the prefix is empty, which would delete all keys: is a variable not set?"))
+			// Without --dry-run or --yes, the command must ask. It can't if stdout is JSON, or --config has used up
+			// stdin.
 			case !dryRun && !yes && (env.output == outputJSON || env.config == stream.Stdio):
 				return exit.UsageError(errors.New("-o json and --config - can't ask for confirmation: add --yes or --dry-run"))
 			}
@@ -197,6 +207,7 @@ func newDeletePrefixCommand(env *environment) *cobra.Command {
 	return c
 }
 
+// listPrefix runs 'kv delete-prefix --dry-run': it prints the keys that would be deleted, and a summary.
 func (e *environment) listPrefix(ctx context.Context, d prefix.Deletion) (err error) {
 	var report prefix.Report
 	if e.output == outputJSON {
@@ -210,6 +221,7 @@ func (e *environment) listPrefix(ctx context.Context, d prefix.Deletion) (err er
 	return e.printf(report, "%s\n", report)
 }
 
+// deletePrefix runs 'kv delete-prefix'. Unless yes is set, it first shows a preview and asks for confirmation.
 func (e *environment) deletePrefix(ctx context.Context, d prefix.Deletion, yes bool) error {
 	if !yes {
 		report, err := d.Preview(ctx, e.stdout)
@@ -226,6 +238,8 @@ func (e *environment) deletePrefix(ctx context.Context, d prefix.Deletion, yes b
 		}
 	}
 	report, err := d.Delete(ctx)
+	// An error with the exit code exit.Unknown means that some keys may have been deleted. In that case, print the
+	// report and also return the error. After any other error, nothing was deleted, and there is no report to print.
 	if err != nil && exit.Code(err) != exit.Unknown {
 		return err
 	}
@@ -271,6 +285,7 @@ characters are escaped. With -o json: version, token and watermark, too.`,
 					lagDocument
 				}{keyDocument{k.Key, &k.Value, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease}, reads.lagDocument})
 			}
+			// On a terminal, escape control characters, and add a final newline if the value has none.
 			if stream.IsTerminal(env.stdout) {
 				_, err = fmt.Fprintln(env.stdout, strings.TrimSuffix(display.Printable(string(k.Value)), "\n"))
 				return err
@@ -283,7 +298,7 @@ characters are escaped. With -o json: version, token and watermark, too.`,
 	return c
 }
 
-// keyDocument is a key as the API shows it; a value is in base64, nil is none.
+// keyDocument is a key's JSON form, as in the API. Value is encoded in base64, and is nil if values are not printed.
 type keyDocument struct {
 	Key         string  `json:"key"`
 	Value       *[]byte `json:"value_base64,omitempty"`
@@ -311,7 +326,7 @@ func newKeyListCommand(env *environment) *cobra.Command {
 			documents := []keyDocument{}
 			rows := [][]string{{"KEY", "VERSION", "TOKEN", "WATERMARK", "LEASE", "CONTENT TYPE"}}
 			for _, k := range keys {
-				d := keyDocument{k.Key, nil, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease}
+				d := keyDocument{k.Key, nil, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease} // nil: no value
 				if values {
 					d.Value = &k.Value
 				}
@@ -329,13 +344,14 @@ func newKeyListCommand(env *environment) *cobra.Command {
 	return options.DeclareCommand(c, options.PrefixArgument)
 }
 
+// leaseOrOpen returns a key's owner for a table. An open key has no owner.
 func leaseOrOpen(lease string) string { return cmp.Or(lease, "(open)") }
 
 // moveFlags holds the flags of 'kv move'.
 type moveFlags struct {
-	token, toToken uint64
-	from, to       string
-	open, force    bool
+	token, toToken uint64 // the tokens of the current and the new owner; 0 if not given
+	from, to       string // the leases of the current and the new owner
+	open, force    bool   // --open and --force
 }
 
 func newMoveCommand(env *environment) *cobra.Command {
@@ -377,13 +393,13 @@ then move.
 // check accepts three combinations: --to with both tokens, --to with --to-token and --force, and --open with --token.
 func (m *moveFlags) check() error {
 	switch {
-	case m.open == (m.to != ""):
+	case m.open == (m.to != ""): // both were given, or neither
 		return errors.New("give either --to or --open")
 	case m.open && m.force:
 		return errors.New("--open needs a token of the lease that has the key; to open it by force, move it to a lease of yours with --force first")
 	case !m.open && m.toToken == 0:
 		return errors.New("--to-token is missing: acquire " + display.Quoted(m.to) + " to get one")
-	case m.force == (m.token != 0):
+	case m.force == (m.token != 0): // both were given, or neither
 		return errors.New("give either --token (of the lease that has the key) or --force")
 	}
 	return nil
@@ -397,7 +413,9 @@ func (m *moveFlags) run(ctx context.Context, c *client.Client, key string) error
 	}
 	if m.from == "" {
 		k, err := c.Get(ctx, key)
-		if err != nil || k.Lease == "" && m.open { // it is open already
+		// Stop after an error. Also stop, successfully, if --open was given and the key has no owner: it is open
+		// already.
+		if err != nil || k.Lease == "" && m.open {
 			return err
 		}
 		m.from = k.Lease

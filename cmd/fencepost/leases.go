@@ -21,7 +21,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// defaultTTL is of acquire and lock.
+// This file defines the subcommands acquire, renew, release and leases.
+//
+// A restore or recovery ends all leases, but their holders may not have noticed. So each of those names is "blocked":
+// nobody can acquire it until its lease would have expired.
+
+// defaultTTL is the default of --ttl for 'acquire' and 'lock'.
 const defaultTTL = 10 * time.Second
 
 // cancelTimeout is how long 'acquire' tries to cancel its request after it was interrupted.
@@ -41,7 +46,7 @@ With -o token, only the token is printed:
   T=$(fencepost acquire nightly-job --ttl 30s -o token) &&
     fencepost kv put report done --token "$T"`,
 		Args:        arguments(1, "NAME"),
-		Annotations: map[string]string{outputsKey: outputToken},
+		Annotations: map[string]string{outputsKey: outputToken}, // -o accepts "token" besides text and json
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, ctx, done, err := env.connect(cmd.Context(), claim.Wait) // the deadline is --wait plus --timeout
 			if err != nil {
@@ -76,7 +81,7 @@ With -o token, only the token is printed:
 	claimFlags(c.Flags(), &claim)
 	c.Flags().StringVar(&claim.Holder, "holder", "", "who holds the lease, for others to see (default user@host)")
 	options.Pairs(c.Flags(), &metadata, "metadata", "shown with the lease; for several pairs, repeat the flag, or put commas between them")
-	keyFlag(c, env)
+	keyFlag(c, env) // --idempotency-key
 	return options.DeclareCommand(c, options.LeaseArgument, options.QueuesMessages)
 }
 
@@ -127,6 +132,8 @@ func newReleaseCommand(env *environment) *cobra.Command {
 				return err
 			}
 			released, err := c.Release(ctx, args[0], token)
+			// A release without effect is an error. With -o json, the document is printed in that case, too. If the
+			// name is blocked, blockedHint adds that to the error.
 			if err == nil && (released || env.output == outputJSON) {
 				err = env.printf(wire.Released{Released: released}, "released\n")
 			}
@@ -170,7 +177,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 				}
 				return page.Leases, page.Next, nil
 			})
-			name := strings.Join(args, "")
+			name := strings.Join(args, "") // "" if there is no argument
 			// The user may not read the lease. But the records of its jobs are keys, which the user may be allowed to
 			// read: show the last runs from those.
 			if isForbidden(err) && name != "" && !reads.stale {
@@ -186,6 +193,8 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 					return err
 				}
 			}
+			// Without an exact match, use an empty lease of that name. It has no details to print, but jobs may have
+			// run under it.
 			lease := &wire.Lease{Name: name}
 			if exactMatch {
 				lease = &all[0]
@@ -193,6 +202,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 			reads.printLag(env)
 			var runs []lastruns.Run
 			if !reads.stale {
+				// The last argument limits the search to keys that begin with name.
 				runs = env.lastRuns(ctx, c, lease, name)
 			}
 			if len(all) == 0 && len(runs) == 0 {
@@ -203,7 +213,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 			}
 			err = env.table(struct {
 				leasesDocument
-				lagDocument
+				lagDocument // the fields of both embedded structs form one JSON object
 			}{leasesDocument{all, runs}, reads.lagDocument}, leaseRows(all)...)
 			if err != nil || env.output == outputJSON {
 				return err
@@ -227,14 +237,15 @@ func (r *reader) withWaiters(ctx context.Context, c *client.Client, listed wire.
 	return *l, nil
 }
 
-// leaseRows has a row for each holder, and one for a lease without any.
+// leaseRows returns the table of 'fencepost leases': a header, a row for each holder, and a row for each lease that
+// is not held.
 func leaseRows(leases []wire.Lease) [][]string {
 	rows := [][]string{{"NAME", "HELD", "HOLDER", "TOKEN", "EXPIRES IN", "TTL", "RENEWALS", "LAST TOKEN", "SLOTS", "QUEUE"}}
 	for _, l := range leases {
 		last, queue := numberOrDash(l.LastToken), number(l.QueueLength)
 		if !l.Held {
 			held := "no"
-			if l.GraceMS > 0 {
+			if l.GraceMS > 0 { // nobody can acquire it yet: it is in its grace, or blocked
 				held = "grace"
 			}
 			if l.Blocked {
@@ -252,27 +263,29 @@ func leaseRows(leases []wire.Lease) [][]string {
 	return rows
 }
 
-// pageSize is the most that the API gives at a time.
+// pageSize is the most items that the API returns in one page.
 const pageSize = 1000
 
-// allPages lists what begins with the argument of a command, if it has one.
+// allPages calls list for one page after another, and returns all items. args are the subcommand's arguments: either
+// none, or the prefix to list. what names the items in an error.
 func allPages[T any](what string, args []string, list func(client.Page) (items []T, next string, err error)) ([]T, error) {
-	all := []T{} // not nil: JSON has a list, too, where there is none
+	all := []T{} // not nil, so that an empty result is [] in JSON
 	for p := (client.Page{Prefix: strings.Join(args, ""), Limit: pageSize}); ; {
 		items, next, err := list(p)
 		all = append(all, items...)
 		if err != nil || next == "" {
 			return all, err
 		}
-		if next <= p.After {
+		// p.After is the name after which a page begins, so it must grow from page to page.
+		if next <= p.After { // without this check, a faulty answer could cause an endless loop
 			return nil, fmt.Errorf("list %s: page after %q goes back to %q", what, p.After, next)
 		}
 		p.After = next
 	}
 }
 
-// defaultHolder is user@host, as far as they are known. It is the same when a command is
-// repeated: a request with another holder is another one (P11).
+// defaultHolder returns user@host, with "unknown" for a part that can't be found. It must stay the same when the user
+// repeats a command with --idempotency-key, because a different holder would make it a different request (P11).
 func defaultHolder() string {
 	name := "unknown"
 	if u, err := user.Current(); err == nil {

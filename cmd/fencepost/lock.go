@@ -17,63 +17,78 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
-// onceClock is the context key of a func() time.Time that replaces the machine's clock.
+// This file defines the flags and the help of 'fencepost lock'. Package lock acquires the lease and supervises the
+// job's command. lockfence.go has the flags for fencing a database, and lockflock.go checks the arguments.
+
+// onceClock is a context key. Tests store a func() time.Time under it, to replace the wall clock by which a job that
+// runs once finds its period.
 type onceClock struct{}
 
 func newLockCommand(env *environment) *cobra.Command {
-	k := lock.Config{
+	cfg := lock.Config{
 		Claim: lock.Claim{TTL: defaultTTL, Wait: time.Minute}, KillAfter: 3 * time.Second, ConflictCode: lock.ExitNotAcquired,
-		Connect: env.client,
+		Connect: env.client, // creates a client from the global flags
 	}
-	var zone string
-	var fence fenceFlags
+	var zone string      // --once-zone
+	var fence fenceFlags // --fence, --fence-login and --fence-url
 	c := &cobra.Command{
 		Use: "lock NAME [flags] -- CMD ARGS...", SuggestFor: []string{"elect", "election", "run", "exec"},
 		Short: "Run a command while holding a lease",
 		Long:  lockHelp,
 		Args:  checkLockArguments,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkOnce(cmd.Flags(), &k, zone); err != nil {
+			if err := checkOnce(cmd.Flags(), &cfg, zone); err != nil {
 				return exit.UsageError(err)
 			}
-			k.Name, k.Argv, k.Timeout, k.WaitGiven = args[0], args[1:], env.timeout, cmd.Flags().Changed("wait")
-			k.TimeoutGiven = cmd.Flags().Changed("timeout")
-			if err := fence.apply(cmd.Flags(), env.sources, &k); err != nil {
+			// WaitGiven and TimeoutGiven tell package lock that the user chose these values. Otherwise a job that
+			// runs once has its own defaults.
+			cfg.Name, cfg.Argv, cfg.Timeout, cfg.WaitGiven = args[0], args[1:], env.timeout, cmd.Flags().Changed("wait")
+			cfg.TimeoutGiven = cmd.Flags().Changed("timeout")
+			// This sets cfg.Fence if the job is to be fenced in a database. env.sources says where each flag's value
+			// came from.
+			if err := fence.apply(cmd.Flags(), env.sources, &cfg); err != nil {
 				return exit.UsageError(err)
 			}
-			k.Holder = cmp.Or(k.Holder, fmt.Sprintf("%s/%d", defaultHolder(), os.Getpid()))
-			k.Once.Now, _ = cmd.Context().Value(onceClock{}).(func() time.Time)
-			if _, err := env.bearerToken(); err != nil { // a token from a pipe is passed on as a token
+			cfg.Holder = cmp.Or(cfg.Holder, fmt.Sprintf("%s/%d", defaultHolder(), os.Getpid()))
+			cfg.Once.Now, _ = cmd.Context().Value(onceClock{}).(func() time.Time) // nil, except in tests
+			// cfg.Set, below, has the environment variables that pass the endpoints and credentials on to the job's
+			// command. If --auth-token-file is a pipe, that command can't read it again. So read the auth token
+			// first: bearerToken then stores it in env, and it is passed on instead of the path.
+			if _, err := env.bearerToken(); err != nil {
 				return err
 			}
-			k.Stderr = env.messages
-			k.Set = env.connectionVariables()
-			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { k.Unset = append(k.Unset, options.Variable(f.Name)) })
-			if k.Fence == nil { // the database is meant for a lock inside the job
-				k.Unset = slices.DeleteFunc(k.Unset, func(name string) bool { return name == options.Variable("fence-url") })
+			cfg.Stderr = env.messages // stderr behind a queue, so that a slow reader can't block lock
+			cfg.Set = env.connectionVariables()
+			// cfg.Unset lists the variables that the job's command does not inherit: those that set lock's own flags,
+			// such as FENCEPOST_TTL.
+			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { cfg.Unset = append(cfg.Unset, options.Variable(f.Name)) })
+			// If this lock fences nothing, keep FENCEPOST_FENCE_URL: it is meant for a lock that runs inside the job.
+			if cfg.Fence == nil {
+				cfg.Unset = slices.DeleteFunc(cfg.Unset, func(name string) bool { return name == options.Variable("fence-url") })
 			}
-			return lock.Run(cmd.Context(), k)
+			return lock.Run(cmd.Context(), cfg)
 		},
 	}
-	c.SetFlagErrorFunc(explainFlockFlag)
+	c.SetFlagErrorFunc(explainFlockFlag) // adds advice if the user tries a flag of flock(1)
 	f := c.Flags()
-	claimFlags(f, &k.Claim)
-	options.Duration(f, &k.KillAfter, "kill-after", 0, options.MaxSpan, "time between TERM and KILL; at most a fifth of the TTL if the lease is running out")
-	f.StringVar(&k.Holder, "holder", "", "who holds the lease, for others to see (default user@host/pid)")
-	options.Number(f, &k.ConflictCode, "conflict-exit-code", 0, 255, "exit code if somebody else holds the lease, and for no other failure")
+	claimFlags(f, &cfg.Claim) // --ttl, --wait, --grace, --slots and --take
+	options.Duration(f, &cfg.KillAfter, "kill-after", 0, options.MaxSpan, "time between TERM and KILL; at most a fifth of the TTL if the lease is running out")
+	f.StringVar(&cfg.Holder, "holder", "", "who holds the lease, for others to see (default user@host/pid)")
+	options.Number(f, &cfg.ConflictCode, "conflict-exit-code", 0, 255, "exit code if somebody else holds the lease, and for no other failure")
 	options.Declare(f, "conflict-exit-code", options.Check)
-	options.Duration(f, &k.Once.Per, "once-per", time.Second, options.MaxSpan, "run once in each period of this length; days begin at midnight, and weeks on Monday; 30 days can skip a month, so use --once-for for months")
+	options.Duration(f, &cfg.Once.Per, "once-per", time.Second, options.MaxSpan, "run once in each period of this length; days begin at midnight, and weeks on Monday; 30 days can skip a month, so use --once-for for months")
+	// This hint is appended to the error for an invalid value of --once-per.
 	options.HintOnRefusal(f, "once-per", `A period of 30 days can skip a month, so give a monthly job --once-for "$(date +%Y-%m)"`)
 	options.Declare(f, "once-per", options.Check)
 	f.StringVar(&zone, "once-zone", "", "time zone of the periods, such as Europe/Berlin: give your scheduler's (default UTC)")
 	options.Declare(f, "once-zone", options.Check)
-	f.StringVar(&k.Once.For, "once-for", "", "run once for this value, such as the scheduled time or the month (at most 128 bytes)")
+	f.StringVar(&cfg.Once.For, "once-for", "", "run once for this value, such as the scheduled time or the month (at most 128 bytes)")
 	options.Declare(f, "once-for", options.Check)
-	f.StringVar(&k.Once.Name, "once-name", "", "name of the job, if several share the lease: each name has its own record of runs")
+	f.StringVar(&cfg.Once.Name, "once-name", "", "name of the job, if several share the lease: each name has its own record of runs")
 	options.Declare(f, "once-name", options.Check, options.HandlesEmpty)
-	f.BoolVar(&k.Once.AtMostOnce, "at-most-once", false, "record the run before it starts, so that a failed one is not repeated")
+	f.BoolVar(&cfg.Once.AtMostOnce, "at-most-once", false, "record the run before it starts, so that a failed one is not repeated")
 	options.Declare(f, "at-most-once", options.Check)
-	f.BoolVar(&k.Quiet, "quiet", false, "print only warnings and failures: nothing about a wait, or about a skip that exits with 0")
+	f.BoolVar(&cfg.Quiet, "quiet", false, "print only warnings and failures: nothing about a wait, or about a skip that exits with 0")
 	fence.add(f)
 	notOnWindows(c, "stop the command when the lease is lost")
 	warnOutsideLinux(c, "the command outlives a fencepost that is killed, and processes that leave its group are not stopped: write with the token")
@@ -182,28 +197,28 @@ Write everything that matters with the token, because a job can still outlive it
     notes the command's children once a second, so it can miss such a step in its first
     second, even in the command's group. It can also miss one whose parent has exited.`
 
-// checkOnce refuses flags that don't go together, and loads the zone.
-func checkOnce(f *pflag.FlagSet, k *lock.Config, zone string) (err error) {
-	o := &k.Once
+// checkOnce validates the flags for a job that runs once, and loads the time zone of --once-zone into cfg.Once.Zone.
+func checkOnce(f *pflag.FlagSet, cfg *lock.Config, zone string) (err error) {
+	once := &cfg.Once
 	switch {
-	case f.Changed("once-for") && o.For == "":
+	case f.Changed("once-for") && once.For == "":
 		return errors.New("--once-for is empty: did the command fail that should print it?")
-	case f.Changed("once-name") && o.Name == "":
+	case f.Changed("once-name") && once.Name == "":
 		return errors.New("--once-name is empty: give the job a name, or leave the flag out")
-	case o.Name != "" && !k.RunsOnce():
+	case once.Name != "" && !cfg.RunsOnce():
 		return errors.New("--once-name needs --once-per or --once-for")
-	case o.Per != 0 && o.For != "":
+	case once.Per != 0 && once.For != "":
 		return errors.New("give --once-per or --once-for, not both")
-	case o.AtMostOnce && !k.RunsOnce():
+	case once.AtMostOnce && !cfg.RunsOnce():
 		return errors.New("--at-most-once needs --once-per or --once-for")
-	case k.RunsOnce() && k.Take < k.Slots:
-		return fmt.Errorf("a command that runs once must hold its lease alone: add --take %d", k.Slots)
+	case cfg.RunsOnce() && cfg.Take < cfg.Slots: // it would take only some of the lease's slots
+		return fmt.Errorf("a command that runs once must hold its lease alone: add --take %d", cfg.Slots)
 	case !f.Changed("once-zone"):
 		return nil
-	case o.Per == 0:
+	case once.Per == 0:
 		return errors.New("--once-zone needs --once-per")
 	}
-	if o.Zone, err = time.LoadLocation(zone); err != nil || zone == "" {
+	if once.Zone, err = time.LoadLocation(zone); err != nil || zone == "" {
 		return fmt.Errorf("--once-zone %q is no time zone: give a name such as Europe/Berlin or UTC", zone)
 	}
 	return nil

@@ -11,6 +11,9 @@ import (
 	"fencepost/cmd/fencepost/internal/pgfence"
 )
 
+// This file has the flags with which 'fencepost lock' fences its job in a PostgreSQL database. Package pgfence does
+// the fencing.
+
 const fenceHelp = `With --fence-login, PostgreSQL 17 or later admits the command's login only with the current
 token. lock ends the sessions of former holders before it starts the command:
 
@@ -28,11 +31,11 @@ and the password in PGPASSWORD or ~/.pgpass. It adds the lease and its token to 
 The command must send those, and use the same database and login, without a pooler. See
 docs/guide/fence-login.md and docs/guide/fence.md.`
 
-// fenceFlags are the flags of 'lock' that concern the job's database.
+// fenceFlags holds the flags of 'lock' that concern the job's database.
 type fenceFlags struct {
-	login     bool
-	resources []string
-	url       string
+	login     bool     // --fence-login
+	resources []string // --fence: each is a protected table, or TABLE/VALUE if the table is protected by a column's values
+	url       string   // --fence-url
 }
 
 func (c *fenceFlags) add(f *pflag.FlagSet) {
@@ -44,13 +47,15 @@ func (c *fenceFlags) add(f *pflag.FlagSet) {
 	options.Declare(f, "fence-url", options.Check, options.HandlesEmpty)
 }
 
-// apply sets k.Fence, if the flags ask for one.
-func (c *fenceFlags) apply(f *pflag.FlagSet, sources options.Sources, k *lock.Config) (err error) {
-	// A variable or a file may name the database for all locks of a machine.
-	typedURL := f.Changed("fence-url") && sources["fence-url"] == ""
+// apply validates the flags. If --fence or --fence-login was given, it sets cfg.Fence, with which lock fences the
+// job. sources has an entry for each flag that an environment variable or the configuration file has set.
+func (c *fenceFlags) apply(f *pflag.FlagSet, sources options.Sources, cfg *lock.Config) (err error) {
+	// An unused --fence-url is a mistake only on the command line. An environment variable or the configuration file
+	// may name the database for every lock on a machine, including those that fence nothing.
+	urlOnCommandLine := f.Changed("fence-url") && sources["fence-url"] == ""
 	fenced := c.login || f.Changed("fence")
 	switch {
-	case !fenced && typedURL:
+	case !fenced && urlOnCommandLine:
 		return errors.New("--fence-url needs --fence-login, or --fence with the tables")
 	case !fenced:
 		return nil
@@ -58,9 +63,9 @@ func (c *fenceFlags) apply(f *pflag.FlagSet, sources options.Sources, k *lock.Co
 		return errors.New("--fence is empty: name a table")
 	case f.Changed("fence-url") && c.url == "":
 		return errors.New("--fence-url is empty: name the database, or leave the flag out")
-	case k.Take < k.Slots:
-		return fmt.Errorf("a command with --fence-login or --fence must hold its lease alone: add --take %d", k.Slots)
+	case cfg.Take < cfg.Slots: // the job would take only some of the lease's slots
+		return fmt.Errorf("a command with --fence-login or --fence must hold its lease alone: add --take %d", cfg.Slots)
 	}
-	k.Fence, err = pgfence.New(c.url, k.Name, c.login, c.resources, k.Timeout)
+	cfg.Fence, err = pgfence.New(c.url, cfg.Name, c.login, c.resources, cfg.Timeout)
 	return err
 }

@@ -14,22 +14,28 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
-// People bring command lines from flock(1). lock refuses them, and says what to write instead.
+// Users often call 'fencepost lock' with the syntax of flock(1). The functions in this file refuse such command lines
+// with an error that says what to write instead.
 
+// checkLockArguments requires the form NAME -- CMD ARGS....
 func checkLockArguments(cmd *cobra.Command, args []string) error {
 	const form = "lock takes a name, then --, then the command"
 	switch {
+	// Exactly one argument precedes the "--", and at least one follows it.
 	case cmd.ArgsLenAtDash() == 1 && len(args) >= 2:
 		return nil
+	// There is no "--", and the second argument looks like a line for a shell.
 	case cmd.ArgsLenAtDash() < 0 && len(args) == 2 && strings.ContainsAny(args[1], " \t\n|&;<>$`"):
 		return fmt.Errorf("%s. It runs no shell, so write -- sh -c %s", form, display.Quoted(args[1]))
 	}
 	return errors.New(form + ": fencepost lock nightly -- ./backup.sh --full")
 }
 
-// explainFlockFlag is lock's handler of flag errors. It leaves all but flock's flags to the parent's handler.
+// explainFlockFlag handles lock's flag errors. If the unknown flag is one of flock's, it adds advice. It passes all
+// other errors to the parent command's handler.
 func explainFlockFlag(cmd *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		// The flag as typed is either the letters after one dash, or the name after two.
 		if advice := flockAdvice(cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName())); advice != "" {
 			// DashHint reminds the user that an argument which begins with a dash goes after "--".
 			return exit.UsageError(fmt.Errorf("%w: %s%s", err, advice, options.DashHint))
@@ -40,7 +46,8 @@ func explainFlockFlag(cmd *cobra.Command, err error) error {
 
 // flockAdvice says what replaces a flag of flock, given without its dashes. For other flags it returns "".
 func flockAdvice(flag string) string {
-	switch strings.TrimRight(flag, "0123456789.") { // the value in -w5
+	// Cut off a number that is attached to the flag, as in -w5. Short flags may be combined: "xn" is -x and -n.
+	switch strings.TrimRight(flag, "0123456789.") {
 	case "n", "xn", "nx", "en", "nb", "nonblock", "nonblocking":
 		return "to fail at once if the lease is held, write --wait 0s"
 	case "w", "xw":

@@ -18,16 +18,19 @@ import (
 	"fencepost/cmd/fencepost/internal/stream"
 )
 
+// This file prints results, warnings and the confirmation prompt for all subcommands.
+
+// These are values of --output. Only 'acquire' accepts "token", which prints the fencing token alone.
 const (
 	outputText  = "text"
 	outputJSON  = "json"
 	outputToken = "token"
-	// outputsKey is the annotation of a command that can print more than text and
-	// JSON.
+	// outputsKey names the cobra annotation that lists a subcommand's formats besides text and JSON, separated by
+	// spaces.
 	outputsKey = "outputs"
 )
 
-// outputs are the forms that a command can print.
+// outputs returns the values of --output that cmd accepts.
 func outputs(cmd *cobra.Command) []string {
 	return append([]string{outputText, outputJSON}, strings.Fields(cmd.Annotations[outputsKey])...)
 }
@@ -39,7 +42,7 @@ func (e *environment) printJSON(v any) error {
 	return enc.Encode(v)
 }
 
-// table prints a document with -o json, and else rows in columns.
+// table prints rows in columns, or with -o json prints document instead.
 func (e *environment) table(document any, rows ...[]string) error {
 	if e.output == outputJSON {
 		return e.printJSON(document)
@@ -47,7 +50,7 @@ func (e *environment) table(document any, rows ...[]string) error {
 	return display.Table(e.stdout, rows...)
 }
 
-// printf prints a document with -o json, and else a text.
+// printf prints formatted text, or with -o json prints document instead.
 func (e *environment) printf(document any, format string, args ...any) error {
 	if e.output == outputJSON {
 		return e.printJSON(document)
@@ -56,29 +59,33 @@ func (e *environment) printf(document any, format string, args ...any) error {
 	return err
 }
 
-// queueMessages keeps a reader of stderr that stalls or leaves from stopping this command.
+// queueMessages sends stderr through a queue, so that the subcommand keeps running even if the reader of stderr
+// stalls or exits.
 func (e *environment) queueMessages() {
+	// logwriter.New creates the queue. WithoutSignals keeps a write to stderr from killing this process (SIGPIPE) or
+	// stopping it (SIGTTOU).
 	e.messages = logwriter.New(lock.WithoutSignals(e.stderr))
-	if log.Writer() == e.stderr { // net/http reports some faults there
+	if log.Writer() == e.stderr { // net/http reports some errors through the standard logger
 		log.SetOutput(e.messages)
 	}
 	e.stderr = e.messages
-	e.stdout = e.messages.Before(e.stdout)
+	e.stdout = e.messages.Before(e.stdout) // lets the queued messages catch up before each write to stdout
 }
 
 // warn prints a warning, whatever --log-level says.
 func (e *environment) warn(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	if e.logJSON {
+	if e.logJSON { // --log-json
 		hclog.New(&hclog.LoggerOptions{JSONFormat: true, Output: e.stderr}).Warn(text)
 		return
 	}
-	fmt.Fprintln(e.stderr, display.Printable("fencepost: warning: "+text))
+	fmt.Fprintln(e.stderr, display.Printable("fencepost: warning: "+text)) // Printable escapes control characters
 }
 
-// confirmed asks whether to go on. No answer, or Ctrl-C, is a no.
+// confirmed prompts the user, and reports whether the answer was "yes". No answer, or Ctrl-C, counts as no.
 func confirmed(ctx context.Context, env *environment) bool {
 	fmt.Fprint(env.stdout, "\nType \"yes\" to go on: ")
+	// Interruptible returns as soon as ctx is done, even while the read is blocked.
 	line, _ := stream.Interruptible(ctx, func() (string, error) { return bufio.NewReader(env.stdin).ReadString('\n') })
 	if ctx.Err() != nil {
 		fmt.Fprintln(env.stdout)

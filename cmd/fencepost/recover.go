@@ -19,9 +19,20 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file defines two subcommands for use after a disaster.
+//
+// 'fencepost recover' turns the data directory of one surviving node into a new cluster of one node. Package recovery
+// does the work.
+//
+// A recovery or a restore ends all leases, but their holders may not have noticed. So each lease's name stays blocked
+// until the lease would have expired. 'fencepost unblock' ends that wait early.
+//
+// Both a recovery and a restore raise the log's index far above all earlier fencing tokens, so that new tokens are
+// greater. That is called the jump.
+
 func newRecoverCommand(env *environment) *cobra.Command {
 	var dir string
-	var o recovery.Options
+	var opts recovery.Options
 	var yes bool
 	c := &cobra.Command{
 		Use:   "recover --data-dir DIR",
@@ -52,7 +63,7 @@ run it again.`,
 			if env.output == outputJSON && !yes {
 				return exit.UsageError(errors.New("-o json can't ask for confirmation: add --yes"))
 			}
-			r, err := recovery.Open(dir, o)
+			r, err := recovery.Open(dir, opts) // prepares the recovery, which r.Commit carries out
 			if errors.Is(err, recovery.ErrRemoved) {
 				return fmt.Errorf("%w; take another node's directory, or add --removed", err)
 			}
@@ -68,14 +79,17 @@ run it again.`,
 	f := c.Flags()
 	f.StringVar(&dir, "data-dir", "", "data directory of the surviving node")
 	options.Declare(f, "data-dir", options.Directory)
-	options.Number(f, &o.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this; needed if a database or another system has seen a greater token than the floor shown")
-	f.BoolVar(&o.ConfirmJump, "confirm-jump", false, "allow a jump that uses up more than half of all tokens, because of --above or the clock")
-	f.BoolVar(&o.Removed, "removed", false, "take the directory of a node that was removed from the cluster, if there is no other")
+	options.Number(f, &opts.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this; needed if a database or another system has seen a greater token than the floor shown")
+	f.BoolVar(&opts.ConfirmJump, "confirm-jump", false, "allow a jump that uses up more than half of all tokens, because of --above or the clock")
+	f.BoolVar(&opts.Removed, "removed", false, "take the directory of a node that was removed from the cluster, if there is no other")
 	f.BoolVar(&yes, "yes", false, "do not ask")
 	notOnWindows(c, "lock and sync a data directory")
 	return options.DeclareCommand(c, options.Local)
 }
 
+// recoverFrom shows what the recovery will do, asks for confirmation unless yes is set, commits the recovery, and
+// prints the next steps. If report.Finished is set, recovery.Open has already completed an earlier, interrupted
+// recovery, and recoverFrom only prints.
 func recoverFrom(ctx context.Context, env *environment, r *recovery.Recovery, dir string, yes bool) error {
 	report := r.Report()
 	if !report.Finished {
@@ -85,6 +99,8 @@ func recoverFrom(ctx context.Context, env *environment, r *recovery.Recovery, di
 		if !yes && !confirmed(ctx, env) {
 			return errors.New("not recovered, and nothing was changed: the answer was not yes")
 		}
+		// After an error, the directory is either unchanged or committed to the recovery. A second run continues from
+		// both.
 		if err := r.Commit(); err != nil {
 			return fmt.Errorf("recover %s: %w (it is what it was or what it becomes: run this again)", dir, err)
 		}
@@ -100,20 +116,23 @@ func recoverFrom(ctx context.Context, env *environment, r *recovery.Recovery, di
 	return nil
 }
 
+// printRecovery prints what the recovery keeps and what it loses.
 func printRecovery(w io.Writer, r *recovery.Report) {
 	fmt.Fprintf(w, "node                 %s, which was %s of cluster %s\n", r.Node, r.FormerID, r.FormerClusterID)
 	fmt.Fprintf(w, "becomes              %s of cluster %s\n", r.ID, r.ClusterID)
 	fmt.Fprintf(w, "recovered to         index %d\n", r.RecoveredTo)
+	// RecoveredTo is the last entry of this node's log. Committed is the last one that is known to have been
+	// committed.
 	if r.Committed < r.RecoveredTo {
 		fmt.Fprintf(w, "surely committed to  index %d; later entries are kept, although they may not have been committed\n", r.Committed)
 	}
 	if r.Ignored > 0 {
 		fmt.Fprintf(w, "left out             %d entries that surely were not committed\n", r.Ignored)
 	}
-	if r.Tail != "" {
+	if r.Tail != "" { // describes an unreadable record at the end of the log
 		fmt.Fprintf(w, "warning              %s\n", r.Tail)
 	}
-	if r.Copy != "" {
+	if r.Copy != "" { // says why the directory seems to be a copy of a member's
 		fmt.Fprintf(w, "warning              this directory is a copy, and may lack writes that the node has: %s\n", r.Copy)
 	}
 	fmt.Fprintf(w, "floor                %d: tokens up to it are refused on every key, new ones are greater\n", r.Floor)
@@ -134,6 +153,7 @@ or block all old nodes. For a drill, recover a copy, and start it at other addre
 the node's usual configuration: see docs/operations/recovery.md#rehearse-a-recovery.
 `
 
+// printAfterRecovery prints the steps that the operator has to take next.
 func printAfterRecovery(w io.Writer, r *recovery.Report, dir string) {
 	fmt.Fprintf(w, "\nRecovered. %s/recovery.json keeps what is said above.\n", strings.TrimSuffix(dir, "/"))
 	fmt.Fprintln(w, "For a drill or a backup of a copy, skip these steps: they replace the real cluster.")
@@ -148,7 +168,7 @@ func printAfterRecovery(w io.Writer, r *recovery.Report, dir string) {
 }
 
 func newUnblockCommand(env *environment) *cobra.Command {
-	var q client.UnblockRequest
+	var request client.UnblockRequest
 	var yes bool
 	c := &cobra.Command{
 		Use: "unblock NAME | --all", Short: "Free names that leases from before a restore or recovery still block",
@@ -165,14 +185,15 @@ It exits with 1 if NAME is not blocked. The leader writes what was freed to its 
 That log lists the first 1,000 names. Watchers see the event released, with the reason restored.`,
 		Args: arguments(0, "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q.Name = strings.Join(args, "")
+			request.Name = strings.Join(args, "")
 			switch {
-			case q.All == (len(args) == 1), !q.All && q.Name == "":
+			case request.All == (len(args) == 1), !request.All && request.Name == "": // both were given, or neither, or NAME is empty
 				return exit.UsageError(errors.New("give either the NAME of one lease, or --all"))
-			case env.output == outputJSON && !yes && !q.DryRun:
+			case env.output == outputJSON && !yes && !request.DryRun:
 				return exit.UsageError(errors.New("-o json can't ask for confirmation: add --yes"))
-			case !yes && !q.DryRun:
-				if found, err := unblock(cmd, env, client.UnblockRequest{Name: q.Name, All: q.All, DryRun: true}); err != nil || found == 0 {
+			// List the blocked names with a dry run, and ask for confirmation.
+			case !yes && !request.DryRun:
+				if found, err := unblock(cmd, env, client.UnblockRequest{Name: request.Name, All: request.All, DryRun: true}); err != nil || found == 0 {
 					return err
 				}
 				fmt.Fprintln(env.stdout, "\n"+unblockRisk)
@@ -180,13 +201,13 @@ That log lists the first 1,000 names. Watchers see the event released, with the 
 					return errors.New("nothing was changed: the answer was not yes")
 				}
 			}
-			_, err := unblock(cmd, env, q)
+			_, err := unblock(cmd, env, request)
 			return err
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&q.All, "all", false, "free every name that is blocked")
-	f.BoolVar(&q.DryRun, "dry-run", false, "only list what is blocked")
+	f.BoolVar(&request.All, "all", false, "free every name that is blocked")
+	f.BoolVar(&request.DryRun, "dry-run", false, "only list what is blocked")
 	options.Declare(f, "dry-run", options.Check)
 	f.BoolVar(&yes, "yes", false, "do not ask")
 	return options.DeclareCommand(c, options.LeaseArgument)
@@ -195,38 +216,43 @@ That log lists the first 1,000 names. Watchers see the event released, with the 
 const unblockRisk = `Make sure that the former holders have stopped. Their tokens are refused, but one that
 still runs could work beside the new holder on anything that doesn't check tokens.`
 
-// unblock makes one call, and prints its answer. It has a timeout of its own, since a person may take long to confirm.
-func unblock(cmd *cobra.Command, env *environment, q client.UnblockRequest) (count uint64, err error) {
+// unblock sends one request, prints the answer, and returns how many names were unblocked, or in a dry run would be.
+// Each call gets a new --timeout, because the user may take long to confirm between the dry run and the real request.
+func unblock(cmd *cobra.Command, env *environment, request client.UnblockRequest) (count uint64, err error) {
 	err = env.connected(func(ctx context.Context, c *client.Client, _ []string) error {
-		r, err := c.Unblock(ctx, q)
+		answer, err := c.Unblock(ctx, request)
 		if err != nil {
 			return err
 		}
-		if count = r.Count; count == 0 {
-			none := "no lease from before a restore or recovery blocks " + cmp.Or(q.Name, "any name")
-			if !q.All { // like a release without effect: the name may be misspelt, or held since
-				return errors.New(none + ": 'fencepost leases' shows who holds what")
+		if count = answer.Count; count == 0 {
+			message := "no lease from before a restore or recovery blocks " + cmp.Or(request.Name, "any name")
+			// For a single name this is an error, like a release without effect: the name may be misspelt, or
+			// somebody may have acquired the lease since.
+			if !request.All {
+				return errors.New(message + ": 'fencepost leases' shows who holds what")
 			}
-			return env.printf(r, "%s\n", none)
+			return env.printf(answer, "%s\n", message)
 		}
 		rows := [][]string{{"NAME", "FORMER HOLDER", "TIME LEFT"}}
-		for _, l := range r.Leases {
+		for _, l := range answer.Leases {
 			rows = append(rows, []string{l.Name, l.Holder, display.Millis(l.BlockedMS)})
 		}
-		if err := env.table(r, rows...); err != nil || env.output == outputJSON {
+		if err := env.table(answer, rows...); err != nil || env.output == outputJSON {
 			return err
 		}
-		if q.DryRun {
-			return env.printf(nil, "%d blocked\n", count)
+		if request.DryRun {
+			return env.printf(nil, "%d blocked\n", count) // nil: no JSON document, because -o json has returned above
 		}
 		return env.printf(nil, "%d unblocked\n", count)
-	})(cmd, nil)
+	})(cmd, nil) // connected returns a run function, which is called here, without arguments
 	return count, err
 }
 
-// blockedHint is the end of the message of a release that had no effect. It is empty unless a restore is the cause.
+// blockedHint returns a suffix for the error of a release that had no effect. The suffix is empty unless the name is
+// blocked by a lease from before a restore or recovery.
 func blockedHint(ctx context.Context, c *client.Client, name string) string {
 	if l, err := c.GetLease(ctx, name); err == nil && l.Blocked {
+		// For a blocked name, GraceMS is the time until the block ends.
 		return fmt.Sprintf(": a lease from before a restore or recovery blocks it for another %s. An admin can end that with: fencepost unblock %s", display.Millis(l.GraceMS), display.Quoted(name))
 	}
 	return ""

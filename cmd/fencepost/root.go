@@ -21,34 +21,37 @@ import (
 	"fencepost/internal/endpointlist"
 )
 
-// environment is what a command may touch outside itself, and the flags that all
-// commands share. Commands of one run share it; nothing runs beside them.
+// This file runs one command line. It builds the tree of subcommands, defines the global flags, and turns a
+// subcommand's error into a message and an exit code.
+
+// environment holds the standard streams and the global flags of one run of the program. All subcommands get the same
+// environment. It has no mutex, because a run executes only one subcommand.
 type environment struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	messages       *logwriter.Writer // the same as stderr, for a command with options.QueuesMessages
+	messages       *logwriter.Writer // the queue behind stderr if the subcommand has options.QueuesMessages, else nil
 
-	endpoints      []string
-	authToken      string
-	tokenFile      string
-	tls            certs.Files // what a client shows and trusts; a server serves its API with it
-	output         string
-	timeout        time.Duration
-	config         string
-	idempotencyKey string // --idempotency-key; empty if it was not given
-	sources        options.Sources
-	system         string // as runtime.GOOS, if it is not that
+	endpoints      []string        // the nodes' URLs; configure adds any missing scheme
+	authToken      string          // --auth-token
+	tokenFile      string          // --auth-token-file
+	tls            certs.Files     // a client's certificate and trusted CAs; a server uses these files for its API
+	output         string          // --output: the output format
+	timeout        time.Duration   // --timeout
+	config         string          // --config: the path of the configuration file
+	idempotencyKey string          // --idempotency-key; empty if it was not given
+	sources        options.Sources // which environment variable or configuration line has set each flag
+	system         string          // replaces runtime.GOOS in tests; normally empty
 
 	server  server.Config    // the flags of 'fencepost server'
-	hangups <-chan os.Signal // only for a server
+	hangups <-chan os.Signal // receives SIGHUP in 'fencepost server'; nil in other subcommands
 
 	connectTimeout time.Duration // how long the client retries while no node accepts a connection
-	logJSON        bool          // warnings are part of a log in JSON
-	started        bool          // the command line was understood, and the command runs
+	logJSON        bool          // --log-json: warnings are printed as JSON log lines
+	started        bool          // the command line has passed all checks, and the subcommand has begun
 }
 
-// run executes one command line and returns the process's exit code; the table
-// of codes is exit.Help. It reads the environment variables of the process.
+// run executes one command line and returns the process's exit code. exit.Help lists the codes. It reads the
+// environment variables of the process.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	env := &environment{stdin: stdin, stdout: stdout, stderr: stderr, timeout: defaultTimeout}
 	return env.run(ctx, args)
@@ -59,22 +62,26 @@ func (e *environment) run(ctx context.Context, args []string) int {
 	root := newRootCommand(e)
 	root.SetArgs(args)
 	found, _, _ := root.Find(args)
+	// SIGHUP tells a server to reload its certificates and permissions, but kills a process that does not catch it.
+	// So catch it before reading the configuration, which can take a while.
 	if found.Name() == "server" {
-		hangups, stop := server.CatchSignals() // before the configuration is read, which can take a while
+		hangups, stop := server.CatchSignals()
 		defer stop()
 		e.hangups = hangups
 	}
 	if options.CommandHas(found, options.QueuesMessages) {
-		e.queueMessages()
+		e.queueMessages() // sets e.messages, and redirects e.stderr to it
 		defer e.messages.Flush()
 		root.SetErr(e.stderr)
 	}
 	cmd, err := root.ExecuteContextC(ctx)
+	// Any error from before the subcommand began is a mistake in the command line or the configuration.
 	if err != nil && !e.started {
 		err = exit.UsageError(err)
 	}
 	if err != nil {
-		exit.Explain(e.stderr, cmd, err)
+		exit.Explain(e.stderr, cmd, err) // prints the error, and what to do about it
+		// If the error is about a relative path that does not exist, also say what the working directory is.
 		if advice := options.DirectoryAdvice(cmd, err); advice != "" {
 			fmt.Fprintln(e.stderr, display.Printable(advice))
 		}
@@ -104,7 +111,7 @@ environment overrides the file:
 		Args:          rejectUnknownSubcommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			if err := env.checkPlatform(cmd); err != nil {
+			if err := env.checkPlatform(cmd); err != nil { // refuses some subcommands on Windows
 				return err
 			}
 			if err := configure(env, cmd, args); err != nil {
@@ -113,6 +120,8 @@ environment overrides the file:
 			if err := env.checkOutput(cmd); err != nil {
 				return err
 			}
+			// Without --timeout, a command gives up after defaultConnectTimeout (half a second) if no node accepts a
+			// connection. With it, the command keeps trying for the whole timeout.
 			if cmd.Flags().Changed("timeout") {
 				env.connectTimeout = env.timeout
 			}
@@ -127,7 +136,7 @@ environment overrides the file:
 		return exit.UsageError(options.ExplainFlagError(cmd, err))
 	})
 	f := root.PersistentFlags()
-	endpoints := []string{"http://127.0.0.1:7001", "http://127.0.0.1:7002", "http://127.0.0.1:7003"} // of 'make run' and 'make cluster'
+	endpoints := []string{"http://127.0.0.1:7001", "http://127.0.0.1:7002", "http://127.0.0.1:7003"} // 'make run' and 'make cluster' use these
 	// The trait Connection marks the flags that only clients use. TLS marks the TLS flags, which a server uses too.
 	f.StringSliceVar(&env.endpoints, "endpoints", endpoints, "the nodes, separated by commas: URLs, or host:port, which means https if you give a TLS file or another endpoint is https")
 	options.Declare(f, "endpoints", options.Connection, options.SkipsEmptyItems)
@@ -150,12 +159,13 @@ environment overrides the file:
 	// updatingFolders makes 'auth' also update the nodes' folders in a directory of 'fencepost init'.
 	addGroup(root, "Running a cluster:", newInitCommand(env), newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newUnblockCommand(env), updatingFolders(env, newAuthCommand(env)), newDebugCommand(env))
 	root.AddCommand(newVersionCommand(env), &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: exit.Help})
-	options.AcceptSpellings(root)
+	options.AcceptSpellings(root) // makes all flags tolerate stray line endings, spaces and the like
 	addCompletions(env, root)
 	return root
 }
 
-// configure fills the flags that the command line left open, and prints the warnings about them.
+// configure sets the flags that the command line did not set, from environment variables and the configuration file.
+// It then gives each endpoint its scheme, and prints any warnings about the settings.
 func configure(env *environment, cmd *cobra.Command, args []string) (err error) {
 	var warnings []string
 	env.sources, warnings, err = options.Fill(cmd, args, env.input())
@@ -173,6 +183,7 @@ func configure(env *environment, cmd *cobra.Command, args []string) (err error) 
 	return nil
 }
 
+// checkOutput returns a usage error unless --output names a format that cmd can print.
 func (e *environment) checkOutput(cmd *cobra.Command) error {
 	formats := outputs(cmd)
 	switch {
@@ -185,8 +196,10 @@ func (e *environment) checkOutput(cmd *cobra.Command) error {
 	return exit.UsageError(fmt.Errorf("the value of -o or --output is not one of: %s%s", strings.Join(formats, ", "), options.DashHint))
 }
 
+// input returns the opener for input files and stdin. Once "--config -" has consumed stdin, the opener refuses to
+// read stdin again.
 func (e *environment) input() stream.Input {
-	return stream.Input{Stdin: e.stdin, Taken: e.started && e.config == stream.Stdio}
+	return stream.Input{Stdin: e.stdin, Taken: e.started && e.config == stream.Stdio} // Taken: stdin is used up
 }
 
 // addGroup adds subcommands to root, which the help lists together under title.
@@ -198,8 +211,8 @@ func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
 	}
 }
 
-// newGroupCommand is a command that only holds others; called without one of
-// them it is a mistake.
+// newGroupCommand returns a command that only holds subcommands, such as 'kv'. Running it without a subcommand is a
+// usage error.
 func newGroupCommand(use, short string, commands ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short,
@@ -231,8 +244,11 @@ func rejectUnknownSubcommand(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-// suggestions are commands that may be meant by a word that is none under cmd: one of that name
-// deeper down, such as "kv get" for "get", or else one with a similar name. A plural comes first.
+// suggestions returns the commands that the user may have meant by word, which is not a subcommand of cmd.
+//
+// It first searches cmd's children and grandchildren, so that "get" finds "kv get". A command matches if it is named
+// word, if it lists word in SuggestFor, or if its name is the plural of word. Plurals are listed first. If no command
+// matches, suggestions returns cmd's subcommands with a similar spelling.
 func suggestions(cmd *cobra.Command, word string) (paths []string) {
 	for _, group := range append([]*cobra.Command{cmd}, cmd.Commands()...) {
 		for _, c := range group.Commands() {
@@ -247,7 +263,7 @@ func suggestions(cmd *cobra.Command, word string) (paths []string) {
 	if len(paths) > 0 {
 		return paths
 	}
-	cmd.SuggestionsMinimumDistance = 2 // of letters
+	cmd.SuggestionsMinimumDistance = 2 // the greatest edit distance that counts as similar
 	for _, name := range cmd.SuggestionsFor(word) {
 		paths = append(paths, cmd.CommandPath()+" "+name)
 	}

@@ -19,8 +19,12 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// newServerCommand returns 'fencepost server', which runs one node. Its flags fill env.server, and package server
+// does the rest.
 func newServerCommand(env *environment) *cobra.Command {
 	env.server = server.Config{Node: cluster.DefaultConfig(), Limits: httpapi.DefaultLimits()}
+	// These are short names for the flags' targets: s is the whole configuration, cfg the node's part, and limits the
+	// API's.
 	s := &env.server
 	cfg, limits := &s.Node, &s.Limits
 	c := &cobra.Command{
@@ -45,6 +49,8 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 			if err != nil {
 				return exit.UsageError(err)
 			}
+			// If the configuration file names the data directory, this machine's systemd unit or container image may
+			// keep the node's data in another one. start.Check refuses to start in that case.
 			if env.sources.InFile("data-dir") {
 				start := installed.Start{Name: cfg.Name, Config: env.config, DataDir: cfg.DataDir}
 				if err := start.Check(cmd.Context()); err != nil {
@@ -61,6 +67,7 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 	f.StringVar(&cfg.DataDir, "data-dir", "", "directory for this node's log and snapshots")
 	options.Declare(f, "data-dir", options.Directory)
 	f.StringVar(&cfg.HTTPAddr, "http-addr", "127.0.0.1:7001", "host:port to serve the HTTP API on")
+	// ListenAddress makes 'fencepost init' copy a setting to a new node only if that node can listen there, too.
 	options.Declare(f, "http-addr", options.ListenAddress)
 	f.StringVar(&cfg.RaftAddr, "raft-addr", "127.0.0.1:7101", "host:port for Raft")
 	options.Declare(f, "raft-addr", options.ListenAddress)
@@ -105,16 +112,19 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 	options.Declare(f, "pprof-addr", options.ListenAddress)
 	logFlags(f, &s.Log, "info")
 	notOnWindows(c, "lock and sync a data directory")
+	// UsesTLS: although the server is no client, it uses the global TLS flags, for its API.
 	return options.DeclareCommand(c, options.Local, options.UsesTLS, options.NoJSON, options.QueuesMessages)
 }
 
-// serverConfig returns the settings that the server's flags and the global ones have.
+// serverConfig combines the server's own flags with the global TLS flags into a server.Config. It refuses an empty
+// --auth-file or --peers.
 func (e *environment) serverConfig(f *pflag.FlagSet) (server.Config, error) {
 	s := e.server
 	if f.Changed("auth-file") && s.AuthFile == "" {
 		return s, errors.New("--auth-file is empty: leave it out to do without permissions")
 	}
-	// A script's empty variable must not turn a node that was to join into a cluster of its own.
+	// An empty --peers often comes from a script's unset variable. Treating it as absent could make a node that was
+	// meant to join a cluster form one of its own.
 	_, inEnvironment := os.LookupEnv(options.Variable("peers"))
 	if len(s.Node.Peers) == 0 && (f.Changed("peers") || inEnvironment) {
 		return s, errors.New("--peers (or FENCEPOST_PEERS) is empty: name all nodes, or leave it out for a single node")
@@ -123,12 +133,13 @@ func (e *environment) serverConfig(f *pflag.FlagSet) (server.Config, error) {
 	s.HTTPTLS.Cert = e.tls.Cert
 	s.HTTPTLS.Key = e.tls.Key
 	s.HTTPTLS.CA = e.tls.CA
-	s.Hangups = e.hangups
+	s.Hangups = e.hangups // delivers SIGHUP, at which the server reloads its certificates and permissions
 	return s, nil
 }
 
-func logFlags(f *pflag.FlagSet, log *server.Log, level string) {
-	f.StringVar(&log.Level, "log-level", level, "trace, debug, info, warn or error")
+// logFlags adds --log-level and --log-json, which 'server' and 'dev' share.
+func logFlags(f *pflag.FlagSet, log *server.Log, defaultLevel string) {
+	f.StringVar(&log.Level, "log-level", defaultLevel, "trace, debug, info, warn or error")
 	options.DeclareChoices(f, "log-level", "trace", "debug", "info", "warn", "error")
 	f.BoolVar(&log.JSON, "log-json", false, "log in JSON")
 }

@@ -30,20 +30,21 @@ func newSnapshotCommand(env *environment) *cobra.Command {
 	return newGroupCommand("snapshot", "Back up and restore", newSnapshotSaveCommand(env), newSnapshotRestoreCommand(env), newSnapshotInspectCommand(env))
 }
 
+// backups returns the reader and writer of backup files, set up with this run's streams and --timeout.
 func (e *environment) backups() backupfile.Files {
 	return backupfile.Files{Input: e.input(), Stdout: e.stdout, Stderr: e.stderr, Timeout: e.timeout, Warn: e.warn}
 }
 
-// backupInfo is what is told of a backup.
+// backupInfo is the summary of a backup that the subcommands print.
 type backupInfo struct {
 	File        string `json:"file"`
-	ClusterID   string `json:"cluster_id"`
-	Index       uint64 `json:"index"`
-	Taken       string `json:"taken"`
-	Format      uint32 `json:"format"`
+	ClusterID   string `json:"cluster_id"` // the cluster from which the backup was taken
+	Index       uint64 `json:"index"`      // the log index at which it was taken
+	Taken       string `json:"taken"`      // when it was taken, in RFC 3339
+	Format      uint32 `json:"format"`     // the version of the file format
 	Keys        uint64 `json:"keys"`
-	DataBytes   uint64 `json:"data_bytes"`
-	NewestToken uint64 `json:"newest_token"` // that has touched a key
+	DataBytes   uint64 `json:"data_bytes"`   // the size of the keys and values, as the data quota counts it
+	NewestToken uint64 `json:"newest_token"` // the greatest watermark of any key
 	FileBytes   int64  `json:"file_bytes"`
 }
 
@@ -83,7 +84,9 @@ At the end, the command tells the cluster that the backup is saved, for its metr
 			if env.operatingSystem() == "windows" && args[0] != stream.Stdio {
 				env.warn("on Windows a backup gets the access rights of its folder, and a power failure just after saving can undo it")
 			}
-			// The download has no deadline, so --timeout must not be cut short by the client's own limits.
+			// The download's context has no deadline, so only the client's own limits end its retries. Raise its
+			// patience to at least --timeout. Also lift its shorter limit for the case that no node accepts a
+			// connection.
 			c, err := env.client(client.WithPatience(max(env.timeout, client.DefaultPatience)), client.WithConnectTimeout(client.Forever))
 			if err != nil {
 				return err
@@ -96,6 +99,8 @@ At the end, the command tells the cluster that the backup is saved, for its metr
 	return c
 }
 
+// saveBackup downloads a backup to the file path, and prints its summary. If keep is not 0, path is a directory
+// instead: the backup gets a new file there, and only the newest keep backups remain.
 func (e *environment) saveBackup(ctx context.Context, c *client.Client, path string, keep int) (err error) {
 	var backup *fsm.Backup
 	if keep > 0 {
@@ -167,6 +172,7 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 			if env.output == outputJSON && !yes {
 				return exit.UsageError(errors.New("-o json can't ask for confirmation: add --yes"))
 			}
+			// The answer would come from stdin, which is not possible if the backup or --config is read from there.
 			if !yes && (stream.Names(args[0], env.stdin) || env.config == stream.Stdio) {
 				return exit.UsageError(errors.New("standard input is in use, so the command can't ask for confirmation: add --yes"))
 			}
@@ -205,6 +211,7 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 	return c
 }
 
+// restoreConfirmed describes what the restore will do, and reports whether the user has confirmed it.
 func restoreConfirmed(ctx context.Context, env *environment, i backupInfo) bool {
 	fmt.Fprintf(env.stdout, "%s has %d keys of cluster %s at index %d, taken %s.\nThey replace all keys of the cluster at %s.\nAll its leases end, and old tokens are refused.\n"+
 		"Runs of once-per jobs since the backup are forgotten, so those jobs can run again.\n",

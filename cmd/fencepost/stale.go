@@ -17,19 +17,20 @@ import (
 // linearizable. With it, they are stale reads: any node answers alone, and reports its lag, which is how far behind
 // the cluster it may be. The reader keeps the greatest lag of all its reads, to show it to the user.
 type reader struct {
-	stale bool
+	stale bool // --stale
 	lagDocument
 }
 
 // lagDocument is what --stale adds to a command's JSON.
 type lagDocument struct {
-	LagMS *uint64 `json:"lag_ms,omitempty"` // nil: no stale read was answered
+	LagMS *uint64 `json:"lag_ms,omitempty"` // nil if no stale read was answered
 }
 
 // register adds --stale to c.
 func (r *reader) register(c *cobra.Command) {
 	c.Flags().BoolVar(&r.stale, "stale", false, "let a node answer that may be behind, or has no leader; stderr says how far behind; not from the environment")
-	// A script that sets FENCEPOST_STALE for 'history' still needs linearizable reads here.
+	// NoVariable makes this flag ignore FENCEPOST_STALE. 'fencepost history' has its own --stale, which does read
+	// that variable, and a script that sets it for history still needs linearizable reads here.
 	options.Declare(c.Flags(), "stale", options.NoVariable)
 }
 

@@ -22,10 +22,11 @@ const (
 	shortCommitLength = 7
 )
 
+// buildDescription is what 'fencepost version' prints.
 type buildDescription struct {
 	Version  string `json:"version"`
 	Commit   string `json:"commit,omitempty"`
-	Modified bool   `json:"modified,omitempty"` // built from a changed tree
+	Modified bool   `json:"modified,omitempty"` // the working tree had uncommitted changes
 	Go       string `json:"go"`
 	Platform string `json:"platform"`
 }
@@ -41,7 +42,7 @@ func describeBuild() buildDescription {
 	}
 }
 
-// commitFromBuildInfo returns what a plain 'go build' in a clone has recorded, if anything.
+// commitFromBuildInfo returns the commit that a plain 'go build' in a Git clone records in the binary, or "".
 func commitFromBuildInfo() (commit string, modified bool) {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -58,7 +59,8 @@ func commitFromBuildInfo() (commit string, modified bool) {
 	return commit, modified
 }
 
-// fullVersion adds the commit to a version between releases, which many builds share.
+// fullVersion appends the commit to a "-dev" version, because many builds share such a version. It returns the
+// version of a release unchanged.
 func fullVersion(version, commit string, modified bool) string {
 	if commit == "" || !strings.HasSuffix(version, "-dev") {
 		return version

@@ -15,7 +15,7 @@ import (
 )
 
 func newWatchCommand(env *environment) *cobra.Command {
-	var w client.Watch
+	var w client.Watch // selects the events; most flags store their values in it
 	c := &cobra.Command{
 		Use:   "watch",
 		Short: "Print what happens to leases and keys, as it happens",
@@ -43,6 +43,8 @@ The first column is when it happened, by the clock of the node that led then.`,
 			if w.From != 0 && !w.Since.IsZero() {
 				return exit.UsageError(errors.New("--from and --since both say where to begin: give one of them"))
 			}
+			// --no-follow (UntilNow) without a starting point prints all events that the node still has, so begin in
+			// 1970.
 			if w.UntilNow && w.From == 0 && w.Since.IsZero() {
 				w.Since = time.Unix(0, 0)
 			}
@@ -51,13 +53,16 @@ The first column is when it happened, by the clock of the node that led then.`,
 				return err
 			}
 			defer c.Close()
-			w.Patience = env.timeout
+			w.Patience = env.timeout // how long the watch may be disconnected before it fails
 			if !w.UntilNow {
+				// Begun is called once, when the watch is connected.
 				w.Begun = func() { fmt.Fprintln(env.stderr, "watching; Ctrl-C ends it") }
 			}
 			for e, err := range c.Watch(cmd.Context(), w) {
+				// Ctrl-C is the normal way to stop an endless watch. With --no-follow, it cuts the output short, and
+				// is an error.
 				if cmd.Context().Err() != nil && !w.UntilNow {
-					return nil // interrupted, which is how a watch ends
+					return nil
 				}
 				if err != nil {
 					return err
@@ -81,8 +86,10 @@ The first column is when it happened, by the clock of the node that led then.`,
 	return c
 }
 
+// printEvent prints an event as one line of text or JSON. A gap event means that older events are no longer kept. It
+// causes a warning, and appears on stdout only with -o json.
 func printEvent(env *environment, e *client.Event) error {
-	line := string(e.Raw)
+	line := string(e.Raw) // the event's JSON, as the node sent it
 	if e.Kind == wire.EventGap {
 		env.warn("events up to index %d (%s) are not kept any more; 'fencepost history NAME' reaches further back", e.Index, display.Time(e.Time))
 		if env.output == outputText {
@@ -90,6 +97,8 @@ func printEvent(env *environment, e *client.Event) error {
 		}
 	}
 	if env.output == outputText {
+		// An event names either a lease (Name) or a key (Key). Describe returns the details, such as holder and
+		// token.
 		line = display.Printable(fmt.Sprintf("%-19s  %-8d %-9s %s%s", display.Time(e.Time), e.Index, e.Kind, e.Name+e.Key, display.Describe(&e.Event)))
 	}
 	_, err := fmt.Fprintln(env.stdout, line)

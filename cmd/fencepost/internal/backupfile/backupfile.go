@@ -1,4 +1,5 @@
-// Package backupfile saves, checks and sends backups, which may be files, pipes or standard streams.
+// Package backupfile does the file handling of 'fencepost snapshot'. It downloads backups from a cluster, verifies
+// them, and uploads them for a restore. A backup may be in a file, a pipe, or stdin or stdout.
 package backupfile
 
 import (
@@ -20,26 +21,30 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Files is what the work on a backup may use.
+// Files holds the input, output and settings with which backups are saved and read.
 type Files struct {
-	Input          stream.Input
-	Stdout, Stderr io.Writer     // Stderr is told of progress
-	Timeout        time.Duration // for how long a node may be silent
+	Input          stream.Input  // opens a path for reading, or stdin for "-"
+	Stdout, Stderr io.Writer     // progress is printed to Stderr
+	Timeout        time.Duration // how long a node may be unresponsive
 	Warn           func(format string, args ...any)
 }
 
-// Save replaces a regular file atomically, and writes into anything else.
+// Save downloads a backup to path, and verifies it on the way. If path is a regular file or doesn't exist, Save
+// replaces or creates it atomically. It writes directly into anything else, such as stdout, a pipe, a device or
+// /dev/fd/N. The *fsm.Backup that it returns is a summary, with the backup's header and size.
 func (e Files) Save(ctx context.Context, c *client.Client, path string) (*fsm.Backup, error) {
 	if path == "" {
 		return nil, exit.UsageError(errors.New("the file name is empty: name a file, or - for standard output"))
 	}
-	if stream.Names(path, e.Stdout) {
+	if stream.Names(path, e.Stdout) { // path is "-", or another name of stdout
 		return e.streamBackup(ctx, c, e.Stdout)
 	}
+	// The name of an open descriptor is never replaced, even if it leads to a regular file.
 	descriptor := strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
 	if info, err := os.Stat(path); err != nil || info.Mode().IsRegular() && !descriptor {
 		return e.replaceWithBackup(ctx, c, path)
 	}
+	// Opening a named pipe can block. Interruptible returns as soon as ctx is done, even then.
 	f, err := stream.Interruptible(ctx, func() (*os.File, error) { return os.OpenFile(path, os.O_WRONLY|os.O_TRUNC|syscall.O_NOCTTY, 0) })
 	if err != nil {
 		return nil, err
@@ -48,7 +53,8 @@ func (e Files) Save(ctx context.Context, c *client.Client, path string) (*fsm.Ba
 	return b, errors.Join(err, f.Close())
 }
 
-// Report tells the cluster that the backup is stored at path. The backup is good even if that fails, so it only warns.
+// Report tells the cluster that the backup has been saved, for the metric of the last backup. It does nothing if path
+// is /dev/null. The backup is good even if the call fails, so a failure is only a warning.
 func (e Files) Report(ctx context.Context, c *client.Client, path string, b *fsm.Backup) {
 	if e.discards(path) {
 		return
@@ -56,14 +62,14 @@ func (e Files) Report(ctx context.Context, c *client.Client, path string, b *fsm
 	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
 	defer cancel()
 	err := c.BackupSaved(ctx, b.Header.ClusterId, b.Header.Index)
-	if err != nil && !errors.Is(err, client.ErrNotFound) { // an older version has neither the call nor the metric
+	if err != nil && !errors.Is(err, client.ErrNotFound) { // an older node has neither the call nor the metric
 		e.Warn("the backup is saved, but the metric of the last backup may not show it: %v", err)
 	}
 }
 
-// discards says whether path leads to /dev/null.
+// discards reports whether path leads to /dev/null.
 func (e Files) discards(path string) bool {
-	if path == stream.Stdio {
+	if path == stream.Stdio { // "-": check whether stdout is /dev/null
 		return stream.Names(os.DevNull, e.Stdout)
 	}
 	null, err := os.Stat(os.DevNull)
@@ -71,6 +77,7 @@ func (e Files) discards(path string) bool {
 	return err == nil && err2 == nil && os.SameFile(null, named)
 }
 
+// streamBackup downloads a backup directly into a writer, which must not be a terminal.
 func (e Files) streamBackup(ctx context.Context, c *client.Client, to io.Writer) (*fsm.Backup, error) {
 	if stream.IsTerminal(to) {
 		return nil, exit.UsageError(errors.New("a backup is binary, and the output is a terminal: redirect it, or name a file"))
@@ -78,6 +85,8 @@ func (e Files) streamBackup(ctx context.Context, c *client.Client, to io.Writer)
 	return e.download(ctx, c, to, "what was written can't be restored")
 }
 
+// replaceWithBackup downloads a backup into a temporary file, and moves that to path once it is complete. The new
+// file keeps the owner and mode of the one that it replaces.
 func (e Files) replaceWithBackup(ctx context.Context, c *client.Client, path string) (*fsm.Backup, error) {
 	f, err := datadir.NewReplacement(path)
 	if err != nil {
@@ -88,20 +97,22 @@ func (e Files) replaceWithBackup(ctx context.Context, c *client.Client, path str
 	if err != nil {
 		return nil, err
 	}
-	if runtime.GOOS == "windows" { // which has no owner and mode to keep
+	if runtime.GOOS == "windows" { // Windows has no owner and mode to keep
 		return b, f.Commit()
 	}
-	if err := f.KeepAccess(); err != nil { // no reason to go without a backup
+	if err := f.KeepAccess(); err != nil { // copies the old file's owner and mode; a failure is not worth losing the backup
 		e.Warn("%v; only its owner can read the new backup", err)
 	}
-	if info, err := f.Stat(); err == nil && info.Mode().Perm()&0o004 != 0 {
+	if info, err := f.Stat(); err == nil && info.Mode().Perm()&0o004 != 0 { // readable by all users
 		e.Warn("%s keeps its mode %o, so all users can read the values in it", path, info.Mode().Perm())
 	}
 	return b, f.Commit()
 }
 
-// download copies a backup and checks it on the way. ifCut completes the error message.
-func (e Files) download(ctx context.Context, c *client.Client, to io.Writer, ifCut string) (*fsm.Backup, error) {
+// download copies a backup from the cluster to a writer, and verifies it on the way. It fails if the node sends
+// nothing for e.Timeout. consequence goes into the error for an incomplete backup, and says what becomes of the
+// partial output.
+func (e Files) download(ctx context.Context, c *client.Client, to io.Writer, consequence string) (*fsm.Backup, error) {
 	request, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stalled := time.AfterFunc(e.Timeout, cancel)
@@ -111,33 +122,34 @@ func (e Files) download(ctx context.Context, c *client.Client, to io.Writer, ifC
 		return nil, err
 	}
 	defer b.Close()
-	p := newProgress(e.Stderr, "received", 0)
+	p := newProgress(e.Stderr, "received", 0) // counts and prints the bytes written to it; 0: the total is unknown
 	defer p.stop()
-	// The timer stops while we write: a slow reader of the pipe is not a silent node.
-	whole, err := checkAndCopy(ctx, io.TeeReader(b, p), func(piece []byte) (int, error) {
+	// The timer is stopped during each write, so that a slow reader of our output is not mistaken for an unresponsive
+	// node.
+	backup, err := checkAndCopy(ctx, io.TeeReader(b, p), func(piece []byte) (int, error) {
 		stalled.Stop()
 		defer stalled.Reset(e.Timeout)
 		return to.Write(piece)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("the backup by %s at index %d is incomplete, and %s: %w", b.Node, b.Index, ifCut, err)
+		return nil, fmt.Errorf("the backup by %s at index %d is incomplete, and %s: %w", b.Node, b.Index, consequence, err)
 	}
-	return whole, nil
+	return backup, nil
 }
 
-// checkAndCopy reads a backup to its end, and writes each piece.
+// checkAndCopy reads and verifies a whole backup, and passes each piece that it reads to write.
 func checkAndCopy(ctx context.Context, from io.Reader, write func([]byte) (int, error)) (*fsm.Backup, error) {
 	return stream.Interruptible(ctx, func() (*fsm.Backup, error) {
 		w := &observedWriter{write: write}
-		b, err := fsm.ReadBackup(io.TeeReader(from, w), nil)
-		if w.err != nil { // ReadBackup would call that damage
+		b, err := fsm.ReadBackup(io.TeeReader(from, w), nil) // nil: only verify, with no callback for the keys
+		if w.err != nil {                                    // ReadBackup would report a failed write as a damaged backup
 			return nil, w.err
 		}
 		return b, err
 	})
 }
 
-// observedWriter remembers its first error.
+// An observedWriter calls write, and remembers the first error. After that, it writes nothing more.
 type observedWriter struct {
 	write func([]byte) (int, error)
 	err   error
@@ -150,7 +162,8 @@ func (w *observedWriter) Write(b []byte) (n int, err error) {
 	return n, w.err
 }
 
-// checkBackup reads the backup in, which was opened from path, and copies it to spool.
+// checkBackup verifies the backup that it reads from in, and copies it to the writer spool, which may be io.Discard.
+// path is where in was opened from.
 func (e Files) checkBackup(ctx context.Context, path string, in io.Reader, spool io.Writer) (*fsm.Backup, error) {
 	if path == stream.Stdio && stream.IsTerminal(e.Input.Stdin) {
 		return nil, exit.UsageError(errors.New("standard input is a terminal: pipe a backup into the command, or name a file"))
@@ -166,7 +179,7 @@ func (e Files) checkBackup(ctx context.Context, path string, in io.Reader, spool
 	return b, nil
 }
 
-// Check reads a backup to its end.
+// Check reads and verifies the whole backup at path.
 func (e Files) Check(ctx context.Context, path string) (*fsm.Backup, error) {
 	in, err := e.Input.Open(ctx, path)
 	if err != nil {
@@ -176,7 +189,7 @@ func (e Files) Check(ctx context.Context, path string) (*fsm.Backup, error) {
 	return e.checkBackup(ctx, path, in, io.Discard)
 }
 
-// asRegularFile returns nil for a stream.
+// asRegularFile returns in as a file, with its size. It returns nil and 0 if in is not a regular file.
 func asRegularFile(in io.Reader) (f *os.File, size int64) {
 	if f, ok := in.(*os.File); ok {
 		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
@@ -186,7 +199,8 @@ func asRegularFile(in io.Reader) (f *os.File, size int64) {
 	return nil, 0
 }
 
-// reportMigration says what a restore changes about a backup from before 0.1.0.
+// reportMigration prints what a restore will change in a backup from before version 0.1.0. m is nil for newer
+// backups.
 func reportMigration(w io.Writer, m *fsm.Migration) {
 	if m == nil {
 		return
@@ -200,21 +214,22 @@ func reportMigration(w io.Writer, m *fsm.Migration) {
 	}
 }
 
-// A Checked is a backup that each attempt to restore can read again.
+// A Checked is a verified backup whose content can be read repeatedly, once for each attempt to restore it.
 type Checked struct {
 	*fsm.Backup
-	content spool
+	content spool // the backup's own file, or a temporary copy
 }
 
-// Open checks a backup. A stream is copied. The caller closes the result.
+// Open verifies the backup at path, for a restore. Input that can be read only once, such as a pipe, is copied to a
+// spool: a temporary file or, failing that, memory. The caller must close the result.
 func (e Files) Open(ctx context.Context, path string) (*Checked, error) {
 	in, err := e.Input.Open(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	b, copied := new(Checked), io.Discard
+	b, copied := new(Checked), io.Discard // copied receives the bytes as they are verified
 	if f, _ := asRegularFile(in); f != nil {
-		b.content = &fileSpool{File: f}
+		b.content = &fileSpool{File: f} // a regular file can be read again, so it needs no copy
 	} else {
 		defer in.Close()
 		b.content = e.newSpool()
@@ -227,15 +242,15 @@ func (e Files) Open(ctx context.Context, path string) (*Checked, error) {
 	return b, nil
 }
 
-// Close closes the file, and removes a copy.
+// Close closes the backup's file, and removes the temporary copy if there is one.
 func (b *Checked) Close() { b.content.Close() }
 
-// Restore sends the backup to a cluster, and tells stderr how far it is.
+// Restore uploads the backup to a cluster, and prints its progress to stderr.
 func (b *Checked) Restore(ctx context.Context, c *client.Client, o client.RestoreOptions, stderr io.Writer) (*wire.Restored, error) {
 	p := newProgress(stderr, "sent", b.Bytes)
 	defer p.stop()
 	return c.Restore(ctx, b.Bytes, func() (io.ReadCloser, error) {
-		p.done.Store(0)
+		p.done.Store(0) // reset the count of bytes sent, because each attempt starts from the beginning
 		return io.NopCloser(io.TeeReader(b.content.reader(b.Bytes), p)), nil
 	}, o)
 }

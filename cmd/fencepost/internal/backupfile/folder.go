@@ -20,14 +20,17 @@ import (
 	"fencepost/fsm"
 )
 
+// This file implements --keep: it saves backups into a directory under generated names, and deletes the oldest ones.
+
 const (
-	// A backup is received under this name, since its own depends on its content.
+	// partialPattern names a backup while it is downloaded. The final name depends on the backup's content.
 	partialPattern = "fencepost-incoming.*.partial"
-	// abandonedAfter is when a partial file that nobody writes to is taken for a killed run's.
+	// abandonedAfter is how long a partial file must be unchanged to count as left behind by a killed process.
 	abandonedAfter = time.Hour
 )
 
-// SaveInto adds a backup to a directory, and returns its path.
+// SaveInto downloads a backup into dir, and returns its path. The file's name contains the cluster's id, the time and
+// the index.
 func (e Files) SaveInto(ctx context.Context, c *client.Client, dir string) (path string, b *fsm.Backup, err error) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return "", nil, exit.UsageError(fmt.Errorf("--keep needs a directory that exists, and %q is none", dir))
@@ -39,6 +42,7 @@ func (e Files) SaveInto(ctx context.Context, c *client.Client, dir string) (path
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
+	// download also verifies the backup. The string completes its error: "the backup is incomplete, and is not kept".
 	if b, err = e.download(ctx, c, f, "is not kept"); err != nil {
 		return "", nil, err
 	}
@@ -50,19 +54,22 @@ func (e Files) SaveInto(ctx context.Context, c *client.Client, dir string) (path
 	if err := os.Rename(f.Name(), path); err != nil {
 		return "", nil, err
 	}
-	// The new name must be durable before an old backup goes.
-	if err := datadir.SyncPath(dir); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, fs.ErrPermission) { // some systems can't sync directories
+	// The new name must be durable before Prune deletes an old backup. The two ignored errors come from systems that
+	// can't sync directories.
+	if err := datadir.SyncPath(dir); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, fs.ErrPermission) {
 		return "", nil, err
 	}
 	return path, b, nil
 }
 
-// clusterInName is the cluster's id, without anything that has a meaning in a path or a regular expression.
+// clusterInName returns the cluster's id for use in a file name. It replaces all characters that could have a meaning
+// in a path or a regular expression.
 func clusterInName(b *fsm.Backup) string {
 	return regexp.MustCompile(`[^A-Za-z0-9-]`).ReplaceAllString(b.Header.ClusterId, "_")
 }
 
-// removeAbandoned makes room. A file that it can't remove is no reason to go without a backup.
+// removeAbandoned frees disk space by deleting abandoned partial files. It ignores errors, which must not prevent the
+// new backup.
 func removeAbandoned(dir string) {
 	entries, _ := os.ReadDir(dir)
 	partial := regexp.MustCompile(`^fencepost-incoming\.\d+\.partial$`)
@@ -76,15 +83,17 @@ func removeAbandoned(dir string) {
 	}
 }
 
-// Prune deletes older backups beside b, which SaveInto has just saved at path, until keep are left.
+// Prune deletes the oldest backups in a directory until keep are left, including b, which SaveInto has just saved
+// there at path.
 //
-// It touches only regular files that SaveInto named, and only this cluster's: a cluster that was
-// set up anew must not push out the backups of the lost one. It orders them by index, since clocks
-// can be wrong. It leaves newer ones alone, so that two runs at once can't delete each other's.
+// It deletes only regular files that SaveInto has named, and only those of b's cluster. If a cluster is lost and a new
+// one is set up, the new cluster's backups must not push out those of the lost one. Prune orders backups by index,
+// since clocks can be wrong. It leaves backups newer than b alone, so that two concurrent runs can't each delete the
+// other's.
 func Prune(path string, b *fsm.Backup, keep int) error {
 	type saved struct {
 		index uint64
-		name  string // has the time
+		name  string // contains the time, which orders backups with the same index
 	}
 	byAge := func(a, b saved) int { return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.name, b.name)) }
 	dir, newest := filepath.Dir(path), saved{b.Header.Index, filepath.Base(path)}
@@ -103,6 +112,7 @@ func Prune(path string, b *fsm.Backup, keep int) error {
 		}
 	}
 	slices.SortFunc(older, byAge)
+	// Keep the newest keep-1 of the older backups, since b is kept too. Delete the rest.
 	for _, s := range older[:max(0, len(older)-(keep-1))] {
 		if e := os.Remove(filepath.Join(dir, s.name)); !errors.Is(e, fs.ErrNotExist) {
 			err = errors.Join(err, e)

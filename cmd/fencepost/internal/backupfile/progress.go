@@ -9,14 +9,13 @@ import (
 	"fencepost/cmd/fencepost/internal/display"
 )
 
-// progressEvery is how often long work says how far it is; what is over sooner says
-// nothing.
+// progressEvery is how often progress is printed. Work that finishes sooner prints nothing.
 const progressEvery = 2 * time.Second
 
-// progress tells a person how many bytes have passed. It is for one piece of work.
+// A progress counts the bytes of one transfer, and prints the count at intervals.
 type progress struct {
-	done    atomic.Int64
-	quit    chan struct{}
+	done    atomic.Int64  // the bytes so far
+	quit    chan struct{} // closed to stop the printing goroutine
 	stopped chan struct{} // closed when that goroutine has returned
 }
 
@@ -46,13 +45,13 @@ func newProgress(to io.Writer, verb string, total int64) *progress {
 	return p
 }
 
-// stop returns when nothing is printed any more.
+// stop stops the printing. Nothing is printed after it returns.
 func (p *progress) stop() {
 	close(p.quit)
 	<-p.stopped
 }
 
-// Write counts.
+// Write adds len(b) to the count, and discards b.
 func (p *progress) Write(b []byte) (int, error) {
 	p.done.Add(int64(len(b)))
 	return len(b), nil

@@ -7,17 +7,19 @@ import (
 	"os"
 )
 
-// maxMemorySpool is twice the default of --max-data-bytes.
+// maxMemorySpool is the size of the largest backup that is kept in memory. It is twice the data that a cluster stores
+// by default (the server's --max-data-bytes).
 const maxMemorySpool = 4 << 30
 
-// A spool keeps a copy of a stream, so that it can be checked first, and sent more than once.
+// A spool keeps a copy of a backup that can be read only once, such as from a pipe. So the backup can be verified
+// first, and then uploaded more than once.
 type spool interface {
 	io.WriteCloser
 	// reader returns the first size bytes.
 	reader(size int64) io.Reader
 }
 
-// newSpool uses a temporary file. A container may have no directory for that, so then it uses memory.
+// newSpool returns a spool in a temporary file. If none can be created, as in some containers, it uses memory.
 func (e Files) newSpool() spool {
 	f, err := os.CreateTemp("", "fencepost-restore-")
 	if err != nil {
@@ -30,6 +32,7 @@ func (e Files) newSpool() spool {
 	return &fileSpool{File: f, removeOnClose: removeOnClose}
 }
 
+// A fileSpool is a spool in a file: a temporary copy, or the backup's own file if that is a regular one.
 type fileSpool struct {
 	*os.File
 	removeOnClose bool // true for a temporary copy that could not be deleted while open, as on Windows
@@ -53,7 +56,8 @@ func (s *fileSpool) Close() error {
 	return err
 }
 
-// A memorySpool keeps pieces, because a buffer that grows needs several times its size.
+// A memorySpool is a spool in memory. It keeps each write as a separate piece, because a single growing buffer would
+// need several times the backup's size.
 type memorySpool struct {
 	pieces      [][]byte
 	size, limit int64

@@ -1,5 +1,8 @@
-// Package bench is the load generator of 'fencepost bench': it measures the throughput and
-// latency of a leader through the Go client, and removes the keys and leases that it has made.
+// Package bench is the load generator of 'fencepost bench'. It measures the throughput and latency of a leader
+// through the Go client, and then removes the keys and leases that it has created.
+//
+// A work is a kind of operation, such as write or renew. A worker is a goroutine that does one operation at a time;
+// the flags and the output call it a client. A cell is one measurement: one work with one number of workers.
 package bench
 
 import (
@@ -21,38 +24,39 @@ import (
 
 // Config says what to measure, and where.
 type Config struct {
-	Leader  string          // its URL
+	Leader  string          // the leader's URL
 	Options []client.Option // the credentials
-	// AuthToken and TLS return them as they are now, for requests that bypass the Go client; nil: there are none.
+	// AuthToken and TLS return the current credentials, for requests that bypass the Go client. They are nil if there
+	// are none.
 	AuthToken func() (string, error)
 	TLS       func() (*tls.Config, error)
 
-	Works          []string      // of those that Works returns
-	Clients        []int         // each work is measured with each of these numbers of clients
-	SharedClients  int           // Go clients that those share; 0: each has its own
-	Rate           int           // operations a second, of all together; 0: as many as they can
-	Duration       time.Duration // of each cell
-	StoppedReaders int           // streams of all events that nobody reads
-	Held           int           // leases that are held meanwhile
+	Works          []string      // the works to measure; the function Works lists the valid names
+	Clients        []int         // each work is measured with each of these numbers of workers
+	SharedClients  int           // how many Go clients the workers share; 0 gives each worker its own
+	Rate           int           // operations per second, for all workers together; 0 means as many as possible
+	Duration       time.Duration // how long each cell runs
+	StoppedReaders int           // how many watches of all events are kept open but never read, like those of stalled clients
+	Held           int           // how many extra leases are held during the measurements
 }
 
-// Cell is one line of the result: one kind of work by so many clients.
+// A Cell is one line of the result: one work, measured with one number of workers.
 type Cell struct {
 	Work          string  `json:"work"`
 	Clients       int     `json:"clients"`
 	SharedClients int     `json:"shared_clients,omitempty"`
-	Rate          int     `json:"rate,omitempty"` // that was offered
+	Rate          int     `json:"rate,omitempty"` // the requested rate, which OpsPerSec may fall short of
 	OpsPerSec     float64 `json:"ops_per_second"`
 	P50MS         float64 `json:"p50_ms"`
 	P99MS         float64 `json:"p99_ms"`
 	Ops           int     `json:"ops"`
 	Errors        int     `json:"errors"`
-	Error         string  `json:"error,omitempty"` // the first one
+	Error         string  `json:"error,omitempty"` // the first error
 	cleanUpErr    error   // why some keys or leases could not be removed
 }
 
-// Run measures all cells, and hands them to report before it cleans up. It writes notes for
-// people to log. It fails if no operation of some cell succeeded.
+// Run measures all cells, and passes them to report before it releases the extra leases of cfg.Held. It writes
+// human-readable messages to log. It fails if a cell had no successful operation.
 func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) error) error {
 	if cfg.AuthToken == nil {
 		cfg.AuthToken = func() (string, error) { return "", nil }
@@ -60,7 +64,7 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 	if cfg.TLS == nil {
 		cfg.TLS = func() (*tls.Config, error) { return nil, nil }
 	}
-	run := "bench/" + rand.Text()[:8]
+	run := "bench/" + rand.Text()[:8] // the prefix of all leases and keys of this run
 	setup := benchSetup{
 		base: cfg.Leader, options: cfg.Options, tls: cfg.TLS, bearer: cfg.AuthToken, shared: cfg.SharedClients, rate: cfg.Rate, duration: cfg.Duration, names: run + "/held",
 	}
@@ -90,7 +94,9 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 			if ctx.Err() != nil {
 				return fmt.Errorf("bench: %w", ctx.Err())
 			}
-			if cell.OpsPerSec < 0.9*float64(cfg.Rate) && cell.Ops >= 1000 { // fewer may be so by chance
+			// Warn if the cell reached less than 90% of the requested rate. With fewer than 1000 operations, that may
+			// be chance.
+			if cell.OpsPerSec < 0.9*float64(cfg.Rate) && cell.Ops >= 1000 {
 				fmt.Fprintf(log, "%s with %d clients fell behind --rate: its latencies grow with --duration. More --clients may keep up.\n", work, n)
 			}
 			if cell.Error != "" {
@@ -110,25 +116,27 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 	return nil
 }
 
+// A benchSetup holds the parameters of one cell. Most are copied from Config.
 type benchSetup struct {
-	base     string
-	options  []client.Option
+	base    string // the leader's URL
+	options []client.Option
+	// bearer and tls are Config.AuthToken and Config.TLS.
 	bearer   func() (string, error)
 	tls      func() (*tls.Config, error)
 	work     string
-	clients  int
-	shared   int
+	clients  int // the number of workers
+	shared   int // Config.SharedClients
 	rate     int
 	duration time.Duration
 	names    string // prefix of the leases and keys of this cell
 }
 
-// connect makes a Go client. It does not retry, so that what fails is an error of the result.
+// connect creates a Go client. The client does not retry, so that each failure shows up as an error in the result.
 func (s benchSetup) connect() (*client.Client, error) {
 	return client.New([]string{s.base}, append(slices.Clone(s.options), client.WithoutRetry(), client.WithAttemptTimeout(callTimeout), client.WithLogger(slog.New(slog.DiscardHandler)))...)
 }
 
-// get is for what the Go client does not do.
+// get sends a plain GET request to the leader, without the Go client, and returns the response's body.
 func (s benchSetup) get(ctx context.Context, t http.RoundTripper, path string) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+path, nil)
 	if err != nil {
@@ -152,8 +160,10 @@ func (s benchSetup) get(ctx context.Context, t http.RoundTripper, path string) (
 	return resp.Body, nil
 }
 
-// measure runs one cell. What a worker has measured is its own until it is done.
+// measure runs one cell. All workers first prepare, and then start together. Each writes only to its own tally, so no
+// mutex is needed.
 func measure(ctx context.Context, s benchSetup) (Cell, error) {
+	// apis are the Go clients: s.shared of them, or one per worker if that is 0, but never more than there are workers.
 	apis := make([]*client.Client, min(cmp.Or(s.shared, s.clients), s.clients))
 	for i := range apis {
 		api, err := s.connect()
@@ -166,7 +176,7 @@ func measure(ctx context.Context, s benchSetup) (Cell, error) {
 	tallies := make([]benchTally, s.clients)
 	var ready, finished sync.WaitGroup
 	start := make(chan struct{})
-	var plan *schedule // written before start is closed
+	var plan *schedule // says when operations are due; written before start is closed
 	for i := range s.clients {
 		w := newWorker(s, apis[i%len(apis)], s.names+"/"+strconv.Itoa(i))
 		ready.Add(1)
@@ -189,11 +199,11 @@ func measure(ctx context.Context, s benchSetup) (Cell, error) {
 	return summarize(s, tallies), nil
 }
 
-// benchTally is what one client has measured.
+// A benchTally is what one worker has measured.
 type benchTally struct {
-	micros     []uint32 // of each counted operation
+	micros     []uint32 // the latency of each successful operation after the warm-up, in microseconds
 	errors     int
-	first      error
+	first      error // the first error
 	cleanUpErr error // why the worker's key or lease could not be removed
 }
 
@@ -202,6 +212,7 @@ func (t *benchTally) fail(err error) {
 	t.first = cmp.Or(t.first, err)
 }
 
+// summarize combines the workers' tallies into a cell.
 func summarize(s benchSetup, tallies []benchTally) Cell {
 	cell := Cell{Work: s.work, Clients: s.clients, SharedClients: min(s.shared, s.clients), Rate: s.rate}
 	var all []uint32
@@ -219,8 +230,12 @@ func summarize(s benchSetup, tallies []benchTally) Cell {
 	}
 	slices.Sort(all)
 	slowest := time.Duration(all[len(all)-1]) * time.Microsecond
+	// counted is the measured time: the cell's duration without its first fifth, which is warm-up.
 	counted := s.duration - s.duration/warmUpShare
-	if s.rate == 0 { // else latencies include the backlog
+	// Throughput is operations divided by counted. If a single operation took longer than counted, divide by its
+	// latency instead. Don't do so at a fixed rate, where a latency also includes the time for which the operation was
+	// overdue.
+	if s.rate == 0 {
 		counted = max(counted, slowest)
 	}
 	cell.OpsPerSec = float64(len(all)) / counted.Seconds()
@@ -229,7 +244,7 @@ func summarize(s benchSetup, tallies []benchTally) Cell {
 	return cell
 }
 
-// percentile is the smallest of the sorted values that p percent are not above.
+// percentile returns the p-th percentile of the sorted values, by the nearest-rank method.
 func percentile(sorted []uint32, p int) uint32 {
-	return sorted[max(0, (len(sorted)*p+99)/100-1)]
+	return sorted[max(0, (len(sorted)*p+99)/100-1)] // the rank is p% of the length, rounded up, and counts from 1
 }

@@ -8,7 +8,11 @@ import (
 	"time"
 )
 
-// The works that measure a delay of the cluster, not the time of a request.
+// This file has the two works that measure a delay in the cluster, rather than the latency of one request: how late a
+// lease expires, and how long it takes to pass from one holder to the next.
+//
+// w.api is the worker's Go client, and w.name is its lease. w.grant(ctx, ttl, wait) acquires that lease without
+// renewing it, and returns the token. callTimeout, ten seconds, is the timeout of one request.
 
 const (
 	workExpiry = "expiry"
@@ -19,9 +23,9 @@ const (
 	expiryPollInterval = time.Millisecond
 )
 
-// expire takes a lease, does nothing, and measures how long after its TTL it is
-// seen to be free, counted from before the request left: the same count by which
-// it must never be free early (P7).
+// expire acquires a lease, doesn't renew it, and returns how long after its TTL the lease is seen to be free. The TTL
+// is counted from just before the acquire was sent. The cluster promises that the lease lasts at least that long (P7),
+// so expire fails if it is free earlier.
 func (w *worker) expire(ctx context.Context) (late time.Duration, err error) {
 	sent := time.Now()
 	if _, err := w.grant(ctx, expiryTTL, 0); err != nil {
@@ -35,8 +39,8 @@ func (w *worker) expire(ctx context.Context) (late time.Duration, err error) {
 			return 0, err
 		case lease.Held && late > callTimeout:
 			return 0, fmt.Errorf("a lease of %s is still held %s later", expiryTTL, callTimeout)
-		case lease.Held:
-		case late < -time.Millisecond: // the cluster clock rounds down to that
+		case lease.Held: // keep polling
+		case late < -time.Millisecond: // the cluster clock rounds down to whole milliseconds
 			return 0, fmt.Errorf("a lease of %s was free %s early", expiryTTL, -late)
 		default:
 			return max(0, late), nil
@@ -47,9 +51,11 @@ func (w *worker) expire(ctx context.Context) (late time.Duration, err error) {
 
 const workHandOff = "hand-off"
 
-// handOff lets the next holder stand in the queue, releases the lease, and measures
-// from before the release left until that one has its answer.
+// handOff queues a second acquire for the lease that the worker holds, and then releases the lease. It returns the
+// time from just before the release was sent until the second acquire is answered. The worker then holds the lease
+// with the new token.
 func (w *worker) handOff(ctx context.Context) (time.Duration, error) {
+	// next is the result of the second acquire, and when it was answered.
 	var next struct {
 		token uint64
 		at    time.Time
@@ -72,14 +78,15 @@ func (w *worker) handOff(ctx context.Context) (time.Duration, error) {
 		giveUp()
 	}
 	<-answered
-	w.token = cmp.Or(next.token, w.token)
+	w.token = cmp.Or(next.token, w.token) // keep the old token if the second acquire failed
 	if err = cmp.Or(err, next.err); err == nil && !queued {
 		err = errors.New("no hand-off to measure: the lease was free already")
 	}
 	return next.at.Sub(sent), err
 }
 
-// awaitWaiter returns when somebody waits for the lease, or has been answered.
+// awaitWaiter polls the lease until it has a waiter, and then returns true. It returns false if answered is closed
+// first, which means that the acquire is not waiting.
 func (w *worker) awaitWaiter(ctx context.Context, answered <-chan struct{}) (queued bool, err error) {
 	for {
 		select {

@@ -14,13 +14,19 @@ import (
 	"fencepost/client"
 )
 
+// This file implements Config.Held: extra leases, each with one key, that are held while the cells are measured.
+//
+// The type worker is used here only as a handle on one lease and its key, which share a name. Its method acquire sets
+// its token. Its method remove deletes the key, and releases the lease. s.names is the prefix of all these names.
+
 const (
-	benchHolders = 64 // goroutines that take and give back the leases that are held meanwhile
+	benchHolders = 64 // how many goroutines acquire and release the extra leases
 	benchHeldTTL = time.Hour
 )
 
-// eachHeld calls do for each lease, in benchHolders goroutines, and keeps its token. Each of these ends at its
-// first error.
+// eachHeld calls do once for each extra lease, with a worker for that lease. tokens has each lease's token, or 0 if
+// it is not held, and is updated after each call. The calls are spread over benchHolders goroutines, each of which
+// stops at its first error.
 func eachHeld(ctx context.Context, s benchSetup, tokens []uint64, do func(*worker) error) error {
 	api, err := s.connect()
 	if err != nil {
@@ -31,6 +37,7 @@ func eachHeld(ctx context.Context, s benchSetup, tokens []uint64, do func(*worke
 	var all sync.WaitGroup
 	for g := range benchHolders {
 		all.Go(func() {
+			// Goroutine g handles the leases g, g+benchHolders, and so on.
 			for i := g; i < len(tokens) && errs[g] == nil && ctx.Err() == nil; i += benchHolders {
 				w := worker{api: api, name: s.names + "/" + strconv.Itoa(i), ttl: benchHeldTTL, token: tokens[i]}
 				errs[g] = do(&w)
@@ -39,10 +46,10 @@ func eachHeld(ctx context.Context, s benchSetup, tokens []uint64, do func(*worke
 		})
 	}
 	all.Wait()
-	return cmp.Or(append(errs, ctx.Err())...)
+	return cmp.Or(append(errs, ctx.Err())...) // the first error that is not nil
 }
 
-// leaderMemory is what the leader's metrics say that its process takes.
+// leaderMemory returns the resident memory of the leader's process, as its metrics report it.
 func leaderMemory(ctx context.Context, s benchSetup) (bytesUsed float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -71,7 +78,7 @@ func holdLeases(ctx context.Context, log io.Writer, s benchSetup, n int) (cleanU
 	err = eachHeld(ctx, s, tokens, func(w *worker) error {
 		err := w.acquire(ctx)
 		if err == nil {
-			_, err = w.api.Put(ctx, w.name, nil, client.Write{Token: w.token})
+			_, err = w.api.Put(ctx, w.name, nil, client.Write{Token: w.token}) // an empty value
 		}
 		return err
 	})

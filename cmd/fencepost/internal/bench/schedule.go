@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	warmUpShare  = 5 // one part of so many is warm-up
-	benchBackOff = 20 * time.Millisecond
+	warmUpShare  = 5                     // the first 1/warmUpShare of a cell's duration is warm-up, and is not counted
+	benchBackOff = 20 * time.Millisecond // how long a worker pauses after a failed operation
 )
 
 // A schedule says when the operations of a cell are due. Its workers share it.
 type schedule struct {
-	counted, end time.Time // what is sent between them is counted
-	rate         int       // arrivals a second; 0: an operation is due when a worker is free
+	counted, end time.Time // the end of the warm-up, and of the cell; operations sent in between are counted
+	rate         int       // operations per second; if 0, an operation is due as soon as a worker is free
 
 	mu   sync.Mutex // guards next
-	next time.Time
+	next time.Time  // when the next operation is due, if rate is not 0
 }
 
 func newSchedule(duration time.Duration, rate int) *schedule {
@@ -26,8 +26,9 @@ func newSchedule(duration time.Duration, rate int) *schedule {
 	return &schedule{counted: now.Add(duration / warmUpShare), end: now.Add(duration), rate: rate, next: now}
 }
 
-// arrival is when the next operation is due. Arrivals are a Poisson process: they don't wait for answers.
-// One comes just when the counting begins, so that no rate is too low to be measured.
+// arrival returns when the next operation is due, and advances the schedule. The gaps are random, with a mean of 1/rate
+// seconds (a Poisson process), and don't depend on when answers come. One operation is due exactly when the warm-up
+// ends, so that even a very low rate yields a measurement.
 func (s *schedule) arrival() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,11 +40,17 @@ func (s *schedule) arrival() time.Time {
 	return due
 }
 
-// run has a worker operate until the end. However slow an operation is, one is counted, or has failed.
+// run calls operate repeatedly until the schedule ends. It adds the results to the worker's tally t: each error, and in
+// t.micros the latency of each counted operation, in microseconds. A latency includes the time for which the operation
+// was overdue.
+//
+// Without a fixed rate, run continues past the end until one operation has been counted or has failed, so that even
+// very slow operations give a result.
 func (s *schedule) run(ctx context.Context, operate func(context.Context) (time.Duration, error), t *benchTally) {
 	for ctx.Err() == nil && (time.Now().Before(s.end) || len(t.micros)+t.errors == 0) {
 		due := time.Now()
 		if s.rate > 0 {
+			// Sleep until the next operation is due. Stop if that is after the end, or if ctx is done.
 			if due = s.arrival(); !due.Before(s.end) || !sleep(ctx, time.Until(due)) {
 				return
 			}
@@ -51,18 +58,21 @@ func (s *schedule) run(ctx context.Context, operate func(context.Context) (time.
 		start := time.Now()
 		took, err := operate(ctx)
 		switch {
+		// Without a fixed rate, an answer after the end is dropped, provided that the worker has counted an earlier
+		// one.
 		case s.rate == 0 && len(t.micros) > 0 && time.Now().After(s.end):
-			return // it was not answered within the time that is counted
+			return
 		case err != nil:
 			t.fail(err)
-			sleep(ctx, benchBackOff) // a client whose calls fail at once must not eat the CPU that it is there to measure
-		case !start.Before(s.counted):
+			sleep(ctx, benchBackOff) // calls that fail immediately must not use up the CPU in a tight loop
+		case !start.Before(s.counted): // the operation was sent after the warm-up
+			// The latency is the delay in sending plus the operation's own time, capped to fit into a uint32.
 			t.micros = append(t.micros, uint32(min((start.Sub(due)+took).Microseconds(), 1<<32-1)))
 		}
 	}
 }
 
-// sleep returns false if ctx ends first.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return true

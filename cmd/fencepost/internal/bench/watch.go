@@ -12,16 +12,19 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file has the work "watch", which measures the time from a write until its event arrives. It also opens the
+// watches of Config.StoppedReaders, which nobody reads.
+
 const workWatch = "watch"
 
-// ownWatch follows a worker's key.
+// An ownWatch is a watch on a worker's own key.
 type ownWatch struct {
-	indexes chan uint64 // of its events; closed at the end
-	err     error       // why; set by then
+	indexes chan uint64 // the index of each event; closed when the watch is closed
+	err     error       // why the watch was closed; valid once indexes is closed
 	cancel  context.CancelFunc
 }
 
-// openOwnWatch returns once no event can be missed.
+// openOwnWatch starts watching key. It returns once the watch has begun, so that no later event can be missed.
 func openOwnWatch(ctx context.Context, api *client.Client, key string) (*ownWatch, error) {
 	w, begun := &ownWatch{indexes: make(chan uint64, 1)}, make(chan struct{})
 	ctx, w.cancel = context.WithCancel(ctx)
@@ -37,6 +40,7 @@ func openOwnWatch(ctx context.Context, api *client.Client, key string) (*ownWatc
 	select {
 	case <-begun:
 		return w, nil
+	// An event also proves that the watch has begun. A closed channel means that the watch has failed.
 	case _, open := <-w.indexes:
 		if open {
 			return w, nil
@@ -47,7 +51,7 @@ func openOwnWatch(ctx context.Context, api *client.Client, key string) (*ownWatc
 
 func (w *ownWatch) close() {
 	w.cancel()
-	for range w.indexes {
+	for range w.indexes { // drain the channel until the watch's goroutine has closed it
 	}
 }
 
@@ -63,7 +67,7 @@ func (w *worker) writeAndAwaitEvent(ctx context.Context) error {
 			if !open {
 				return fmt.Errorf("the watch ended: %w", w.watch.err)
 			}
-			if index >= version {
+			if index >= version { // a key's version is the index of the entry that wrote it
 				return nil
 			}
 		case <-timeout:
@@ -72,14 +76,14 @@ func (w *worker) writeAndAwaitEvent(ctx context.Context) error {
 	}
 }
 
-// stoppedReadBytes is the socket's buffer of a reader that does not read, so that
-// the server soon feels it.
+// A stopped reader is a watch that nobody reads, like that of a stalled client. stoppedReadBytes is the size of its
+// receive buffer. It is small, so that the server's writes soon block.
 const stoppedReadBytes = 4 << 10
 
 // openStoppedReaders opens n watches of all events, and reads only their response headers. closeAll closes them.
 func openStoppedReaders(ctx context.Context, s benchSetup, n int) (closeAll func(), err error) {
 	conf, err := s.tls()
-	if err != nil && n > 0 {
+	if err != nil && n > 0 { // without readers, the TLS settings are not needed
 		return nil, err
 	}
 	ctx, closeAll = context.WithCancel(ctx)
@@ -94,7 +98,7 @@ func openStoppedReaders(ctx context.Context, s benchSetup, n int) (closeAll func
 		},
 	}
 	for range n {
-		if _, err := s.get(ctx, t, "/v1/watch"); err != nil { // it ends with ctx
+		if _, err := s.get(ctx, t, "/v1/watch"); err != nil { // cancelling ctx closes the response's body
 			closeAll()
 			return nil, fmt.Errorf("bench: a stopped reader: %w", err)
 		}

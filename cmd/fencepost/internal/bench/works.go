@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	benchValueBytes = 256
-	benchTTL        = 10 * time.Minute // beyond the cell: no lease ends while it is measured
+	benchValueBytes = 256              // the size of each value that is written
+	benchTTL        = 10 * time.Minute // a worker's TTL is this plus the cell's duration, to outlast the cell
 	callTimeout     = 10 * time.Second // the timeout of one request
 
 	workAcquireRelease = "acquire-release"
@@ -21,7 +21,10 @@ const (
 	workRead           = "read"
 )
 
-// Works are the names of the kinds of work.
+// Works returns the names of all works. The last three measure delays:
+//   - watch: from sending a write until its event arrives;
+//   - hand-off: from sending a release until the next waiter has the lease;
+//   - expiry: from the end of a lease's TTL until the lease is free.
 func Works() []string {
 	return []string{workAcquireRelease, workRenew, workWrite, workRead, workWatch, workHandOff, workExpiry}
 }
@@ -30,18 +33,19 @@ func Works() []string {
 type worker struct {
 	api   *client.Client
 	work  string
-	name  string // of both
+	name  string // the name of both the lease and the key
 	ttl   time.Duration
 	value []byte
-	token uint64 // 0: it does not hold the lease
-	watch *ownWatch
+	token uint64    // 0 if the worker does not hold the lease
+	watch *ownWatch // a watch on the worker's key; nil except for workWatch
 }
 
 func newWorker(s benchSetup, api *client.Client, name string) *worker {
+	// The cluster allows no TTL above 24 hours.
 	return &worker{api: api, work: s.work, name: name, ttl: min(benchTTL+s.duration, 24*time.Hour), value: bytes.Repeat([]byte("v"), benchValueBytes)}
 }
 
-// prepare makes what the work works on.
+// prepare sets up what the work needs before the measurement: the lease, and a key to read or a watch.
 func (w *worker) prepare(ctx context.Context) error {
 	if w.work == workAcquireRelease || w.work == workExpiry {
 		return nil
@@ -68,13 +72,13 @@ func (w *worker) operate(ctx context.Context) (took time.Duration, err error) {
 	case workWatch:
 		err = w.writeAndAwaitEvent(ctx)
 	case workRenew:
-		_, err = w.api.Renew(ctx, w.name, w.token, 0)
+		_, err = w.api.Renew(ctx, w.name, w.token, 0) // 0: keep the TTL
 	case workWrite:
 		_, err = w.write(ctx)
 	case workRead:
 		_, err = w.api.Get(ctx, w.name)
 	case workAcquireRelease:
-		if w.token == 0 { // else the last release failed, and comes first
+		if w.token == 0 { // otherwise the last release failed, and only the release is repeated
 			err = w.acquire(ctx)
 		}
 		if err == nil {
@@ -84,6 +88,7 @@ func (w *worker) operate(ctx context.Context) (took time.Duration, err error) {
 	return time.Since(began), err
 }
 
+// grant acquires the worker's lease without starting renewals, and returns the token. It doesn't change w.token.
 func (w *worker) grant(ctx context.Context, ttl, wait time.Duration) (token uint64, err error) {
 	g, err := w.api.Grant(ctx, w.name, client.Holder("bench"), client.TTL(ttl), client.Wait(wait))
 	if err != nil {
@@ -93,7 +98,7 @@ func (w *worker) grant(ctx context.Context, ttl, wait time.Duration) (token uint
 }
 
 func (w *worker) acquire(ctx context.Context) (err error) {
-	w.token, err = w.grant(ctx, w.ttl, 0)
+	w.token, err = w.grant(ctx, w.ttl, 0) // 0: don't wait
 	return err
 }
 
@@ -113,9 +118,9 @@ func (w *worker) write(ctx context.Context) (version uint64, err error) {
 	return put.Version, nil
 }
 
-// cleanUp gives the lease back and deletes what the work has written. It goes on when ctx
-// has been cancelled, as by Ctrl-C. A write may then still be under way: it comes too late,
-// since the key is deleted under a new token.
+// cleanUp releases the lease, and deletes the key if the work has written one. It does so even if ctx was cancelled,
+// as by Ctrl-C. A write may then still be in flight. So cleanUp acquires the lease again, and deletes the key under
+// the new token, which makes the cluster refuse that late write.
 func (w *worker) cleanUp(ctx context.Context) error {
 	if w.watch != nil {
 		w.watch.close()
@@ -134,7 +139,7 @@ func (w *worker) cleanUp(ctx context.Context) error {
 	return w.remove(ctx)
 }
 
-// remove deletes the key, and gives the lease back.
+// remove deletes the key, and releases the lease.
 func (w *worker) remove(ctx context.Context) error {
 	_, err := w.api.Delete(ctx, w.name, client.Write{Token: w.token})
 	return errors.Join(err, w.release(ctx))

@@ -1,7 +1,12 @@
-// Package control serves the clients' test fixtures: it takes leases away, and replaces holders
-// without telling them. It gives false answers to renewals, so only 'fencepost dev --control' uses it.
+// Package control serves the clients' test fixtures, with which users test how their code handles the loss of a
+// lease. It has two operations:
+//   - revoke releases a lease by force. The holder finds out at its next renewal.
+//   - replace gives the lease to a new holder, the successor, without telling the former holder. That holder's
+//     renewals still seem to succeed, so it keeps working with a stale token.
 //
-// A fixture sends one request a line, and gets one answer a line. docs/reference/fixtures.md describes them.
+// Because it gives false answers to renewals, only 'fencepost dev --control' uses this package.
+//
+// A fixture sends one JSON request per line, and gets one answer per line. docs/reference/fixtures.md describes them.
 // Fixtures and the program are installed separately, so fields may be added, but not changed.
 package control
 
@@ -18,30 +23,31 @@ import (
 
 const (
 	maxRequestBytes = 16 << 10
-	// requestTimeout bounds the retries of one request, on a machine that stalls.
+	// requestTimeout limits how long one request is retried. Retries are needed on a machine that stalls.
 	requestTimeout = time.Minute
 )
 
 type request struct {
-	Op    string `json:"op"`
-	Name  string `json:"name"`
-	Token uint64 `json:"token"` // 0: all holders
+	Op    string `json:"op"`    // "revoke" or "replace"
+	Name  string `json:"name"`  // the lease
+	Token uint64 `json:"token"` // selects one holder; 0 means all holders
 }
 
 type answer struct {
 	Error     string     `json:"error,omitzero"`
-	Tokens    []uint64   `json:"tokens,omitzero"` // of the former holders
-	Successor *successor `json:"successor,omitzero"`
+	Tokens    []uint64   `json:"tokens,omitzero"`    // the tokens of the former holders
+	Successor *successor `json:"successor,omitzero"` // only in the answer to "replace"
 }
 
-// successor is what the fixture must acquire the lease with, to complete a replacement.
+// A successor holds the parameters with which the fixture must acquire the lease, to complete a replacement.
 type successor struct {
-	Holder string `json:"holder"`
-	Slots  uint64 `json:"slots"`
-	Take   uint64 `json:"take"`
+	Holder string `json:"holder"` // the holder label, by which the node recognizes the successor's acquire
+	Slots  uint64 `json:"slots"`  // how many slots the lease has
+	Take   uint64 `json:"take"`   // how many of them the successor takes
 }
 
-// Serve answers requests until in ends.
+// Serve reads requests from in until it is closed, carries them out on n, the only node of the test cluster, and writes
+// their answers to out.
 func (n *Node) Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, maxRequestBytes)
@@ -54,26 +60,26 @@ func (n *Node) Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 		if err != nil {
 			return err
 		}
-		_, _ = out.Write(append(line, '\n')) // if the reader has gone, the input ends, too
+		_, _ = out.Write(append(line, '\n')) // if the fixture has disconnected, the next read ends the loop
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
 		return fmt.Errorf("a control request is longer than %d bytes", maxRequestBytes)
 	}
-	return nil // a socket whose other end was killed may end with an error
+	return nil // a read error is normal if the fixture's process was killed
 }
 
 func (n *Node) handle(ctx context.Context, line []byte) (answer, error) {
-	var q request
-	if err := json.Unmarshal(line, &q, json.RejectUnknownMembers(true)); err != nil {
+	var req request
+	if err := json.Unmarshal(line, &req, json.RejectUnknownMembers(true)); err != nil {
 		return answer{}, fmt.Errorf("invalid request: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	switch q.Op {
+	switch req.Op {
 	case "revoke":
-		return n.revoke(ctx, q)
+		return n.revoke(ctx, req)
 	case "replace":
-		return n.replace(ctx, q)
+		return n.replace(ctx, req)
 	}
-	return answer{}, fmt.Errorf("unknown op %q: use revoke or replace", q.Op)
+	return answer{}, fmt.Errorf("unknown op %q: use revoke or replace", req.Op)
 }

@@ -13,16 +13,17 @@ import (
 
 const retryPause = 20 * time.Millisecond
 
-// A Node is the only node of its cluster, as its HTTP API sees it. Whatever concerns no replacement
-// goes to the real node unchanged.
+// A Node wraps the only node of a test cluster, and is what the HTTP API calls. It overrides Acquire and Renew, in
+// replace.go, to carry out the operation replace. All other calls go to the real node unchanged.
 type Node struct {
 	*cluster.Node
 
 	mu         sync.Mutex               // guards the maps
-	replaced   map[grant]uint64         // the TTLs of holders that are not to learn of their loss, in milliseconds
+	replaced   map[grant]uint64         // the TTL, in milliseconds, of each holder that must not learn of its loss
 	successors map[holderLabel][]uint64 // for each successor, the tokens of the holders that it replaces
 }
 
+// A grant identifies a holder by the lease's name and its token.
 type grant struct {
 	name  string
 	token uint64
@@ -50,7 +51,7 @@ func (n *Node) revoke(ctx context.Context, req request) (answer, error) {
 // there are none.
 func (n *Node) holders(ctx context.Context, req request) (lease *fsm.Lease, holders []*fsm.Holder, err error) {
 	err = n.read(ctx, func(s *fsm.State) {
-		holders = nil
+		holders = nil // a retry of the read calls this function again
 		lease, _ = s.Lease(req.Name)
 		if lease == nil {
 			return
@@ -77,6 +78,7 @@ func tokensOf(holders []*fsm.Holder) (tokens []uint64) {
 	return tokens
 }
 
+// release releases the holders with these tokens by force.
 func (n *Node) release(ctx context.Context, name string, tokens []uint64) error {
 	for _, token := range tokens {
 		err := retry(ctx, func() error {
@@ -97,7 +99,8 @@ func (n *Node) read(ctx context.Context, visit func(*fsm.State)) error {
 	})
 }
 
-// retry repeats an idempotent call until ctx ends. After a stall, a node refuses calls for a moment.
+// retry repeats an idempotent call until it succeeds or ctx is done. After a stall, a node refuses calls for a
+// moment.
 func retry(ctx context.Context, call func() error) error {
 	for {
 		err := call()

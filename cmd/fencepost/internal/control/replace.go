@@ -11,10 +11,15 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
+// A replacement has two steps. First, replace marks the holders as replaced, and tells the fixture how to acquire the
+// lease as their successor. Second, the fixture's acquire arrives, and Acquire releases the former holders in its
+// favour. From the first step on, Renew tells the former holders that their renewals have succeeded.
+
 const (
 	// maxReplaced bounds how many replaced holders are remembered.
 	maxReplaced = 100_000
-	// replacedExpiry is the time left that a replaced holder is told, so that no stall of its own ends its lease.
+	// replacedExpiry is the remaining time that Renew reports to a replaced holder. It is long, so that the holder
+	// doesn't count its lease as lost even if it stalls.
 	replacedExpiry = 24 * time.Hour
 )
 
@@ -29,6 +34,7 @@ func (n *Node) replace(ctx context.Context, req request) (answer, error) {
 		return answer{}, err
 	}
 	tokens := tokensOf(holders)
+	// Take begins as the number of free slots. The loop below adds those of the replaced holders.
 	next := &successor{Holder: fmt.Sprintf("successor of token %d", tokens[0]), Slots: lease.Slots, Take: lease.Slots - lease.Used()}
 
 	n.mu.Lock()
@@ -50,7 +56,7 @@ func (n *Node) replace(ctx context.Context, req request) (answer, error) {
 func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
 	next := holderLabel{c.Name, c.Holder}
 	n.mu.Lock()
-	former, isSuccessor := n.successors[next]
+	former, isSuccessor := n.successors[next] // former has the tokens of the holders to replace
 	n.mu.Unlock()
 	if !isSuccessor {
 		return n.Node.Acquire(ctx, received, c, options)
@@ -71,7 +77,9 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 	}
 	reply, err := n.Node.Acquire(wait, received, c, options)
 	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_OK {
-		err = n.release(ctx, c.Name, former) // it has not queued if other holders made room
+		// If other holders have left meanwhile, the successor may have been granted the lease without queueing. Then
+		// handOver has not run, so release the former holders here. Releasing them twice does no harm.
+		err = n.release(ctx, c.Name, former)
 	}
 	return reply, err
 }
@@ -106,7 +114,7 @@ func (n *Node) waitersAhead(ctx context.Context, next holderLabel) ([]*fsm.Waite
 			return queue[:i], nil
 		}
 	}
-	return nil, nil // it has the lease already
+	return nil, nil // the successor has the lease already
 }
 
 // Renew calls the real node, but reports success for each replaced holder, whatever the real outcome was.

@@ -1,4 +1,5 @@
-// Package debuglog prints the log of a stopped node, as text or as lines of JSON.
+// Package debuglog implements 'fencepost debug log', which prints the Raft log of a stopped node, as text (text.go) or
+// as lines of JSON.
 package debuglog
 
 import (
@@ -13,15 +14,17 @@ import (
 	"fencepost/cluster/storage"
 )
 
-// Print prints the entries from one index to another; 0 is no bound.
+// Print prints a header, and then the entries whose indexes are between from and to. A bound of 0 means no bound.
+// Entries that can't be decoded are printed too, but Print returns an error at the end.
 func Print(log *storage.StoredLog, from, to uint64, out io.Writer, asJSON bool) error {
 	w := bufio.NewWriter(out)
+	// head prints the header, and line prints one entry.
 	head, line := writeInfoText, writeEntryText
 	if asJSON {
 		head, line = writeInfoJSON, writeEntryJSON
 	}
-	head(w, log.Info(), log.Count(from, to)) // w keeps an error for the next write, or Flush
-	bad := 0
+	head(w, log.Info(), log.Count(from, to)) // if this fails, w returns the error from the next write or Flush
+	bad := 0                                 // how many entries could not be decoded
 	err := log.Each(from, to, func(e storage.Entry) error {
 		if e.Err != nil {
 			bad++
@@ -43,32 +46,33 @@ func Print(log *storage.StoredLog, from, to uint64, out io.Writer, asJSON bool) 
 	return nil
 }
 
-// logInfo is the first line of a dump in JSON. Its field names are kept, and so
-// are those of logEntry: scripts/testkit/check reads them.
+// logInfo is the first line of the JSON output, and mirrors storage.Info. Don't change its JSON field names, or those
+// of logEntry: scripts/testkit/check reads them.
 type logInfo struct {
 	Node        string           `json:"node"`
 	ID          string           `json:"id"`
 	ClusterID   string           `json:"cluster_id"`
-	First       uint64           `json:"first"` // in the log; 0: it is empty
+	First       uint64           `json:"first"` // the index of the log's first entry, or 0 if the log is empty
 	Last        uint64           `json:"last"`
-	Entries     uint64           `json:"entries"` // lines that follow
-	Committed   uint64           `json:"committed"`
-	Snapshot    storage.Position `json:"snapshot"`
+	Entries     uint64           `json:"entries"`   // how many entries are printed after this line
+	Committed   uint64           `json:"committed"` // entries up to this index are definitely committed; later ones may be
+	Snapshot    storage.Position `json:"snapshot"`  // the last entry that the newest Raft snapshot covers
 	CurrentTerm uint64           `json:"current_term"`
 	VotedFor    string           `json:"voted_for,omitempty"`
 	VotedInTerm uint64           `json:"voted_in_term,omitempty"`
-	Abandoned   int              `json:"abandoned,omitempty"`
-	Tail        string           `json:"tail,omitempty"`
+	Abandoned   int              `json:"abandoned,omitempty"` // how many entries on disk a leader's snapshot has replaced
+	Tail        string           `json:"tail,omitempty"`      // describes an unreadable record at the end of the log, if any
 }
 
+// logEntry is the line of JSON output for one entry.
 type logEntry struct {
 	Index   uint64           `json:"index"`
 	Term    uint64           `json:"term"`
-	Type    string           `json:"type"`
+	Type    string           `json:"type"` // "command", or Raft's own: "noop", "configuration", "barrier"
 	Command json.RawMessage  `json:"command,omitempty"`
-	Servers []storage.Server `json:"servers,omitempty"`
+	Servers []storage.Server `json:"servers,omitempty"` // the members, in a configuration entry
 	Error   string           `json:"error,omitempty"`
-	Data    []byte           `json:"data,omitempty"` // with an error: what cannot be decoded
+	Data    []byte           `json:"data,omitempty"` // the undecodable bytes, if Error is set
 }
 
 func writeInfoJSON(w *bufio.Writer, i storage.Info, entries uint64) {
@@ -86,7 +90,7 @@ func writeEntryJSON(w *bufio.Writer, e *storage.Entry) error {
 		d.Error, d.Data = e.Err.Error(), e.Data
 	}
 	if e.Command != nil {
-		// protojson puts in spaces at random, which the encoder takes out again.
+		// protojson inserts spaces at random, but the encoder in jsonLine removes them.
 		b, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(e.Command)
 		if err != nil {
 			return err

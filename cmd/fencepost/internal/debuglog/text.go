@@ -11,12 +11,15 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// What a line shows of what has no bound but the entry's size.
+// This file prints the Raft log as text: a header, and then one line for each entry.
+
+// An entry can hold large values and long lists, so a line shows only their beginning.
 const (
-	shownBytes = 32 // of a value
-	shownItems = 4  // renewals, operations
+	shownBytes = 32 // how many bytes of a value are shown
+	shownItems = 4  // how many items of a list are shown, such as renewals or operations
 )
 
+// writeInfoText prints the header. entries is how many entries will be printed after it.
 func writeInfoText(w *bufio.Writer, i storage.Info, entries uint64) {
 	fmt.Fprintf(w, "node %s (%s) of cluster %s\n", i.Node, i.ID, i.ClusterID)
 	if i.First == 0 {
@@ -27,7 +30,7 @@ func writeInfoText(w *bufio.Writer, i storage.Info, entries uint64) {
 	if i.Abandoned > 0 {
 		fmt.Fprintf(w, "; %d more that a leader's snapshot replaced", i.Abandoned)
 	}
-	if i.Tail != "" {
+	if i.Tail != "" { // describes an unreadable record at the end of the log
 		fmt.Fprintf(w, "\nwarning: %s", i.Tail)
 	}
 	fmt.Fprintf(w, "\nterm %d", i.CurrentTerm)
@@ -37,6 +40,8 @@ func writeInfoText(w *bufio.Writer, i storage.Info, entries uint64) {
 	if i.Snapshot.Index > 0 {
 		fmt.Fprintf(w, ", newest snapshot at %d, of term %d", i.Snapshot.Index, i.Snapshot.Term)
 	}
+	// Raft does not store its commit index. i.Committed is the highest index that this node's files alone prove to be
+	// committed.
 	fmt.Fprintf(w, "\ncommitted up to %d for certain", i.Committed)
 	if i.Last > i.Committed {
 		fmt.Fprint(w, "; what follows may have been committed or not: compare it with the other nodes")
@@ -47,6 +52,7 @@ func writeInfoText(w *bufio.Writer, i storage.Info, entries uint64) {
 	}
 }
 
+// writeEntryText prints one entry. An entry without a command is shown with the members that it lists, if any.
 func writeEntryText(w *bufio.Writer, e *storage.Entry) error {
 	kind, what := e.Type, ""
 	switch {
@@ -69,24 +75,27 @@ func writeEntryText(w *bufio.Writer, e *storage.Entry) error {
 	return err
 }
 
-// fields are "name=value" of what is set.
+// fields collects the parts of one line, most of them of the form name=value. Its methods append to it.
 type fields []string
 
+// add appends a formatted part if when is true.
 func (f *fields) add(when bool, format string, args ...any) {
 	if when {
 		*f = append(*f, fmt.Sprintf(format, args...))
 	}
 }
 
+// text appends name="value", unless value is empty.
 func (f *fields) text(name, value string) { f.add(value != "", "%s=%q", name, value) }
 
+// request appends the principal and the idempotency key of a request, if they are set.
 func (f *fields) request(principal string, r *fsmpb.Request) {
 	f.text("principal", principal)
 	if r == nil {
 		return
 	}
 	made := ""
-	if r.UntilMs > 0 {
+	if r.UntilMs > 0 { // the idempotency key has an expiry time
 		made = " (made by the server)"
 	}
 	f.add(r.Key != "", "key=%s%s", r.Key, made)
@@ -98,22 +107,24 @@ func (f *fields) release(r *fsmpb.Release) {
 	f.request(r.Principal, r.Request)
 }
 
-// several adds the first few requests of a shared entry.
+// several appends the beginning of the list all: it calls add for each of the first shownItems items, and then says how
+// many items it has omitted.
 func several[T any](f *fields, all []T, add func(T)) {
 	for i, one := range all[:min(shownItems, len(all))] {
 		add(one)
 		if i < len(all)-1 {
-			(*f)[len(*f)-1] += ";"
+			(*f)[len(*f)-1] += ";" // end this item's last part with a separator
 		}
 	}
 	f.add(len(all) > shownItems, "and %d more", len(all)-shownItems)
 }
 
-// summary is what a person wants to know of a command.
+// summary returns the name of a command's operation, and a human-readable line with its arguments.
 func summary(c *fsmpb.Command) (kind, what string) {
 	m := c.ProtoReflect()
 	if c.Op != nil {
-		kind = string(m.WhichOneof(m.Descriptor().Oneofs().ByName("op")).Name()) // as in fsm.proto
+		// The operation is the protobuf oneof "op". Its kind is the name of the field that is set, such as "acquire".
+		kind = string(m.WhichOneof(m.Descriptor().Oneofs().ByName("op")).Name())
 	}
 	var f fields
 	switch op := c.Op.(type) {
@@ -125,7 +136,7 @@ func summary(c *fsmpb.Command) (kind, what string) {
 		f.release(op.Release)
 	case *fsmpb.Command_Releases:
 		several(&f, op.Releases.Releases, f.release)
-	case *fsmpb.Command_Cancel:
+	case *fsmpb.Command_Cancel: // cancels an acquire: removes its waiter, or releases its grant
 		f.add(true, "%s", op.Cancel.Name)
 		f.add(op.Cancel.Attempt > 0, "attempt=%d", op.Cancel.Attempt)
 		f.request(op.Cancel.Principal, op.Cancel.Request)
@@ -133,6 +144,7 @@ func summary(c *fsmpb.Command) (kind, what string) {
 		f.write(op.Write)
 	case *fsmpb.Command_Writes:
 		several(&f, op.Writes.Writes, f.write)
+		// The writes without an idempotency key derive theirs from this key of the entry. It has no principal.
 		f.request("", &fsmpb.Request{Key: op.Writes.Key, UntilMs: op.Writes.UntilMs})
 	case *fsmpb.Command_SetNode:
 		n := op.SetNode.Node
@@ -142,27 +154,29 @@ func summary(c *fsmpb.Command) (kind, what string) {
 		f.add(true, "%s id=%s", op.RemoveNode.Name, op.RemoveNode.Id)
 	case *fsmpb.Command_RestoreBegin:
 		f.add(true, "id=%s backup_index=%d ttl=%s", op.RestoreBegin.Id, op.RestoreBegin.BackupIndex, display.Millis(op.RestoreBegin.TtlMs))
-	case *fsmpb.Command_RestoreChunk:
+	case *fsmpb.Command_RestoreChunk: // a part of a backup's keys; First is how many keys came before it
 		f.add(true, "id=%s %d keys after %d", op.RestoreChunk.Id, len(op.RestoreChunk.Keys), op.RestoreChunk.First)
 	case *fsmpb.Command_RestoreCommit:
+		// A restore makes the index jump. Base is the offset that earlier jumps had added, and Above is the operator's
+		// lower bound for the new index.
 		r := op.RestoreCommit
 		f.add(true, "id=%s keys=%d checksum=%016x base=%d backup_index=%d", r.Id, r.Keys, r.Checksum, r.Base, r.BackupIndex)
 		f.add(r.Above > 0, "above=%d", r.Above)
-	case *fsmpb.Command_Unblock:
+	case *fsmpb.Command_Unblock: // frees lease names that holders from before a restore or recovery still block
 		several(&f, op.Unblock.Names, func(name string) { f.add(true, "%s", name) })
 		f.add(true, "restore_floor=%d", op.Unblock.RestoreFloor)
-	case *fsmpb.Command_DeletePrefix:
+	case *fsmpb.Command_DeletePrefix: // deletes keys with the prefix that sort after After, and are no newer than AsOf
 		d := op.DeletePrefix
 		f.add(true, "%q after=%q as_of=%d", d.Prefix, d.After, d.AsOf)
 		f.add(d.Principal != "", "principal=%s", d.Principal)
 	case *fsmpb.Command_BackupSaved:
 		f.add(true, "unix_ms=%d", op.BackupSaved.UnixMs)
-	case *fsmpb.Command_UseFormat:
+	case *fsmpb.Command_UseFormat: // sets the log format that the cluster uses from now on
 		f.add(true, "%d", op.UseFormat.Format)
-	case *fsmpb.Command_Tick:
+	case *fsmpb.Command_Tick: // advances the cluster clock, and may carry a digest of the state for comparison
 		f.add(op.Tick.DigestIndex > 0, "digest=%016x at=%d", op.Tick.Digest, op.Tick.DigestIndex)
 	}
-	f.add(c.NowMs > 0, "now=%s", display.Millis(c.NowMs))
+	f.add(c.NowMs > 0, "now=%s", display.Millis(c.NowMs)) // the cluster clock
 	return kind, strings.Join(f, " ")
 }
 
@@ -171,7 +185,7 @@ func (f *fields) acquire(a *fsmpb.Acquire) {
 	f.text("holder", a.Holder)
 	f.add(true, "ttl=%s", display.Millis(a.TtlMs))
 	f.add(a.WaitMs > 0, "wait=%s", display.Millis(a.WaitMs))
-	f.add(a.Slots > 1, "slots=%d take=%d", a.Slots, max(a.Take, 1))
+	f.add(a.Slots > 1, "slots=%d take=%d", a.Slots, max(a.Take, 1)) // Take is how many slots this holder wants; 0 means 1
 	f.add(a.GraceMs > 0, "grace=%s", display.Millis(a.GraceMs))
 	for _, p := range a.Metadata {
 		f.add(true, "%q:%q", p.Key, p.Value)
@@ -194,6 +208,9 @@ func (f *fields) write(w *fsmpb.Write) {
 		f.add(op.Kind == fsmpb.WriteOp_KIND_PUT, "%s", shortBytes(op.Value))
 		f.text("type", op.ContentType)
 		f.add(op.IfVersion != nil, "if_version=%d", op.GetIfVersion())
+		// op.By and op.To are positions in w.Tokens: of the token that acts on the key, and of the token whose lease
+		// gets a moved key. The acting token is shown only if there are several, and not for a check, which changes
+		// nothing.
 		f.add(len(w.Tokens) > 1 && op.Kind != fsmpb.WriteOp_KIND_CHECK, "by=%d", fsm.TokenAt(w, op.By))
 		f.add(op.To != nil, "to=%d", fsm.TokenAt(w, op.GetTo()))
 		f.add(op.Open, "open")
@@ -208,7 +225,7 @@ func (f *fields) write(w *fsmpb.Write) {
 	f.request(w.Principal, w.Request)
 }
 
-// shortBytes is how many there are, and how they begin.
+// shortBytes describes b by its length and its first shownBytes bytes.
 func shortBytes(b []byte) string {
 	more := ""
 	if len(b) > shownBytes {

@@ -14,25 +14,26 @@ import (
 	"fencepost/cmd/fencepost/internal/server"
 )
 
-// A cast is the processes of a demo, and the directory that they write to. For one
-// goroutine.
+// A cast manages the processes of a demo, and the temporary directory that they write to. It is not safe for
+// concurrent use.
 type cast struct {
-	program string
+	program string // the path of this executable
 	dir     string
 	servers []*node
-	urls    []string // of the servers
-	started []*child
+	urls    []string // the servers' HTTP URLs
+	started []*child // all servers and workers
 }
 
 // A child is a process that the demo has started.
 type child struct {
 	cmd    *exec.Cmd
-	exited chan struct{}
+	exited chan struct{} // closed when the process has exited
 }
 
+// A node is a server process.
 type node struct {
 	*child
-	name, log string
+	name, log string // the node's name, and the path of its log file
 }
 
 func newCast() (*cast, error) {
@@ -47,8 +48,7 @@ func newCast() (*cast, error) {
 	return &cast{program: program, dir: dir}, nil
 }
 
-// close ends everything that was started, stopped processes, too, and removes what
-// they wrote.
+// close kills all processes, including stopped ones, and removes their directory.
 func (c *cast) close() error {
 	for _, p := range c.started {
 		p.kill()
@@ -59,19 +59,20 @@ func (c *cast) close() error {
 	return nil
 }
 
-// start runs this program once more, in a process group of its own: Ctrl-C is for
-// the demo, which then ends the others. If the demo is killed, so are they.
+// start starts cmd in a process group of its own. So Ctrl-C reaches only the demo, which then kills its children. On
+// Linux, the children also die if the demo is killed.
 func (c *cast) start(cmd *exec.Cmd) (*child, error) {
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "FENCEPOST_") }) // these would set flags
+	// Remove the variables that would set the child's flags.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "FENCEPOST_") })
 	cmd.SysProcAttr = ownGroup()
 	p := &child{cmd: cmd, exited: make(chan struct{})}
 	started := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // the thread whose end would be the child's, too
+		runtime.LockOSThread() // the kernel kills the child when this thread exits, so keep it alive
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			cmd.Wait() // how it ended is nobody's concern
+			cmd.Wait() // the exit status doesn't matter
 			close(p.exited)
 		}
 	}()
@@ -84,16 +85,17 @@ func (c *cast) start(cmd *exec.Cmd) (*child, error) {
 
 func (p *child) pid() int { return p.cmd.Process.Pid }
 
-// kill ends it with signal 9 and sees it gone.
+// kill sends SIGKILL, and waits until the process has exited.
 func (p *child) kill() {
-	p.cmd.Process.Kill() // it fails only if it has ended
+	p.cmd.Process.Kill() // this fails only if the process has already exited
 	<-p.exited
 }
 
 const demoServers = 3
 
+// startServers starts a cluster on free ports, and waits until it is ready.
 func (c *cast) startServers(ctx context.Context) error {
-	var addresses []string // for HTTP and Raft in turn
+	var addresses []string // two for each server: HTTP, and then Raft
 	for i := range 2 * demoServers {
 		address, err := server.ReserveAddress()
 		if err != nil {
@@ -111,6 +113,8 @@ func (c *cast) startServers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		// --disk-bound is how long a write to the log may take before a node exits. TrialDiskBound is very long,
+		// because these nodes share one disk, so none of them could do better than another.
 		cmd := exec.Command(c.program, "server", "--name", s.name, "--data-dir", filepath.Join(c.dir, s.name),
 			"--http-addr", addresses[2*i], "--raft-addr", addresses[2*i+1],
 			"--peers", strings.Join(c.urls, ","), "--expect", fmt.Sprint(demoServers), "--disk-bound", server.TrialDiskBound.String())
@@ -125,7 +129,7 @@ func (c *cast) startServers(ctx context.Context) error {
 	return c.awaitServers(ctx)
 }
 
-// awaitServers waits until all serve, or one has ended.
+// awaitServers waits until all servers are ready. It fails if one of them exits first.
 func (c *cast) awaitServers(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -156,7 +160,7 @@ func (c *cast) describeServers() string {
 // exitedServerLogs returns the end of the log of each server that has exited, as an error. That helps to explain why
 // the story failed.
 func (c *cast) exitedServerLogs() error {
-	const tail = 800
+	const tail = 800 // bytes
 	var errs []error
 	for _, s := range c.servers {
 		select {

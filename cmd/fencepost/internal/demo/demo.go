@@ -1,5 +1,9 @@
-// Package demo shows with real processes how the late write of a former holder is refused.
-// It starts this program again, as 'server' and as 'demo worker'.
+// Package demo implements 'fencepost demo', which shows with real processes how the late write of a former holder is
+// refused. It starts this program again: three times as 'server', and twice as 'demo worker'.
+//
+// The story is the sequence of steps that the demo performs and prints. Worker A acquires a lease, and is paused
+// until the lease has expired. Worker B takes over. Then A wakes up, and its write is refused. Along the way, the
+// demo checks some of the promises (P1, P4 and so on) in docs/reference/promises.md.
 package demo
 
 import (
@@ -15,38 +19,39 @@ import (
 )
 
 const (
-	demoTTL   = 2 * time.Second // of A, whose lease has to run out
+	demoTTL   = 2 * time.Second // the TTL of A's lease, which has to expire
 	demoLease = "report"
 	demoKey   = "report/today"
 	// demoTimeout limits the whole story, which normally takes about ten seconds.
 	demoTimeout = 3 * time.Minute
-	// demoLongTTL is B's. It outlasts the story, so no pause can make B give up its lease.
+	// demoLongTTL is the TTL of B's lease. It outlasts the story, so no pause can make B lose its lease.
 	demoLongTTL = 5 * time.Minute
 )
 
-// A finding is one promise, looked at in this run.
+// A finding is the result of checking one promise in this run.
 type finding struct {
 	Promise string `json:"promise"`
 	What    string `json:"what"`
 	Kept    bool   `json:"kept"`
 }
 
-// Config says which story is told, and to whom.
+// Config selects the story, and says where its output goes.
 type Config struct {
-	Database guard.Dialect // that has the data; "": fencepost's own keys
-	Story    io.Writer
-	Report   func(document any) error // gets the findings, unless it is nil
+	Database guard.Dialect            // the database that the workers write to; "" means fencepost's own keys
+	Story    io.Writer                // receives the human-readable text
+	Report   func(document any) error // receives the findings for output as JSON; may be nil
 }
 
 // A demo is one run of the story.
 type demo struct {
 	Config
-	cast     *cast
+	cast     *cast // the processes of the servers and workers, and their temporary directory
 	findings []finding
-	steps    int
+	steps    int // how many steps have been printed
 }
 
-// Run tells the story, and removes all that it has made. It fails if a promise was broken.
+// Run performs the story, and then removes the processes and data that it has created. It fails if a promise was
+// broken.
 func Run(ctx context.Context, cfg Config) (err error) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeoutCause(ctx, demoTimeout, fmt.Errorf("it has taken longer than %s; if this machine is busy, try again later", demoTimeout))
@@ -58,9 +63,9 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	defer func() { err = errors.Join(err, cast.close()) }()
 	d := &demo{Config: cfg, cast: cast}
 	d.line("A writer that wakes up too late, with real processes on this machine.")
-	tell := d.story
+	tell := d.story // the story in which the workers write to a key
 	if cfg.Database != "" {
-		tell = d.sqlStory
+		tell = d.sqlStory // the story in which they write to a table
 	}
 	if err := tell(ctx); err != nil {
 		if ctx.Err() != nil {
@@ -71,8 +76,9 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	return d.judge(time.Since(began))
 }
 
-// judge prints what was promised and what was seen.
+// judge reports and prints the findings. It fails if a promise was broken.
 func (d *demo) judge(took time.Duration) error {
+	// kept is the number of kept promises.
 	kept := len(slices.DeleteFunc(slices.Clone(d.findings), func(f finding) bool { return !f.Kept }))
 	all := kept == len(d.findings)
 	if d.Report != nil {
@@ -97,11 +103,11 @@ func (d *demo) judge(took time.Duration) error {
 
 func (d *demo) line(format string, args ...any) { fmt.Fprintf(d.Story, format+"\n", args...) }
 
-// step tells what has happened; lines after the first are indented below it.
+// step prints the next numbered step of the story. Lines after the first are indented.
 func (d *demo) step(format string, args ...any) {
 	d.steps++
 	text := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "\n   ")
-	text = strings.ReplaceAll(text, "\n   \n", "\n\n")
+	text = strings.ReplaceAll(text, "\n   \n", "\n\n") // don't indent empty lines
 	d.line("\n%d. %s", d.steps, text)
 }
 

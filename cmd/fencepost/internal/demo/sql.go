@@ -13,26 +13,35 @@ import (
 	"fencepost/guard"
 )
 
-// demoTable is the table of the story, and the resource that its database guards.
+// This file has the variant of the story in which the workers write to a table in SQLite or PostgreSQL. There, the
+// SQL guard refuses A's late write.
+//
+// d.cast starts the processes. The demo sends a worker orders, and gets a reply to each. worker.must sends one order,
+// and fails if the worker could not carry it out. d.step prints a step of the story, and d.addFinding records whether a
+// promise was kept.
+
+// demoTable is the table that the workers change. It is also the name of the resource that they pass to the SQL
+// guard.
 const demoTable = "report"
 
-// A demoDatabase is a real database, used through its command line. Workers are told of it.
+// A demoDatabase is a real database, which is accessed by running sqlite3 or psql. The demo sends it to the workers
+// as JSON.
 type demoDatabase struct {
 	Dialect guard.Dialect `json:"dialect"`
-	Place   string        `json:"place"` // a file of SQLite, a database of PostgreSQL
+	Place   string        `json:"place"` // the path of the SQLite file, or the name of the PostgreSQL database
 }
 
 // newDemoDatabase creates a database with the SQL guard and the table. Call remove even after an error. It drops a
 // PostgreSQL database; an SQLite file is deleted along with dir.
 func newDemoDatabase(ctx context.Context, d guard.Dialect, dir string) (db demoDatabase, remove func() error, err error) {
 	db, remove = demoDatabase{d, filepath.Join(dir, "demo.db")}, func() error { return nil }
-	text, err := d.Schema()
+	text, err := d.Schema() // the SQL that installs the guard
 	if err != nil {
 		return db, remove, err
 	}
 	if d == guard.Postgres {
 		db.Place = fmt.Sprintf("fencepost_demo_%d", os.Getpid())
-		server := demoDatabase{Dialect: d} // where people connect by default
+		server := demoDatabase{Dialect: d} // without a Place, psql connects to its default database
 		if _, err := server.run(ctx, "CREATE DATABASE "+db.Place); err != nil {
 			return db, remove, err
 		}
@@ -50,6 +59,7 @@ func newDemoDatabase(ctx context.Context, d guard.Dialect, dir string) (db demoD
 func (db demoDatabase) run(ctx context.Context, text string) (out string, err error) {
 	cmd := exec.CommandContext(ctx, "sqlite3", "-bail", db.Place)
 	if db.Dialect == guard.Postgres {
+		// -qtAX prints only the bare values, and ignores the user's .psqlrc.
 		cmd = exec.CommandContext(ctx, "psql", "-qtAX", "-v", "ON_ERROR_STOP=1", "-v", "SHOW_CONTEXT=never")
 		if db.Place != "" {
 			cmd.Args = append(cmd.Args, "-d", db.Place)
@@ -71,10 +81,11 @@ func (db demoDatabase) transaction(token uint64, text string) string {
 	if db.Dialect == guard.SQLite {
 		call = "INSERT INTO fencepost_guard VALUES ('%s', '%s', %d);"
 	}
+	// The first three arguments fill in call. The UPDATE uses the first again (demoTable), and the fourth (text).
 	return fmt.Sprintf("BEGIN;\n"+call+"\nUPDATE %[1]s SET text = '%[4]s';\nCOMMIT;", demoTable, demoLease, token, text)
 }
 
-// sqlStory is the story of the demo with a database that is not ours.
+// sqlStory performs the story with the data in an SQL database.
 func (d *demo) sqlStory(ctx context.Context) (err error) {
 	db, remove, err := newDemoDatabase(ctx, d.Database, d.cast.dir)
 	defer func() { err = errors.Join(err, remove()) }()
@@ -102,7 +113,7 @@ func (d *demo) sqlStory(ctx context.Context) (err error) {
 		return err
 	}
 	d.step("A is stopped (SIGSTOP) just before its next transaction: a long pause.")
-	w, second, err := d.cast.takeOver(ctx)
+	w, second, err := d.cast.takeOver(ctx) // w is worker B, which has waited until it got the lease
 	if err != nil {
 		return err
 	}
@@ -124,6 +135,7 @@ func (d *demo) wakeForSQL(ctx context.Context, db demoDatabase, a *worker, first
 	if err != nil {
 		return err
 	}
+	// If the transaction failed for another reason than its token, and changed nothing, the run proves nothing.
 	if late.Error != "" && !strings.Contains(late.Error, "stale_token") && now == "report, by B" {
 		return fmt.Errorf("no verdict: A's late transaction failed for another reason (%s); run the demo again", late.Error)
 	}

@@ -11,10 +11,17 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// What the steps say of others is of their ordinary use, and is in their documents:
-// etcd's concurrency API and leases, Consul's sessions and locks, Redis' SET NX PX
-// and its replication.
+// This file has the default story, in which the workers write to a key in fencepost's own store.
+//
+// d.cast starts the processes. The demo sends a worker orders, and gets a reply to each. worker.must sends one order,
+// and fails if the worker could not carry it out. d.step prints a step of the story, and d.addFinding records whether a
+// promise was kept.
+//
+// With d.compareOthers, the steps also say what other lock services would do. Those texts describe the services'
+// ordinary use, according to their documentation: etcd's concurrency API and leases, Consul's sessions and locks, and
+// Redis' SET NX PX and replication.
 
+// story starts the cluster, and performs the steps in order.
 func (d *demo) story(ctx context.Context) error {
 	if err := d.cast.startServers(ctx); err != nil {
 		return err
@@ -29,6 +36,7 @@ func (d *demo) story(ctx context.Context) error {
 		return err
 	}
 	d.step("Three servers form a cluster: %s. %s leads.", d.cast.describeServers(), leader.name)
+	// first and second describe the two grants of the lease: A's and B's.
 	a, first, err := d.enterA(ctx)
 	if err != nil {
 		return err
@@ -44,21 +52,22 @@ func (d *demo) story(ctx context.Context) error {
 	return d.wakeA(ctx, c, a, b, second, acked)
 }
 
-// A tenure is A's lease as of its last check.
+// A tenure describes A's lease at the time of A's last check.
 type tenure struct {
 	token   uint64
-	checked time.Time
-	left    time.Duration
+	checked time.Time     // just before A was told to check
+	left    time.Duration // how much longer A could count on the lease then
 }
 
-// writeDraft has A acquire, write and check. If the machine is so slow that the lease
-// runs out in between, A starts over, until ctx ends.
+// writeDraft has A acquire the lease, write the key, and check that it still holds the lease. If the machine is so
+// slow that the lease expires in between, A starts over, until ctx is done.
 func writeDraft(ctx context.Context, a *worker) (tenure, error) {
 	for {
 		got, err := a.must(ctx, order{Do: doAcquire, TTL: demoTTL})
 		if err != nil {
 			return tenure{}, err
 		}
+		// Overdue means that A's lease has expired by A's own clock. A write that failed for that reason is no error.
 		if put, err := a.must(ctx, order{Do: doPut, Value: "A's first draft"}); err != nil && !put.Overdue {
 			return tenure{}, err
 		}
@@ -67,13 +76,14 @@ func writeDraft(ctx context.Context, a *worker) (tenure, error) {
 		if err != nil || held.Held {
 			return tenure{got.Token, checked, time.Duration(held.LeftMS) * time.Millisecond}, err
 		}
+		// A has lost the lease. Unless its own deadline had passed, the cluster has ended the lease early.
 		if !held.Overdue {
 			return tenure{}, fmt.Errorf("P7 is broken: the cluster ended A's lease %dms early", held.LeftMS)
 		}
 	}
 }
 
-// enterA has A take the lease, write, and look at its lease a last time.
+// enterA starts worker A, which acquires the lease, writes, and checks its lease one last time.
 func (d *demo) enterA(ctx context.Context) (a *worker, got tenure, err error) {
 	if a, err = d.cast.startWorker("A"); err != nil {
 		return nil, got, err
@@ -88,14 +98,15 @@ func (d *demo) enterA(ctx context.Context) (a *worker, got tenure, err error) {
 	return a, got, nil
 }
 
-// stopAAndEnterB stops A between its check and its write. B waits and takes over.
+// stopAAndEnterB pauses A between its check and its next write. Then it starts B, which waits for the lease and
+// writes. It returns B, and the reply to B's acquire.
 func (d *demo) stopAAndEnterB(ctx context.Context, a *worker, first tenure) (b *worker, got reply, err error) {
 	if err := a.stop(ctx); err != nil {
 		return nil, got, err
 	}
 	stopped := time.Now()
 	d.step("A makes sure that it holds the lease (it does), and is about to write again.\nHere A is stopped (SIGSTOP): a long pause, a starved container, a suspended\nmachine.")
-	if b, got, err = d.cast.takeOver(ctx); err != nil {
+	if b, got, err = d.cast.takeOver(ctx); err != nil { // starts B, and waits until B has the lease
 		return nil, got, err
 	}
 	granted := time.Now()
@@ -111,14 +122,14 @@ func (d *demo) stopAAndEnterB(ctx context.Context, a *worker, first tenure) (b *
 	return b, got, nil
 }
 
-// killLeader kills the leader with signal 9. The lease and what was written go on
-// with the next.
+// killLeader kills the cluster's leader with SIGKILL, and checks that B's lease and write survive the failover.
+// second is the reply to B's acquire. B then writes again, and acked is the reply to that write.
 func (d *demo) killLeader(ctx context.Context, c *client.Client, b *worker, second reply) (acked reply, err error) {
 	before, err := c.Get(ctx, demoKey)
 	if err != nil {
 		return acked, err
 	}
-	leader, err := d.leader(ctx, c, "") // on a busy machine it may have changed
+	leader, err := d.leader(ctx, c, "") // on a busy machine, the leader may have changed
 	if err != nil {
 		return acked, err
 	}
@@ -154,12 +165,15 @@ func (d *demo) killLeader(ctx context.Context, c *client.Client, b *worker, seco
 	return acked, nil
 }
 
-// wakeA lets A go on where it was: with the write that it was about to make.
+// wakeA wakes A, which sends the write that it was about to make, and checks that the cluster refuses it. second and
+// acked are the replies to B's acquire and to B's last write.
 func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, second, acked reply) error {
 	late, err := a.wakeWith(ctx, order{Do: doPut, Value: "A's second draft"})
 	if err != nil {
 		return err
 	}
+	// Status is the HTTP status of a refusal, or 0 if there was none. If the write failed without an answer, or because
+	// of overload (429) or a server error, the cluster has not judged A's token.
 	if late.Error != "" && (late.Status == 0 || late.Status == 429 || late.Status >= 500) {
 		return fmt.Errorf("no verdict: the cluster did not answer A's late write (%s); run the demo again", late.Error)
 	}

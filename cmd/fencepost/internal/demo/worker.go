@@ -14,16 +14,20 @@ import (
 	"fencepost/cmd/fencepost/internal/stream"
 )
 
+// The workers A and B are separate processes, so that the demo can pause A with a signal. The demo sends a worker
+// orders, and the worker answers each with a reply. Work is the worker's side of this, and the type worker is the
+// demo's side.
+
 // What a worker can be told to do.
 const (
 	doAcquire = "acquire"
-	doPut     = "put"   // write what it is told, with its token and without another look at its lease
-	doCheck   = "check" // look at its lease
+	doPut     = "put"   // write Value to the key with the worker's token, without checking the lease first
+	doCheck   = "check" // report whether the worker still holds its lease
 	doRelease = "release"
-	doSQL     = "change the table" // by a transaction, likewise without another look
+	doSQL     = "change the table" // run Value as SQL, also without checking the lease first
 )
 
-// An order is a line to a worker's stdin, a reply one from its stdout.
+// An order is one line of JSON on a worker's stdin.
 type order struct {
 	Do    string        `json:"do"`
 	Value string        `json:"value,omitempty"`
@@ -32,21 +36,22 @@ type order struct {
 	Database *demoDatabase `json:"database,omitempty"` // for doSQL
 }
 
+// A reply is one line of JSON on a worker's stdout: the result of an order.
 type reply struct {
-	Token    uint64 `json:"token,omitempty"`
-	Version  uint64 `json:"version,omitempty"`
-	Held     bool   `json:"held,omitempty"`
-	LeftMS   int64  `json:"left_ms,omitempty"` // until the worker itself gives the lease up
-	Released bool   `json:"released,omitempty"`
-	Status   int    `json:"status,omitempty"` // of a refusal
+	Token    uint64 `json:"token,omitempty"`    // for doAcquire
+	Version  uint64 `json:"version,omitempty"`  // for doPut: the key's new version
+	Held     bool   `json:"held,omitempty"`     // for doCheck: whether the worker still holds its lease
+	LeftMS   int64  `json:"left_ms,omitempty"`  // for doCheck: the time until the worker counts its lease as lost
+	Released bool   `json:"released,omitempty"` // for doRelease: whether the worker held its lease until then
+	Status   int    `json:"status,omitempty"`   // Status, Code and Reason are set if the cluster refused the request
 	Code     string `json:"code,omitempty"`
 	Reason   string `json:"reason,omitempty"`
-	Error    string `json:"error,omitempty"`
-	Overdue  bool   `json:"overdue,omitempty"` // the lease's time is up by the worker's own clock
+	Error    string `json:"error,omitempty"`   // why the order failed; "" if it succeeded
+	Overdue  bool   `json:"overdue,omitempty"` // the lease's deadline has passed by the worker's own clock
 }
 
-// Work is the process that A and B are: a program that uses the client package as any other
-// would. It carries out the orders from stdin until that ends.
+// Work is the main function of a worker process. It uses the client package as any program would. It carries out the
+// orders from stdin until stdin is closed.
 func Work(ctx context.Context, c *client.Client, name string, stdin io.Reader, stdout io.Writer) error {
 	w := workerState{client: c, name: name}
 	for in, out := json.NewDecoder(stdin), json.NewEncoder(stdout); ; {
@@ -81,9 +86,9 @@ func (w *workerState) do(ctx context.Context, o order) (r reply) {
 	case w.lease == nil:
 		err = errors.New("there is no lease yet")
 	case o.Do == doPut:
-		// Not by the lease's Guard, which looks at the clocks before it sends: A has
-		// looked before it was stopped, and no look can be so late that nothing
-		// comes after it.
+		// This deliberately passes the bare token, and not w.lease.Guard, with which the client would check the lease's
+		// deadline before sending. The story is that A checked its lease just before it was paused. However late a
+		// program checks, a pause can still come between the check and the write.
 		put, putErr := w.client.Put(ctx, demoKey, []byte(o.Value), client.Write{Token: w.lease.Token(), Lease: demoLease})
 		if err = putErr; err == nil {
 			r.Version = put.Version
@@ -100,6 +105,7 @@ func (w *workerState) do(ctx context.Context, o order) (r reply) {
 		err = fmt.Errorf("what is %q?", o.Do)
 	}
 	if w.lease != nil {
+		// The lease is overdue if it is lost, and its deadline either caused the loss or has passed since.
 		var lost *client.LostError
 		r.Overdue = errors.As(w.lease.Err(), &lost) && (lost.Reason == client.LostDeadline || time.Now().After(w.lease.Deadline()))
 	}
@@ -123,17 +129,20 @@ func (w *workerState) acquire(ctx context.Context, ttl time.Duration) (*client.L
 	}
 }
 
-// A worker is the demo's end of such a process. For one goroutine.
+// A worker is the demo's handle on a worker process. It is not safe for concurrent use.
 type worker struct {
-	*child
+	*child  // the process, which can be stopped and woken
 	name    string
 	orders  *json.Encoder
 	replies *json.Decoder
-	errs    strings.Builder // valid when it has exited
+	errs    strings.Builder // the process's stderr; read it only after the process has exited
 
-	keepsLease bool // the story needs its lease to last
+	// keepsLease is true for B, which the story needs to hold its lease to the end. If B's deadline passes, the demo
+	// can't judge the promises, so it fails with "no verdict".
+	keepsLease bool
 }
 
+// startWorker starts a worker process that connects to the demo's servers. The cast c owns all of the demo's processes.
 func (c *cast) startWorker(name string) (*worker, error) {
 	w := &worker{name: name}
 	cmd := exec.Command(c.program, "demo", "worker", name, "--endpoints", strings.Join(c.urls, ","))
@@ -158,6 +167,7 @@ func (w *worker) send(o order) error {
 	return nil
 }
 
+// receive waits for the worker's next reply. It returns early if ctx is done.
 func (w *worker) receive(ctx context.Context) (reply, error) {
 	return stream.Interruptible(ctx, func() (r reply, err error) {
 		if w.replies.Decode(&r) != nil {
@@ -168,7 +178,7 @@ func (w *worker) receive(ctx context.Context) (reply, error) {
 	})
 }
 
-// wakeWith wakes a stopped worker, which finds this order waiting.
+// wakeWith sends an order to a stopped worker, wakes the worker, and returns its reply.
 func (w *worker) wakeWith(ctx context.Context, o order) (reply, error) {
 	if err := w.send(o); err != nil {
 		return reply{}, err
@@ -179,7 +189,7 @@ func (w *worker) wakeWith(ctx context.Context, o order) (reply, error) {
 	return w.receive(ctx)
 }
 
-// takeOver starts B, which waits for the lease, and keeps it to the end of the story.
+// takeOver starts worker B, and waits until B has acquired the lease. B keeps it to the end of the story.
 func (c *cast) takeOver(ctx context.Context) (b *worker, got reply, err error) {
 	if b, err = c.startWorker("B"); err == nil {
 		b.keepsLease = true
@@ -188,7 +198,7 @@ func (c *cast) takeOver(ctx context.Context) (b *worker, got reply, err error) {
 	return b, got, err
 }
 
-// must is an order that has to be carried out.
+// must sends an order, and returns the reply. If the worker could not carry out the order, it also returns an error.
 func (w *worker) must(ctx context.Context, o order) (reply, error) {
 	if err := w.send(o); err != nil {
 		return reply{}, err

@@ -9,7 +9,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Time is the time of a document in the local zone, or a dash.
+// Time formats an RFC 3339 timestamp from the API in the local time zone. It returns "-" if stamp is empty or
+// invalid.
 func Time(stamp string) string {
 	t, err := time.Parse(time.RFC3339, stamp)
 	if err != nil {
@@ -29,21 +30,27 @@ var refusalTexts = map[string]string{
 	string(wire.CodeTokenNotIssued): "the token was never issued",
 }
 
+// whyRefused explains the refused write that e reports. If another token held the lease then, it names that holder.
 func whyRefused(e *wire.Event) string {
 	why := cmp.Or(refusalTexts[e.Reason], e.Reason)
-	if e.Reason == wire.ReasonWrongLease && (e.Lease == "" || e.Lease == e.WriterLease) { // the write named another lease, so the key is not the cause
+	// wrong_lease usually means that another lease owns the key. But if the key has no owner (e.Lease), or the owner
+	// is the writer's own lease, the cause is different: the write named a lease to which its token does not belong.
+	if e.Reason == wire.ReasonWrongLease && (e.Lease == "" || e.Lease == e.WriterLease) {
 		why = "the token is of the wrong lease"
 	}
-	if e.Reason == wire.ReasonNotOnRecord && e.Holder == "" { // nothing shows that it ever was a token
+	// e.Holder is the writer's label. If it is unknown, nothing shows that the number in the write ever was a token.
+	if e.Reason == wire.ReasonNotOnRecord && e.Holder == "" {
 		why = "the token is not on record: its lease had ended, or it never was a token"
 	}
+	// CurrentToken and CurrentHolder say who held the lease at the time of the write.
 	if e.CurrentToken != 0 && e.CurrentToken != e.Token {
 		why += fmt.Sprintf("; %q held it, with token %d", e.CurrentHolder, e.CurrentToken)
 	}
 	return why
 }
 
-// Describe is what a person wants to know of an event beside what it was about.
+// Describe returns the details of an event for a line of 'fencepost watch', where they follow the name of the lease
+// or key. The result begins with two spaces, or is empty if there are no details.
 func Describe(e *wire.Event) string {
 	var parts []string
 	addIf := func(condition bool, format string, args ...any) {

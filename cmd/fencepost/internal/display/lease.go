@@ -22,7 +22,7 @@ func LeaseDetails(to io.Writer, l *wire.Lease) error {
 	}
 	waiters := [][]string{{"PLACE", "WAITER", "TICKET", "SLOTS", "METADATA"}}
 	for i, w := range l.Waiters {
-		slots := fmt.Sprintf("%d/%d", w.Take, w.Slots)
+		slots := fmt.Sprintf("%d/%d", w.Take, w.Slots) // how many of the lease's slots the waiter wants
 		waiters = append(waiters, []string{strconv.Itoa(i + 1), w.Holder, fmt.Sprint(w.Ticket), slots, metadata(w.Metadata)})
 	}
 	if err := Titled(to, "Holders of "+l.Name+":", holders); err != nil {
@@ -31,6 +31,7 @@ func LeaseDetails(to io.Writer, l *wire.Lease) error {
 	if err := Titled(to, "Waiting for "+l.Name+":", waiters); err != nil {
 		return err
 	}
+	// The API lists only the first waiters of a long queue, so say how many others there are.
 	if shown := uint64(len(l.Waiters)); shown > 0 && l.QueueLength > shown {
 		_, err := fmt.Fprintf(to, "and %d more\n", l.QueueLength-shown)
 		return err
@@ -38,7 +39,7 @@ func LeaseDetails(to io.Writer, l *wire.Lease) error {
 	return nil
 }
 
-// Titled prints a table under a title, unless it has only its head.
+// Titled prints a table under a title. It prints nothing if rows has only the header.
 func Titled(to io.Writer, title string, rows [][]string) error {
 	if len(rows) == 1 {
 		return nil
@@ -47,7 +48,7 @@ func Titled(to io.Writer, title string, rows [][]string) error {
 	return Table(to, rows...)
 }
 
-// metadata is one cell of a table, in the order of the keys.
+// metadata formats a holder's or waiter's metadata as one table cell, such as "a=1, b=2", sorted by name.
 func metadata(pairs map[string]string) string {
 	if len(pairs) == 0 {
 		return "-"
@@ -59,7 +60,8 @@ func metadata(pairs map[string]string) string {
 	return strings.Join(cells, ", ")
 }
 
-// InCell quotes a text that would break a table, or look like several pairs.
+// InCell prepares s for a table cell. It quotes s if s has control characters, which would break the table, or ", ",
+// which would look like the separator between metadata pairs.
 func InCell(s string) string {
 	if strings.Contains(s, ", ") || strings.ContainsFunc(s, unicode.IsControl) {
 		return strconv.Quote(s)

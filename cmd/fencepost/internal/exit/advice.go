@@ -20,21 +20,25 @@ import (
 	"fencepost/internal/noroom"
 )
 
-// KeyFlag is the name of the flag with which a command can be repeated safely.
+// This file prints a subcommand's error, followed by advice on what to do about it.
+
+// KeyFlag is the name of the flag that sets the idempotency key, with which a command can be repeated safely.
 const KeyFlag = "idempotency-key"
 
-// Explain tells a person what went wrong, and what to do next.
+// Explain prints err, with any secrets in it masked, and then the advice for it.
 func Explain(w io.Writer, cmd *cobra.Command, err error) {
+	// A statusError is an error with an explicit exit code, made by UsageError or With.
 	if s, ok := errors.AsType[*statusError](err); ok && s.err == nil {
-		return // the command that ended so has said why
+		return // only an exit code: the subcommand has already printed the reason
 	}
+	// noroom.Explain adds a hint about inodes if a file could not be created for lack of space.
 	fmt.Fprintln(w, display.Printable("fencepost: "+withoutSecrets(noroom.Explain(err).Error())))
 	if next := Advice(cmd, err); next != "" {
 		fmt.Fprintln(w, display.Printable(next))
 	}
 }
 
-// Advice says what to do about an error, or nothing.
+// Advice returns what the user should do about err, or "" if there is no advice.
 func Advice(cmd *cobra.Command, err error) string {
 	var explicit *statusError        // made by UsageError or With
 	var outcome *client.OutcomeError // the call ended without an answer that decides it
@@ -62,13 +66,13 @@ func adviceOnUnknown(cmd *cobra.Command, idempotencyKey string) string {
 		return "Look at 'fencepost leases' or 'fencepost cluster status', or repeat the same command: it does no harm if it has happened."
 	}
 	flagsToAdd := "--" + KeyFlag + " " + display.Quoted(idempotencyKey)
-	for _, name := range []string{"holder", "from"} { // what the command has filled in by itself
+	for _, name := range []string{"holder", "from"} {
 		if f := cmd.Flags().Lookup(name); f != nil && !f.Changed && f.Value.String() != "" {
 			flagsToAdd += " --" + name + " " + display.Quoted(f.Value.String())
 		}
 	}
 	where := ""
-	if cmd.ArgsLenAtDash() >= 0 {
+	if cmd.ArgsLenAtDash() >= 0 { // the command line has a "--", after which flags are not read
 		where = " before the -- separator"
 	}
 	// The flags come last, on a line of their own, so that nobody copies punctuation as part of the idempotency key.
@@ -87,14 +91,14 @@ func adviceOnUnavailable(last error) string {
 		return "The server's certificate is not valid: check that --tls-ca has its CA, and that --endpoints has the hosts that it is for."
 	case errors.Is(last, http.ErrSchemeMismatch):
 		return "The server does not speak TLS: check whether --endpoints should begin with http:// instead."
-	case errors.As(last, &op) && op.Op == "remote error": // how crypto/tls reports an alert
+	case errors.As(last, &op) && op.Op == "remote error": // crypto/tls reports the server's TLS alert this way
 		return "The server does not accept your client certificate: check that --tls-cert and --tls-key name the right files."
 	}
 	var e *client.Error
 	if errors.As(last, &e) && e.Code == wire.CodeNoLeader {
 		return "The nodes that answer have no leader: that takes a majority of the members. 'fencepost cluster status' shows which are down or removed."
 	}
-	if errors.As(last, &e) && e.Code != "" {
+	if errors.As(last, &e) && e.Code != "" { // only a node's answer has a code
 		return "The nodes answer, but cannot do it now. Try again later; 'fencepost cluster status' shows their state."
 	}
 	return "Check that the nodes are running, and that --endpoints has their addresses."
@@ -109,6 +113,8 @@ func adviceOnRefusal(cmd *cobra.Command, e *client.Error) string {
 		{errors.Is(e, client.ErrHeld), adviceOnHeld(cmd)},
 		{errors.Is(e, client.ErrLost) && e.Reason == wire.ReasonWrongLease, "Nothing was changed. Check the name of the lease, and --token as well."},
 		{errors.Is(e, client.ErrLost), "Stop the work that this lease protects. To go on, acquire the lease again, and read before you write."},
+		// ErrWrongLease has three cases. Without e.Key, the token is not of the lease that the write named. Otherwise
+		// another lease owns the key, and e.Lease is its name, if the answer tells it.
 		{errors.Is(e, client.ErrWrongLease) && e.Key == "", "Nothing was written. Use a token of the lease that you name, or name the token's lease."},
 		{errors.Is(e, client.ErrWrongLease) && e.Lease == "", "Nothing was written. Only the holder of the key's lease can change it, or move it: 'fencepost kv move --help'."},
 		{errors.Is(e, client.ErrWrongLease), "Nothing was written. Acquire " + display.Quoted(e.Lease) + " to change this key, or have its holder move it: 'fencepost kv move --help'."},
@@ -116,6 +122,7 @@ func adviceOnRefusal(cmd *cobra.Command, e *client.Error) string {
 		{errors.Is(e, client.ErrNotIssued), "Check the number, and that --endpoints is the right cluster."},
 		{errors.Is(e, client.ErrMismatch), "Nothing was written. Read the key again before you write."},
 		{errors.Is(e, client.ErrQuorum), "Nothing was changed. 'fencepost cluster status' shows the members."},
+		// A watch has asked for events that are no longer kept.
 		{errors.Is(e, client.ErrCompacted), fmt.Sprintf("Look at what there is now ('fencepost leases', 'fencepost kv list'), and watch on from there; --from %d is the earliest.", e.Oldest)},
 		{e.Code == wire.CodeKeyReused, "That --idempotency-key belongs to another request: use a new one, or repeat exactly what was sent with it."},
 		{e.Code == wire.CodeKeyExpired, "Check whether it has happened ('fencepost leases', 'fencepost kv list'), and only then send it again, without that key."},
@@ -125,9 +132,12 @@ func adviceOnRefusal(cmd *cobra.Command, e *client.Error) string {
 		{e.Status == 429, "This request changed nothing. Wait a little and try again; 'fencepost cluster status' and the metrics show what is full."},
 		{e.Status == 401, "Set FENCEPOST_AUTH_TOKEN to your token, --auth-token-file to a file with it, or --tls-cert to your client certificate."},
 		{e.Status == 403, "An operator can allow it: 'fencepost auth --help'."},
+		// e.Field names the invalid part of the request. FieldConfirmJump: a restore would skip over half of all
+		// tokens. HeaderFencingGuard: the guard mode does not suit a shared lease.
 		{e.Code == wire.CodeInvalidRequest && e.Field == wire.FieldConfirmJump, "If that is right, add --confirm-jump to go on: those tokens are gone for good."},
 		{e.Code == wire.CodeInvalidRequest && e.Field == wire.HeaderFencingGuard, "This lease is shared: add --guard held to the command."},
 		{e.Code == wire.CodeInvalidRequest && e.Field != "", fmt.Sprintf("Correct %s and try again.", e.Field)},
+		// An answer without a code did not come from the API.
 		{e.Code == "", "Check that --endpoints are right, and whether they need https:// in front."},
 	} {
 		if rule.applies {
@@ -137,18 +147,20 @@ func adviceOnRefusal(cmd *cobra.Command, e *client.Error) string {
 	return ""
 }
 
-// adviceOnHeld says what to do if somebody else holds the lease. It names the lease, since the caller may not be allowed to list all.
+// adviceOnHeld returns the advice for a lease that somebody else holds. The 'fencepost leases' command that it
+// suggests names the lease, because the user may not have permission to list all leases.
 func adviceOnHeld(cmd *cobra.Command) string {
 	f := cmd.Flags()
 	wait := f.Lookup("wait")
 	advice := "Try again later, or wait for it with --wait and a duration."
-	if wait != nil && (wait.Changed || wait.DefValue != "") { // lock waits by default
+	if wait != nil && (wait.Changed || wait.DefValue != "") { // --wait was given, or has a default, as in lock
 		advice = "Try again later, or wait longer."
 	}
-	if f.Changed(KeyFlag) {
+	if f.Changed(KeyFlag) { // the same idempotency key would only return this refusal again
 		advice += " Use a new --" + KeyFlag + " for that."
 	}
 	name := f.Arg(0)
+	// Add the suggestion only for a command that has --wait (acquire and lock). Its first argument names the lease.
 	if wait == nil || name == "" {
 		return advice
 	}
@@ -159,12 +171,17 @@ func adviceOnHeld(cmd *cobra.Command) string {
 	return advice + " To see its holders: " + command + display.Quoted(name)
 }
 
-// withoutSecrets hides credentials that an error quotes because they were typed in the wrong place:
-// a token as 'auth add' makes them, what is attached to a misspelt --auth-token, a URL's password, and
-// whatever was given as a fencing token.
+// withoutSecrets masks credentials in an error message, which may quote them if the user typed them in the wrong
+// place. It masks:
+//   - an invalid value of --token or --to-token, which may be an auth token;
+//   - an auth token in the form that 'auth add' generates;
+//   - the text after "auth-token=" and similar spellings, as in a misspelt flag;
+//   - the password in a URL.
 func withoutSecrets(text string) string {
-	badToken := regexp.MustCompile(`invalid argument "(?:[^"\\]|\\.)+"( for "--(?:to-)?token" flag.*)`) // as pflag words it
+	badToken := regexp.MustCompile(`invalid argument "(?:[^"\\]|\\.)+"( for "--(?:to-)?token" flag.*)`) // matches pflag's wording
 	text = badToken.ReplaceAllString(text, `invalid argument "***"$1. An auth token belongs in FENCEPOST_AUTH_TOKEN`)
+	// The three alternatives match a generated auth token, "auth-token=…", and the password in "user:password@".
+	// Their groups capture the text around the secret, which the replacement keeps.
 	secrets := regexp.MustCompile(`(fp_)[A-Z2-7]{26}|((?i:auth[-_]token)(?:=|:))[^\s"]+|([/"][^\s"/:@]*:)[^\s"/]+(@)`)
 	return secrets.ReplaceAllString(text, "$1$2$3***$4")
 }

@@ -35,20 +35,20 @@ A server exits with 70 if its disk hangs or fails, or if it cannot apply an entr
 its log. 'fencepost lock' exits with the code of its command, or with 75, 76 or 77: see
 its help.`
 
-// UsageError marks an error as the caller's mistake in the command line, environment or file.
+// UsageError marks err as the user's mistake in the command line, the environment or the configuration file. Such an
+// error has the exit code Usage. UsageError returns nil if err is nil.
 func UsageError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &statusError{Usage, err, true}
+	return &statusError{Usage, err, true} // true: the advice points to --help
 }
 
-// A statusError is an exit code of its own. Without an error there is nothing to
-// say.
+// A statusError is an error with an explicit exit code.
 type statusError struct {
 	code    int
-	err     error
-	isUsage bool // made by UsageError, so the advice points to --help
+	err     error // nil if the program is to exit without a message
+	isUsage bool  // made by UsageError, so the advice points to --help
 }
 
 func (e *statusError) Error() string {
@@ -60,10 +60,11 @@ func (e *statusError) Error() string {
 
 func (e *statusError) Unwrap() error { return e.err }
 
-// With gives an error an exit code of its own. If err is nil, the command ends without a message.
-func With(code int, err error) error { return &statusError{code, err, false} }
+// With returns an error that wraps err and has the given exit code. If err is nil, the result is still an error, and
+// the program exits with that code without printing a message.
+func With(code int, err error) error { return &statusError{code, err, false} } // false: no pointer to --help
 
-// Code is the exit code for the error of a command.
+// Code returns the exit code for a subcommand's error, which may be nil.
 func Code(err error) int {
 	var explicit *statusError // the program has chosen the code
 	var refusal *client.Error // the cluster has answered no

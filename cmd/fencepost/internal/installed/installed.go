@@ -1,7 +1,9 @@
 // Package installed keeps a node that is started by hand from taking the wrong data directory.
 //
-// The systemd unit and the image pass --data-dir, which overrides the configuration file. Without
-// that flag, the same node would start empty, and replace the real member or form a second cluster.
+// A node is normally started by the systemd unit fencepost.service ("the unit"), which the operating system package
+// installs, or by the container image ("the image"). Both pass --data-dir, which overrides the configuration file.
+// Started by hand without that flag, the same node would start empty, and replace the real member or form a second
+// cluster.
 package installed
 
 import (
@@ -25,28 +27,34 @@ const (
 	imageDataDir = "/data"
 )
 
-// A Start is a server that takes its data directory from its configuration file.
+// A Start describes a server that is about to start, and that takes its data directory from its configuration file.
+// Name is the node's name, or "" if none is given. Config is the path of that file, and DataDir the directory that the
+// server would use.
 type Start struct{ Name, Config, DataDir string }
 
 // Check refuses the start if this machine keeps the node's data in another directory.
 func (s Start) Check(ctx context.Context) error {
-	if program, _ := os.Executable(); program == imageProgram {
+	if program, _ := os.Executable(); program == imageProgram { // this process runs in the image
 		return s.checkImage(imageDataDir)
 	}
 	u := readUnit(ctx)
-	if u.runsThisProcess {
+	if u.runsThisProcess { // the unit has started this process, so this is no start by hand
 		return nil
 	}
-	// Either one refuses. The unit's refusal comes first, because it knows the command that starts the node.
+	// Either check can refuse the start. The unit's error is preferred, because it names the command that starts the
+	// node.
 	return cmp.Or(s.checkUnit(u), s.checkUsualPaths(usualConfig, usualDataDir))
 }
 
-// checkUsualPaths refuses an empty start beside the node's data, whatever starts the node on this machine.
+// checkUsualPaths refuses a start with an empty data directory if the node's data is in dataDir. config and dataDir are
+// the package's default paths, in /etc/fencepost and /var/lib/fencepost. This check does not read the unit, so it also
+// works if the node is normally started in another way.
 func (s Start) checkUsualPaths(config, dataDir string) error {
 	if !s.isNodeOf(config) || hasData(s.DataDir) || !hasData(dataDir) {
 		return nil
 	}
-	// Data with a damaged identity may be this node's. So may any data if this start has no name: a unit may pass --name.
+	// Allow the start only if the data definitely belongs to a node of another name. That is uncertain if the data's
+	// identity file is damaged, or if this start has no name, because the unit may pass one with --name.
 	id, err := datadir.ReadIdentity(dataDir)
 	if err == nil && s.Name != "" && id.Name != s.Name {
 		return nil
@@ -57,24 +65,31 @@ func (s Start) checkUsualPaths(config, dataDir string) error {
 		"because the node can't open files that root leaves there", dataDir, name, s.DataDir)
 }
 
+// checkImage refuses the start if the container image's volume has this node's data, but s uses another directory.
 func (s Start) checkImage(volume string) error {
 	id, _ := datadir.ReadIdentity(volume)
+	// The start is fine if the volume has no member's data, has another node's, or is the directory that s uses.
 	if id.ClusterID == "" || id.Name != s.Name || sameFile(volume, s.DataDir) {
 		return nil
 	}
 	return s.refusal("the image", volume, "To use the image's directory, add: --data-dir "+volume)
 }
 
+// checkUnit refuses the start if the systemd unit runs the same node with another data directory, which has data or
+// may have some.
 func (s Start) checkUnit(u unit) error {
+	// The start is fine if there is no unit, the unit runs another node, or it uses the same directory as s.
 	if u.config == "" || !s.isNodeOf(u.config) || sameFile(u.dataDir, s.DataDir) {
 		return nil
 	}
-	// An enabled unit's data may be on a volume that is not mounted, or unreadable for this user.
+	// mayHaveNode means that the unit may have this node's data, even if none is visible: the unit is enabled, and s
+	// would start empty. The data could be on a volume that is not mounted, or be unreadable for this user.
 	mayHaveNode := u.enabled && !hasData(s.DataDir)
-	if u.unknown != "" && mayHaveNode {
+	if u.unknown != "" && mayHaveNode { // u.unknown says why the unit's data directory could not be determined
 		return fmt.Errorf("not started: can't tell where %s keeps this node's data, because %s. In %s the node would start empty, "+
 			"and could replace the real member.\nStart the unit with 'sudo systemctl start fencepost', or name the directory with --data-dir", unitName, u.unknown, s.DataDir)
 	}
+	// The start is fine if the unit names no data directory, or if its directory neither has data nor may have some.
 	if u.dataDir == "" || !hasData(u.dataDir) && !mayHaveNode {
 		return nil
 	}
@@ -85,6 +100,8 @@ func (s Start) checkUnit(u unit) error {
 	return s.refusal(unitName, u.dataDir, advice)
 }
 
+// refusal returns the error for a start that must not happen, because starter (the unit or the image) keeps the
+// node's data in dir.
 func (s Start) refusal(starter, dir, advice string) error {
 	if hasData(s.DataDir) {
 		return fmt.Errorf("not started: this node has data in two directories: %s uses %s, and the configuration file names %s. "+
@@ -94,18 +111,22 @@ func (s Start) refusal(starter, dir, advice string) error {
 		"and replace the real member or issue old fencing tokens again.\n%s", starter, dir, s.DataDir, advice)
 }
 
-// isNodeOf tells the node of an installed configuration from others on the machine, which may have the same name.
-// It recognizes a copy of the node's folder by the Raft key.
+// isNodeOf reports whether s starts the node of the installed configuration file config. Names can't decide that,
+// because other nodes on the machine may have the same name. So it checks whether s uses that very file, or a copy of
+// the node's folder, which it recognizes by the public key of the Raft certificate.
 func (s Start) isNodeOf(config string) bool {
 	if sameFile(s.Config, config) {
 		return true
 	}
+	// 'fencepost init' writes a folder of files for each node. A node that is started from such a folder keeps its data
+	// in the subdirectory "data". So the parent of s.DataDir is the folder to compare.
 	folder, name := filepath.Split(s.DataDir)
 	key := raftPublicKey(folder)
 	return name == "data" && key != nil && bytes.Equal(key, raftPublicKey(filepath.Dir(config)))
 }
 
-// raftPublicKey returns nil unless 'fencepost init' has written the folder.
+// raftPublicKey returns the public key of the raft.crt that 'fencepost init' writes into a node's folder, or nil if
+// there is none.
 func raftPublicKey(folder string) []byte {
 	text, _ := os.ReadFile(filepath.Join(folder, "raft.crt"))
 	block, _ := pem.Decode(text)
@@ -119,7 +140,8 @@ func raftPublicKey(folder string) []byte {
 	return cert.RawSubjectPublicKeyInfo
 }
 
-// hasData reports whether a directory is known to be a member's, even a damaged one.
+// hasData reports whether a directory has a member's data: its identity file names a cluster. If that file can't be
+// read, it is enough that the Raft log, raft.db, exists.
 func hasData(dir string) bool {
 	if id, err := datadir.ReadIdentity(dir); err == nil {
 		return id.ClusterID != ""

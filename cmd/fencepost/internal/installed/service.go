@@ -13,6 +13,9 @@ import (
 	"time"
 )
 
+// This file reads the raw settings of the systemd unit, from systemctl or from the unit's files. unit.go interprets
+// them.
+
 const (
 	unitName = "fencepost.service"
 	// systemctlTimeout keeps a systemd that hangs from blocking a start.
@@ -21,23 +24,25 @@ const (
 
 // A service has the unit's settings, in which no variable is expanded yet.
 type service struct {
-	command          string   // "": there is no unit
+	command          string   // the command line in ExecStart; "" if there is no unit
 	environment      []string // NAME=VALUE
 	environmentFiles []string
 	workingDirectory string
-	stateDirectory   string
-	configDirectory  string
+	stateDirectory   string // relative to /var/lib
+	configDirectory  string // relative to /etc
 	user             string
 	enabled          bool
-	invocation       string // identifies the unit's latest start
+	invocation       string // systemd's InvocationID, which identifies the unit's latest start
 }
 
+// askSystemd returns the unit's settings as systemctl reports them. They are empty if systemctl fails.
 func askSystemd(ctx context.Context) (s service) {
 	const properties = "ExecStart,Environment,EnvironmentFiles,WorkingDirectory,StateDirectory,ConfigurationDirectory,User,UnitFileState,InvocationID"
 	ctx, cancel := context.WithTimeout(ctx, systemctlTimeout)
 	defer cancel()
 	out, _ := exec.CommandContext(ctx, "systemctl", "show", "-p", properties, unitName).Output()
 	for name, value := range assignments(string(out)) {
+		// Two properties are printed differently than in a unit file. Convert them to the form that set expects.
 		switch name {
 		case "ExecStart": // { path=PROGRAM ; argv[]=COMMAND ; ignore_errors=no ; … }
 			_, value, _ = strings.Cut(value, "argv[]=")
@@ -56,10 +61,13 @@ func unitDirectories() []string {
 	return []string{"/etc/systemd/system", "/run/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"}
 }
 
-// readUnitFiles reads the unit's file and its drop-ins. It looks past a mask, because a masked unit still has its data.
+// readUnitFiles reads the unit's file, and its drop-ins: the *.conf files in fencepost.service.d that override its
+// settings. An admin can disable ("mask") a unit by putting an empty file in its place. readUnitFiles skips that file
+// and reads the real one, because a masked unit still has its data.
 func readUnitFiles(directories []string) (s service) {
 	var text []byte
-	dropIns := map[string]string{} // by name
+	dropIns := map[string]string{} // maps a drop-in's file name to its path
+	// Go backward, so that a file in an earlier directory overrides one of the same name in a later directory.
 	for _, dir := range slices.Backward(directories) {
 		if own, _ := os.ReadFile(filepath.Join(dir, unitName)); len(own) > 0 {
 			text = own
@@ -77,17 +85,18 @@ func readUnitFiles(directories []string) (s service) {
 		dropIn, _ := os.ReadFile(dropIns[name])
 		parts = append(parts, string(dropIn))
 	}
+	// Expand systemd's placeholders: the state and configuration directories, and the unit's name.
 	specifiers := strings.NewReplacer("%S", "/var/lib", "%E", "/etc", "%N", "fencepost", "%p", "fencepost", "%%", "%")
 	for name, value := range assignments(specifiers.Replace(strings.Join(parts, "\n"))) {
 		if name == "ExecStart" {
-			value = strings.Join(words(value), " ") // as systemctl prints it
+			value = strings.Join(words(value), " ") // remove the quotes, as systemctl does
 		}
 		s.set(name, value)
 	}
 	return s
 }
 
-// set takes one line of a unit. An empty value resets a list.
+// set applies one NAME=VALUE line of a unit. As in systemd, an empty value resets a list.
 func (s *service) set(name, value string) {
 	extend := func(list []string, items ...string) []string {
 		if value == "" {
@@ -101,7 +110,7 @@ func (s *service) set(name, value string) {
 	case "Environment":
 		s.environment = extend(s.environment, words(value)...)
 	case "EnvironmentFile":
-		s.environmentFiles = extend(s.environmentFiles, strings.TrimPrefix(value, "-"))
+		s.environmentFiles = extend(s.environmentFiles, strings.TrimPrefix(value, "-")) // "-" marks an optional file
 	case "WorkingDirectory":
 		s.workingDirectory = value
 	case "StateDirectory":
@@ -117,7 +126,9 @@ func (s *service) set(name, value string) {
 	}
 }
 
-// assignments yields the lines NAME=VALUE of a unit, an environment file or systemctl's answer. A comment's name is none that counts.
+// assignments yields the NAME=VALUE lines of a unit, an environment file or systemctl's output. A backslash at the end
+// of a line continues it. A comment such as "#User=x" is yielded too, but does no harm, because no setting is named
+// "#User".
 func assignments(text string) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", " ")) {

@@ -15,19 +15,20 @@ const (
 	usualDataDir = "/var/lib/fencepost"
 )
 
-// A unit is how systemd runs this machine's node. It is zero if there is no unit.
+// A unit describes how systemd runs this machine's node. It is zero if there is no unit. It is derived from a service,
+// the type that holds the unit's raw settings, such as its command line and environment.
 type unit struct {
-	config  string
-	dataDir string // "": the unit leaves that to its configuration file
-	unknown string // why dataDir may be wrong; "": it is right
+	config  string // the path of the configuration file
+	dataDir string // the data directory; "" if the unit leaves that to its configuration file
+	unknown string // the reason why dataDir could not be determined, or "" if it could
 	user    string
 	enabled bool
 
-	runsThisProcess bool // then nothing else is set
+	runsThisProcess bool // the unit has started this process; no other field is set then
 }
 
-// readUnit asks systemd, because a drop-in may have changed the paths. Without an answer, as in
-// a rescue system, it reads the unit's files.
+// readUnit returns this machine's unit. It asks systemd first, because a drop-in file may override the unit's paths. If
+// systemd does not answer, as in a rescue system, it reads the unit's files.
 func readUnit(ctx context.Context) unit {
 	s := askSystemd(ctx)
 	if s.command == "" {
@@ -36,19 +37,22 @@ func readUnit(ctx context.Context) unit {
 	return s.unit()
 }
 
+// unit finds the configuration file and the data directory in the service's command line and environment.
 func (s service) unit() unit {
 	if s.command == "" {
 		return unit{}
 	}
+	// systemd gives each start of a unit an ID, and passes it to the process in INVOCATION_ID.
 	if s.invocation != "" && s.invocation == os.Getenv("INVOCATION_ID") {
 		return unit{runsThisProcess: true}
 	}
 	variables, unreadable := s.variables()
+	// Expand the variables in the command line, and split it into words.
 	args := words(os.Expand(s.command, func(name string) string {
 		if value, ok := variables[name]; ok {
 			return value
 		}
-		return "$" + name // a shell may set it
+		return "$" + name // keep an unknown variable, which a shell may set; a "$" in a path then shows that it is unknown
 	}))
 	u := unit{
 		config:  s.absolute(cmp.Or(flagPath(args, "--config"), variables["FENCEPOST_CONFIG"])),
@@ -56,12 +60,16 @@ func (s service) unit() unit {
 		user:    s.user,
 		enabled: s.enabled,
 	}
+	// Assume the usual configuration file if its path has an unknown variable, or if the path is missing and may be set
+	// in the unreadable environment file.
 	if strings.Contains(u.config, "$") || u.config == "" && unreadable != "" {
 		u.config = usualConfig
 	}
 	switch {
-	case u.config == "": // such as for a script, which may do anything
+	// The unit names no configuration. It may run a script, which could do anything, so assume the usual paths.
+	case u.config == "":
 		return unit{config: usualConfig, dataDir: cmp.Or(u.dataDir, usualDataDir), user: s.user}
+	// The data directory is missing or has an unknown variable, and the unreadable file may define it.
 	case unreadable != "" && (u.dataDir == "" || strings.Contains(u.dataDir, "$")):
 		u.unknown = "you can't read " + unreadable
 	case strings.Contains(u.dataDir, "$"):
@@ -70,8 +78,10 @@ func (s service) unit() unit {
 	return u
 }
 
-// variables returns the service's environment, and the name of an environment file that is missing from it.
+// variables returns the service's environment variables. If this user may not read one of the environment files,
+// unreadable is that file's name.
 func (s service) variables() (variables map[string]string, unreadable string) {
+	// systemd itself sets these two, from the unit's StateDirectory and ConfigurationDirectory.
 	variables = map[string]string{
 		"STATE_DIRECTORY":         filepath.Join("/var/lib", s.stateDirectory),
 		"CONFIGURATION_DIRECTORY": filepath.Join("/etc", s.configDirectory),
@@ -94,7 +104,8 @@ func (s service) variables() (variables map[string]string, unreadable string) {
 	return variables, unreadable
 }
 
-// matches returns the pattern itself if it finds no file, because a directory on the way may be closed to this user.
+// matches returns the files that match a glob pattern. If there are none, it returns the pattern itself: this user
+// may be unable to list a parent directory, and reading the path then reveals the permission error.
 func matches(pattern string) []string {
 	if files, _ := filepath.Glob(pattern); len(files) > 0 {
 		return files
@@ -102,15 +113,17 @@ func matches(pattern string) []string {
 	return []string{pattern}
 }
 
+// absolute resolves a relative path against the unit's working directory.
 func (s service) absolute(path string) string {
 	if path == "" || filepath.IsAbs(path) {
 		return path
 	}
+	// A leading "-" or "!" is systemd's mark for a directory that may be missing, and is not part of the path.
 	return filepath.Join("/", strings.TrimLeft(s.workingDirectory, "-!"), path)
 }
 
-// flagPath returns the last value of a flag. systemctl prints arguments without quotes, so a path
-// with spaces is several words. They count as one if that path exists.
+// flagPath returns the path that args give to a flag, as "--flag PATH" or "--flag=PATH", or "" if there is none. If the
+// flag is repeated, the last one counts.
 func flagPath(args []string, flag string) (path string) {
 	for i, arg := range args {
 		rest := args[i+1:]
@@ -119,6 +132,8 @@ func flagPath(args []string, flag string) (path string) {
 		} else if arg != flag {
 			continue
 		}
+		// systemctl prints arguments without quotes, so a path with spaces is several words. Take the first word, and
+		// then try longer runs of words, up to the next flag. The longest run that exists as a path wins.
 		for count := 1; count <= len(rest) && !strings.HasPrefix(rest[count-1], "-"); count++ {
 			joined := strings.Join(rest[:count], " ")
 			if _, err := os.Lstat(joined); count == 1 || err == nil {

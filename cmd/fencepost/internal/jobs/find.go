@@ -16,24 +16,26 @@ import (
 )
 
 const (
-	maxJobs    = 100_000
-	pageKeys   = 1000
-	maxSkipped = 10
-	// readers is how many records are read at once.
+	maxJobs    = 100_000 // Find fails if there are more jobs
+	pageKeys   = 1000    // how many keys one request lists
+	maxSkipped = 10      // the most skipped keys that Find reports
+	// readers is how many records are read concurrently.
 	readers = 8
-	// maxRereads is how often a record may change while its lease is read, before the state is left open.
+	// maxRereads limits how often a record is read if it keeps changing while its lease is read. After that, the
+	// job's state stays "running or failed".
 	maxRereads = 3
-	// ratePause is the wait after a node has refused a read for the caller's rate.
+	// ratePause is the backoff after a node has refused a read because of its rate limit.
 	ratePause = 200 * time.Millisecond
 )
 
-// Find returns the jobs whose records begin with prefix, unfinished ones first. readable has the prefixes that the
-// caller may read. With an error, Find returns the jobs that it has found until then.
-// It calls skip for the first keys that have only the name of a record.
+// Find returns the jobs whose records' keys begin with prefix, unfinished jobs first. readable lists the prefixes
+// that the caller has permission to read. After an error, Find also returns the jobs found so far.
+//
+// It calls skip for up to maxSkipped keys that are named like a job's record, but hold something else.
 func Find(ctx context.Context, c *client.Client, prefix string, readable []string, skip func(key string)) ([]Job, error) {
-	prefixes := lastruns.Within(prefix, readable)
+	prefixes := lastruns.Within(prefix, readable) // the parts of prefix that the caller may read
 	if len(prefixes) == 0 {
-		prefixes = []string{prefix} // the refusal says what is missing
+		prefixes = []string{prefix} // try anyway: the cluster's refusal names the missing permission
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -75,7 +77,7 @@ type search struct {
 	err     error
 }
 
-// failOn ends the search at its first error.
+// failOn stores the search's first error, and cancels the search. It ignores nil.
 func (s *search) failOn(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,12 +105,12 @@ func (s *search) addSkipped(key string) {
 	}
 }
 
-// list sends the keys that look like records. It fetches no values.
+// list sends a Job to candidates for each key under prefix that is named like a job's record. It fetches no values.
 func (s *search) list(ctx context.Context, prefix string, candidates chan<- Job) error {
 	for page := (client.Page{Prefix: prefix, Limit: pageKeys}); ; {
 		var next string
 		keys, err := retryRateLimited(ctx, func() (keys []*client.Key, err error) {
-			keys, next, err = s.client.List(ctx, page, false)
+			keys, next, err = s.client.List(ctx, page, false) // false: without values
 			return keys, err
 		})
 		for _, key := range keys {
@@ -126,13 +128,15 @@ func (s *search) list(ctx context.Context, prefix string, candidates chan<- Job)
 	}
 }
 
-// read adds a job, unless its key is gone or is no record.
+// read reads a candidate's record, and adds the job to the result. It skips a key that was deleted or holds no
+// record.
 //
-// A run may succeed and release its lease between two reads. So it has failed only if
-// its record is still the same after the lease was seen without its token.
+// If the record shows an unfinished run, only the lease tells whether that run is still going. But the run may succeed
+// and release its lease between our read of the record and our read of the lease. So if the run's token doesn't hold
+// the lease, the loop reads the record again. The run has failed only if the record is unchanged.
 func (s *search) read(ctx context.Context, job Job) error {
 	mayReadLease := slices.ContainsFunc(s.readable, func(prefix string) bool { return strings.HasPrefix(job.Lease, prefix) })
-	var lease *wire.Lease
+	var lease *wire.Lease         // nil until it has been read
 	var versionBeforeLease uint64 // the version of the record that was read before the lease
 	for range maxRereads {
 		key, err := retryRateLimited(ctx, func() (*client.Key, error) { return s.client.Get(ctx, job.Key) })
@@ -140,14 +144,16 @@ func (s *search) read(ctx context.Context, job Job) error {
 			return unlessNotFound(err)
 		}
 		if key.Version != versionBeforeLease {
-			lease = nil
+			lease = nil // the record has changed, so what we read of the lease is outdated
 		}
 		var ok bool
+		// Judge derives the job's state from the record, and from the lease if that is not nil.
 		job.Verdict, ok = lastruns.Judge(key.Value, lease)
 		if !ok {
 			s.addSkipped(job.Key)
 			return nil
 		}
+		// The verdict is final if it has used the lease, if the last run has ended, or if we may not read the lease.
 		if lease != nil || !job.MayBeRunning() || !mayReadLease {
 			break
 		}
@@ -164,7 +170,7 @@ func (s *search) read(ctx context.Context, job Job) error {
 	return s.add(job)
 }
 
-// lease returns a lease without holders if the cluster has forgotten it.
+// lease reads a lease. If the cluster has no record of it, the result is a lease without holders.
 func (s *search) lease(ctx context.Context, name string) (*wire.Lease, error) {
 	lease, err := retryRateLimited(ctx, func() (*wire.Lease, error) { return s.client.GetLease(ctx, name) })
 	if errors.Is(err, client.ErrNotFound) {

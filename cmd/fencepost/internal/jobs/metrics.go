@@ -9,14 +9,16 @@ import (
 	"time"
 )
 
-// A gauge is a metric of each job. Its value is false for a job that has no sample.
+// A gauge is a Prometheus metric with one sample per job. Its function value returns false if a job has no sample.
 type gauge struct {
 	name, help string
 	value      func(*Job) (float64, bool)
 }
 
+// gauges returns all metrics. Each help text says what its value means. j.Last is the job's last run, and j.Details has
+// the times and the exit status of that run's command, which are zero or nil if the record lacks them.
 func gauges(now time.Time) []gauge {
-	seconds := func(t time.Time) float64 { return float64(max(0, t.Unix())) }
+	seconds := func(t time.Time) float64 { return float64(max(0, t.Unix())) } // Unix time; 0 for the zero time
 	return []gauge{
 		{"fencepost_job_last_start_timestamp_seconds", "When the job's last run started, before any wait for its lease.",
 			func(j *Job) (float64, bool) { return seconds(j.Last.Started), true }},
@@ -29,7 +31,7 @@ func gauges(now time.Time) []gauge {
 		{"fencepost_job_last_duration_seconds", "How long the command of the job's last run took, or has been running.",
 			func(j *Job) (float64, bool) {
 				d, known := j.Duration(now)
-				return inSeconds(d), known
+				return inSeconds(d), known // with three decimals
 			}},
 		{"fencepost_job_last_exit_code", "The exit code of the job's last run.",
 			func(j *Job) (float64, bool) {
@@ -49,7 +51,8 @@ func gauges(now time.Time) []gauge {
 	}
 }
 
-// PrintMetrics writes Prometheus' text format. A job's label is "name", because Prometheus sets "job" itself.
+// PrintMetrics writes the jobs' metrics in Prometheus' text format. The label for a job's name is "name", because
+// Prometheus sets the label "job" itself.
 func PrintMetrics(to io.Writer, jobs []Job, now time.Time) error {
 	w := bufio.NewWriter(to)
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
@@ -58,6 +61,7 @@ func PrintMetrics(to io.Writer, jobs []Job, now time.Time) error {
 		for i := range jobs {
 			j := &jobs[i]
 			if value, ok := g.value(j); ok {
+				// A job's name needs no escaping: it has only letters, digits and "._-".
 				fmt.Fprintf(w, "%s{lease=\"%s\",name=\"%s\"} %s\n", g.name, escape.Replace(j.Lease), j.Name, strconv.FormatFloat(value, 'f', -1, 64))
 			}
 		}

@@ -13,12 +13,22 @@ import (
 	"fencepost/cmd/fencepost/internal/lastruns"
 )
 
+// This file prints jobs as a table, and converts them to JSON. It uses these fields of a Job:
+//   - Last is the last run as it is stored. Its State is "started" if it ran with --at-most-once. Its Value is set if
+//     the job runs once per value, and empty if it runs once per period.
+//   - State is the job's state for people, such as "running" or "failed". Result says how the last run ended.
+//   - Counted is when the last successful or at-most-once run started, or zero if there is none.
+//   - Details has the times and the exit status of the last run's command.
+//
+// A job is late if a whole period has passed without a success. It is damaged if the clients refuse its record.
+
 // PrintTable writes a row for each job, with times in the zone of now. Without jobs, it writes nothing.
 // The column LATE appears only if a job is late.
 func PrintTable(to io.Writer, jobs []Job, now time.Time) error {
 	if len(jobs) == 0 {
 		return nil
 	}
+	// The last header stays empty until a late job is found.
 	rows := [][]string{{"JOB", "STATE", "HOLDER", "TOKEN", "LAST START", "LAST SUCCESS", "DURATION", "RESULT", ""}}
 	for _, j := range jobs {
 		success := withAge(j.Counted, now)
@@ -51,6 +61,7 @@ func printTrimmed(to io.Writer, rows [][]string) error {
 	return w.Flush()
 }
 
+// withAge formats a time together with how long ago it was.
 func withAge(t, now time.Time) string {
 	if t.IsZero() {
 		return "never"
@@ -92,8 +103,9 @@ func durationCell(j *Job, now time.Time) string {
 	return text
 }
 
-// PrintRerunAdvice points to the recipe if a run of a period has failed. The right command depends on
-// whether that period still lasts, which the record doesn't say.
+// PrintRerunAdvice prints where to read about rerunning a job, if a job that runs once per period has failed, and its
+// record is not damaged. It can't print the command for the rerun. That command depends on whether the failed run's
+// period is over, and the record doesn't say that.
 func PrintRerunAdvice(to io.Writer, jobs []Job) {
 	failed := func(j Job) bool { return j.State == lastruns.Failed && !j.Damaged && j.Last.Value == "" }
 	if slices.ContainsFunc(jobs, failed) {
@@ -101,7 +113,7 @@ func PrintRerunAdvice(to io.Writer, jobs []Job) {
 	}
 }
 
-// A Document is a job in JSON. Its times are in UTC and whole seconds, which jq can read.
+// A Document is the JSON form of a job. Its times are in UTC and whole seconds, so that jq can parse them.
 type Document struct {
 	Lease       string         `json:"lease"`
 	Job         string         `json:"job"`
@@ -109,24 +121,24 @@ type Document struct {
 	State       lastruns.State `json:"state"`
 	Holder      string         `json:"holder"`
 	Token       uint64         `json:"token"`
-	AtMostOnce  bool           `json:"at_most_once"` // its start counts as its success
-	Started     string         `json:"started"`
+	AtMostOnce  bool           `json:"at_most_once"` // if true, the run's start counts as its success
+	Started     string         `json:"started"`      // before any wait for the lease
 	StartedAge  int64          `json:"started_age_seconds"`
 	LastSuccess string         `json:"last_success,omitempty"`
 	SuccessAge  *int64         `json:"last_success_age_seconds,omitempty"`
 
-	For        string   `json:"for,omitempty"` // as in FENCEPOST_PERIOD, so not always in UTC
-	Began      string   `json:"began,omitempty"`
+	For        string   `json:"for,omitempty"`   // the run's value or period as in FENCEPOST_PERIOD; not always in UTC
+	Began      string   `json:"began,omitempty"` // when the command began, after any wait for the lease
 	Ended      string   `json:"ended,omitempty"`
-	Duration   *float64 `json:"duration_seconds,omitempty"` // so far, if it is running
+	Duration   *float64 `json:"duration_seconds,omitempty"` // the time so far, if the command is still running
 	ExitCode   *int     `json:"exit_code,omitempty"`
 	Signal     int      `json:"signal,omitempty"`
-	NotStarted string   `json:"not_started,omitempty"` // the reason
+	NotStarted string   `json:"not_started,omitempty"` // why the command could not start
 	Damaged    bool     `json:"damaged,omitempty"`
-	LateAt     string   `json:"late_at,omitempty"` // in the future, unless the job is late
+	LateAt     string   `json:"late_at,omitempty"` // from when the job is late; in the future if it is not late yet
 }
 
-// Documents returns the jobs for JSON. The result is not nil.
+// Documents converts jobs to their JSON form. The result is never nil.
 func Documents(jobs []Job, now time.Time) []Document {
 	documents := make([]Document, 0, len(jobs))
 	for _, j := range jobs {
@@ -156,5 +168,5 @@ func formatTime(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// inSeconds keeps three decimals.
+// inSeconds converts d to seconds, with three decimals.
 func inSeconds(d time.Duration) float64 { return float64(d.Milliseconds()) / 1000 }

@@ -12,33 +12,38 @@ import (
 	"fencepost/internal/rundetails"
 )
 
-// A State says how a job's last run has gone.
+// This file derives a job's State from its record and its lease. The record alone can't tell a running job from one
+// that has crashed: the job is running only if its run's token still holds the lease.
+
+// A State says how a job's last run went. It is derived, unlike the states that are stored in the record.
 type State string
 
 // The states of a job.
 const (
 	Failed          State = "failed"
-	RunningOrFailed State = "running or failed" // only the lease would tell
+	RunningOrFailed State = "running or failed" // the lease, which would tell the two apart, is unknown
 	Running         State = "running"
-	Started         State = "started" // at most once, so it counts however it has ended
+	Started         State = "started" // an at-most-once run, which counts however it ended
 	Succeeded       State = "succeeded"
 )
 
-// A Verdict is what a record and its lease say of a job.
+// A Verdict is what a job's record and its lease say about the job.
 type Verdict struct {
 	State   State
-	Result  string // how the last run has ended, for people; "" if the record doesn't say
-	Last    client.OnceRun
-	Details rundetails.Details // of the last run
-	// Success is the start of the last run that has succeeded. Counted also takes a run that was made
-	// at most once. They are zero if there is no such run.
+	Result  string             // how the last run ended, in human-readable form; "" if the record doesn't say
+	Last    client.OnceRun     // the last run, with its stored state
+	Details rundetails.Details // the times and exit status of the last run's command; only 'fencepost lock' records them
+	// Success is when the last successful run started. Counted is when the last run that counts started, which may
+	// also be an at-most-once run. Each is zero if there is no such run.
 	Success, Counted time.Time
-	LateAt           time.Time // from when the job is late; zero if the run of Counted doesn't say
-	Damaged          bool      // the clients refuse the record, so the job can't run
+	// LateAt is from when the job is late, because a whole period has passed without a success. It is stored with the
+	// last run that counts, and is zero if that run lacks it.
+	LateAt  time.Time
+	Damaged bool // the clients refuse the record, so the job can't run
 }
 
-// Judge returns false if a value is no record of runs. lease is nil if it is unknown.
-// The web page has the same function in judge.js, and both must pass testdata/jobs/records.json.
+// Judge interprets the value of a job's record. It returns false if value is not such a record. lease is nil if it is
+// unknown. The web page has the same function in judge.js, and both must pass testdata/jobs/records.json.
 func Judge(value []byte, lease *wire.Lease) (v Verdict, ok bool) {
 	runs, damaged := parse(value)
 	if len(runs) == 0 {
@@ -58,11 +63,13 @@ func Judge(value []byte, lease *wire.Lease) (v Verdict, ok bool) {
 	return v, true
 }
 
-// MayBeRunning reports whether the state depends on the lease.
+// MayBeRunning reports whether the record shows no end of the last run: no success, no end time, and no failure to
+// start. The job's state then depends on the lease. It returns false for a damaged record.
 func (v *Verdict) MayBeRunning() bool {
 	return !v.Damaged && v.Last.State != "done" && v.Details.Ended.IsZero() && v.Details.NotStarted == ""
 }
 
+// state returns the value for v.State. lease is nil if it is unknown.
 func (v *Verdict) state(lease *wire.Lease) State {
 	holds := func(h wire.Holder) bool { return h.Token == v.Last.Token }
 	switch {
@@ -80,6 +87,7 @@ func (v *Verdict) state(lease *wire.Lease) State {
 	return Failed
 }
 
+// result returns the text for v.Result. v.State must already be set.
 func (v *Verdict) result(lease *wire.Lease) string {
 	switch d := v.Details; {
 	case v.Damaged:
@@ -88,17 +96,19 @@ func (v *Verdict) result(lease *wire.Lease) string {
 		return "can't start: " + d.NotStarted
 	case d.Signal != 0:
 		return "killed by " + signalName(d.Signal)
+	// The command exited with 0, but no success was recorded, as when lock has been asked to exit.
 	case d.ExitCode != nil && *d.ExitCode == 0 && v.State == Failed:
 		return "interrupted (exit code 0)"
 	case d.ExitCode != nil:
 		return fmt.Sprint("exit code ", *d.ExitCode)
+	// The command began and has no recorded end, yet the lease shows that it is no longer running.
 	case !d.Began.IsZero() && v.MayBeRunning() && lease != nil && v.State != Running:
 		return "no end recorded"
 	}
 	return ""
 }
 
-// signalName names the signals that have the same number on all systems.
+// signalName formats a signal's number. It adds the name only for signals that have the same number on all systems.
 func signalName(number int) string {
 	names := map[int]string{1: "HUP", 2: "INT", 3: "QUIT", 4: "ILL", 6: "ABRT", 8: "FPE", 9: "KILL", 11: "SEGV", 13: "PIPE", 14: "ALRM", 15: "TERM"}
 	if name, ok := names[number]; ok {
@@ -135,7 +145,11 @@ func (v *Verdict) For() string {
 	return cmp.Or(v.Last.Value, v.Last.Period.Format(time.RFC3339))
 }
 
-// parse returns the runs in a value, oldest first, or none if it is no record.
+// parse returns the runs in a job's record, oldest first, or none if value is not such a record. damaged is true if the
+// clients would refuse the record, for one of two reasons:
+//   - Its optional field "forgotten" is not a string. That field has the latest date among the values that were dropped
+//     from the record.
+//   - A run has both a period and a value, or neither.
 func parse(value []byte) (runs []client.OnceRun, damaged bool) {
 	var record struct {
 		Runs      []client.OnceRun
@@ -155,7 +169,8 @@ func parse(value []byte) (runs []client.OnceRun, damaged bool) {
 	return record.Runs, damaged
 }
 
-// lastDetails returns the details of a record's last run. Malformed ones are ignored, as the clients ignore them.
+// lastDetails returns the details of a record's last run. The record must have a run. Malformed details are ignored, as
+// the clients ignore them.
 func lastDetails(value []byte) rundetails.Details {
 	var record struct{ Runs []json.RawMessage }
 	var details rundetails.Details

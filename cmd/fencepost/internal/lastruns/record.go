@@ -13,7 +13,9 @@ const (
 	alphanumerics   = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 )
 
-// JobOf returns whose record a key is, judged by its name and owner. job is "" for the job without a name.
+// JobOf takes the key of a job's record, and returns the names of its lease and its job. job is "" if the job has no
+// name. ok is true if the key is named LEASE/once or LEASE/once/JOB, and is either owned by that lease or has no owner.
+// JobOf doesn't look at the key's value.
 func JobOf(key *client.Key) (lease, job string, ok bool) {
 	lease, ok = strings.CutSuffix(key.Key, "/once")
 	if at := strings.LastIndex(key.Key, "/once/"); !ok && at >= 0 {
@@ -21,19 +23,23 @@ func JobOf(key *client.Key) (lease, job string, ok bool) {
 		job = key.Key[at+len("/once/"):]
 		ok = isJobName(job)
 	}
-	return lease, job, ok && cmp.Or(key.Lease, lease) == lease
+	return lease, job, ok && cmp.Or(key.Lease, lease) == lease // key.Lease is the key's owner, or ""
 }
 
+// isJobName reports whether name begins with a letter or digit, has only those and "._-", and is not too long.
 func isJobName(name string) bool {
 	return len(name) <= maxJobNameBytes && strings.IndexAny(name, alphanumerics) == 0 && strings.Trim(name, alphanumerics+"._-") == ""
 }
 
-// Within narrows prefixes to the keys that begin with base. The results are sorted, and don't overlap.
+// Within narrows the prefix base to the parts that the given prefixes cover, such as those that the caller may read.
+// The results are sorted, and don't overlap. For example, with base "a/", the prefixes "a/x", "a/xy" and "b" give
+// "a/x". The prefix "a" covers all of base, and gives "a/".
 func Within(base string, prefixes []string) (narrowed []string) {
 	for _, prefix := range slices.Sorted(slices.Values(prefixes)) {
 		if strings.HasPrefix(base, prefix) {
 			return []string{base}
 		}
+		// The prefixes are sorted, so if any result already covers this prefix, it is the last one.
 		covered := len(narrowed) > 0 && strings.HasPrefix(prefix, narrowed[len(narrowed)-1])
 		if strings.HasPrefix(prefix, base) && !covered {
 			narrowed = append(narrowed, prefix)

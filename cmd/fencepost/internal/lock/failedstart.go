@@ -14,10 +14,18 @@ import (
 	"fencepost/internal/rundetails"
 )
 
+// This file handles a job that runs once and is due, but whose command can't start: the program is missing or not
+// executable, or the database could not be fenced. lock stores this failed start in the job's record, so that
+// 'fencepost jobs' shows it. Writing the record needs the lease, so lock may acquire the lease briefly for that
+// alone.
+
 const (
-	// The other machines probably have our --wait. If that is below shortWait, they might skip
-	// the job because we hold its lease: older versions and the libraries ignore the noteMark.
-	// So they get a headStart.
+	// While we hold the lease only to record a failed start, a healthy machine may find the lease held, and skip the
+	// job. The shorter that machine's --wait, the likelier that is, and it probably uses the same --wait as we do. So
+	// if our wait is below shortWait, we sleep for headStart before we acquire, to let that machine go first.
+	//
+	// We also add a suffix to our holder label (noteMark), which tells other locks to retry. That alone is not enough,
+	// because older versions of lock and the client libraries ignore the suffix.
 	shortWait = 10 * time.Second
 	headStart = 5 * time.Second
 )
@@ -29,7 +37,8 @@ const (
 	reasonFence         = "fence failed"
 )
 
-// reasonOf returns the reason for an error of cannotRun.
+// reasonOf returns the reason to store for an error from finding or starting the program. err must already carry its
+// exit code, ExitNotFound or ExitNotExecutable.
 func reasonOf(err error) string {
 	if exit.Code(err) == ExitNotFound {
 		return reasonNotFound
@@ -37,17 +46,18 @@ func reasonOf(err error) string {
 	return reasonNotExecutable
 }
 
-// A failedStart records that a once-per job was due, and could not start. Its methods report no
-// error, because lock ends with the reason for the failed start whatever happens here.
+// A failedStart records that a job that runs once was due, but could not start. Its methods return no error, because
+// lock exits with the cause of the failed start whatever happens here.
 type failedStart struct {
 	client *client.Client
-	lease  string
-	claim  Claim
-	turn   *client.OnceTurn
-	limits noteLimits
+	lease  string           // the lease's name
+	claim  Claim            // the parameters with which the job itself would acquire the lease
+	turn   *client.OnceTurn // reads and writes the job's record
+	limits noteLimits       // a few seconds each: the timeout of each step and of the release, and our lease's TTL
 }
 
-// newFailedStart reads the clock, which decides the period.
+// newFailedStart prepares for recording a failed start. The time of this call decides which period that start belongs
+// to.
 func (k *lock) newFailedStart(c *client.Client) (*failedStart, error) {
 	once := k.Once
 	once.AtMostOnce = false // the attempt must not use up the period
@@ -55,10 +65,10 @@ func (k *lock) newFailedStart(c *client.Client) (*failedStart, error) {
 	if err != nil {
 		return nil, err
 	}
-	rundetails.Of(turn).Holder = k.Holder // without the noteMark
+	rundetails.Of(turn).Holder = k.Holder // the record gets the holder label without the suffix
 	f := &failedStart{client: c, lease: k.Name, claim: k.Claim, turn: turn, limits: k.limits}
 	if !k.WaitGiven {
-		f.claim.Wait = turn.Patience()
+		f.claim.Wait = turn.Patience() // the default wait: one period, or a day for a job that runs once per value
 	}
 	return f, nil
 }
@@ -74,17 +84,19 @@ func (k *lock) recordFailedLookup(ctx context.Context, reason string) {
 	if err != nil {
 		return
 	}
-	defer k.notify()()
-	k.recordFailedStart(ctx, nil, reason)
+	defer k.notify()()                    // catch signals until this function returns
+	k.recordFailedStart(ctx, nil, reason) // nil: we don't hold the lease
 }
 
-// recordFailedStart does nothing unless the job runs once. l is nil if we don't hold the lease. A signal ends it.
+// recordFailedStart stores the failed start in the job's record. It does nothing unless the job runs once. l is nil
+// if we don't hold the lease. A signal that asks lock to exit interrupts it.
 func (k *lock) recordFailedStart(ctx context.Context, l *client.Lease, reason string) {
 	if k.failedStart == nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// untilSignal runs the function, and calls cancel if such a signal arrives.
 	k.untilSignal(cancel, func() {
 		if l == nil {
 			k.failedStart.acquireAndRecord(ctx, reason)
@@ -94,7 +106,8 @@ func (k *lock) recordFailedStart(ctx context.Context, l *client.Lease, reason st
 	})
 }
 
-// acquireAndRecord takes the lease only if that is free, and only for a moment.
+// acquireAndRecord acquires the lease, records the failed start, and releases the lease. It gives up if the lease is
+// not free.
 func (f *failedStart) acquireAndRecord(ctx context.Context, reason string) {
 	if !f.shouldRecord(ctx) {
 		return
@@ -109,6 +122,7 @@ func (f *failedStart) acquireAndRecord(ctx context.Context, reason string) {
 			return
 		}
 	}
+	// This claim has a short TTL, and doesn't wait. marked adds the suffix to the holder label.
 	brief := Claim{Holder: marked(f.claim.Holder), TTL: f.limits.ttl, Slots: f.claim.Slots, Take: f.claim.Take}
 	acquiring, cancel := context.WithTimeout(ctx, f.limits.step)
 	defer cancel()
@@ -119,9 +133,10 @@ func (f *failedStart) acquireAndRecord(ctx context.Context, reason string) {
 	f.record(ctx, l, reason)
 	releasing, cancel := context.WithTimeout(context.Background(), f.limits.release)
 	defer cancel()
-	_ = l.Release(releasing) // or it expires
+	_ = l.Release(releasing) // if this fails, the lease soon expires
 }
 
+// record writes the failed start under the lease l, as an attempt that has begun and never succeeds.
 func (f *failedStart) record(ctx context.Context, l *client.Lease, reason string) {
 	ctx, cancel := context.WithTimeout(ctx, f.limits.step)
 	defer cancel()
@@ -141,28 +156,38 @@ func (f *failedStart) shouldRecord(ctx context.Context) bool {
 	if err != nil || !due {
 		return false
 	}
+	// Parse the record that Check has just read. ok is false if there is none. The nil is the lease, which is not
+	// needed here.
 	stored, ok := lastruns.Judge(rundetails.Of(f.turn).Stored, nil)
 	ours.Holder = f.claim.Holder
 	return !ok || !hides(ours, stored)
 }
 
-// hides reports whether recording our failed start would hide the last run of a record. Only an attempt is ever replaced.
+// hides reports whether recording our failed start (ours) would overwrite a run that should be kept. stored is the
+// parsed record, and stored.Last is its last run. An attempt is a run in the state "trying": it has begun, and has
+// recorded no success.
 func hides(ours client.OnceRun, stored lastruns.Verdict) bool {
 	last := stored.Last
 	switch {
-	case last.State != "trying":
+	case last.State != "trying": // our write replaces only an attempt, so it hides no other run
 		return false
-	case last.Started.After(ours.Started):
+	case last.Started.After(ours.Started): // the stored attempt is newer than ours
 		return true
+	// The stored attempt may be replaced if it is a failed start too, or is for an earlier period, or for another
+	// value.
 	case stored.Details.NotStarted != "", last.Period.Before(ours.Period), !sameValue(last.Value, ours.Value):
 		return false
-	case stored.Details.Ended.IsZero(): // it may yet record its success, but not after we have had the lease
+	// The stored attempt has no end time, so it may still be trying to record its success. The cluster would refuse
+	// that write once we have acquired the lease.
+	case stored.Details.Ended.IsZero():
 		return true
 	}
+	// The stored attempt ran and failed. Keep it if it ran on another machine than ours.
 	return machineOf(last.Holder) != machineOf(ours.Holder)
 }
 
-// sameValue compares as [client.Once.For] says.
+// sameValue reports whether two values of [client.Once.For] mean the same run. RFC 3339 times are compared as
+// instants, whatever their zones.
 func sameValue(a, b string) bool {
 	first, errA := time.Parse(time.RFC3339, a)
 	second, errB := time.Parse(time.RFC3339, b)

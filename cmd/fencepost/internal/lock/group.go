@@ -15,25 +15,28 @@ import (
 	"fencepost/cmd/fencepost/internal/exit"
 )
 
-// maxKillRounds bounds the chase of processes that fork while they are being killed.
+// maxKillRounds limits how often we list and kill the processes of a job that keeps forking.
 const maxKillRounds = 100
 
-// A group is a command and whatever it starts: its process group and, on Linux, all
-// other descendants. Its methods are for one goroutine.
+// A group starts, signals and reaps the processes of a job: the command's process group and, on Linux, all other
+// descendants. Its methods are not safe for concurrent use.
+//
+// On Linux, lock adopts the job's orphans: a process whose parent has died becomes our child, and we must reap it. lock
+// may also have inherited children from before the job started. Those are not part of the job.
 type group struct {
-	id        int
-	tree      *processTree            // nil: descendants outside the process group can't be found
-	watcher   *watcher                // nil: there is none
-	terminal  *terminal               // nil: we have no controlling terminal
-	suspended <-chan os.Signal        // the job control signals that would have stopped us
-	crashing  <-chan os.Signal        // the signals that would have ended us, and left grandchildren running
-	exited    chan syscall.WaitStatus // of the command itself, once
-	stopped   chan syscall.Signal     // that the command itself was stopped by
-	over      bool                    // nothing is left in the process group
+	id        int                     // the command's pid, which is also the id of its process group
+	tree      *processTree            // nil if descendants outside the process group can't be found
+	watcher   *watcher                // nil if there is no watcher process
+	terminal  *terminal               // nil if lock has no controlling terminal
+	suspended <-chan os.Signal        // receives the job control signals that would have stopped lock
+	crashing  <-chan os.Signal        // receives the signals that would have crashed lock, leaving grandchildren running
+	exited    chan syscall.WaitStatus // receives the command's exit status, once
+	stopped   chan syscall.Signal     // receives each signal that stops the command itself
+	over      bool                    // whether the process group was found empty, after which its id may be reused
 }
 
-// startGroup starts a command in a group of its own, with our stdin, stdout and
-// stderr. It may be used once in a process: all children are reaped.
+// startGroup starts a command in a new process group, with our stdin, stdout and stderr, and then starts its watcher
+// w. Call it only once in a process, because it reaps all of the process's children.
 func startGroup(path string, argv, env []string, w *watcher) (*group, error) {
 	g := &group{
 		tree: adoptOrphans(), watcher: w, terminal: openControllingTerminal(),
@@ -41,38 +44,40 @@ func startGroup(path string, argv, env []string, w *watcher) (*group, error) {
 		exited: make(chan syscall.WaitStatus, 1), stopped: make(chan syscall.Signal, 1),
 	}
 	attr := &os.ProcAttr{Env: env, Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}, Sys: &syscall.SysProcAttr{Setpgid: true}}
-	DieWithParent(attr.Sys)
-	g.terminal.offer(attr.Sys)
+	DieWithParent(attr.Sys)    // on Linux, the kernel kills the command if lock dies
+	g.terminal.offer(attr.Sys) // if appropriate, start the command in the terminal's foreground
 	started := make(chan error, 1)
 	go func() {
-		// The kernel's "parent" whose death kills the command is this thread, so
-		// it must live, and do nothing else, until the command has ended.
+		// DieWithParent kills the command when the thread that started it exits. So this thread must stay alive, and
+		// do nothing else, until the command has exited.
 		runtime.LockOSThread()
 		var p *os.Process
 		var err error
+		// markJob calls the function so that the command inherits a mark, by which the watcher finds the job's
+		// processes.
 		w.markJob(func() { p, err = startProgram(path, argv, attr) })
 		if err != nil {
 			started <- err
 			return
 		}
 		g.id = p.Pid
-		p.Release() // we wait ourselves, to see it stop and to reap orphans
+		p.Release() // reap calls wait4 directly, to see the command stop and to reap orphans
 		w.start(g.id, g.tree)
 		started <- nil
 		g.reap()
 	}()
 	if err := <-started; err != nil {
-		g.terminal.takeBack(0)
+		g.terminal.takeBack(0) // return to the foreground; 0 stands in for the exit status, as there is no command
 		return nil, err
 	}
-	ignoreReservedSignals()
+	ignoreReservedSignals() // real-time signals that Go can't catch, and that would kill lock
 	if g.terminal != nil {
 		g.terminal.job = g.id
 	}
 	return g, nil
 }
 
-// startProgram runs a script without "#!" with the shell, as execvp does.
+// startProgram starts the program at path. Like execvp, it runs a script without "#!" with the shell.
 func startProgram(path string, argv []string, attr *os.ProcAttr) (*os.Process, error) {
 	p, err := os.StartProcess(path, argv, attr)
 	if err == nil {
@@ -80,7 +85,8 @@ func startProgram(path string, argv []string, attr *os.ProcAttr) (*os.Process, e
 	}
 	line, readable := firstLine(path)
 	switch {
-	case errors.Is(err, syscall.ENOEXEC) && readable && !strings.Contains(line, "\x00"): // as shells tell text from a foreign program
+	// Like the shells, take a file with a NUL byte for a binary of another system, and not for a script.
+	case errors.Is(err, syscall.ENOEXEC) && readable && !strings.Contains(line, "\x00"):
 		return os.StartProcess("/bin/sh", append([]string{"sh", "--", path}, argv[1:]...), attr)
 	case errors.Is(err, syscall.ENOENT) && strings.HasPrefix(line, "#!"):
 		return nil, fmt.Errorf("%w: check the interpreter in its first line, %q", err, line)
@@ -88,6 +94,7 @@ func startProgram(path string, argv []string, attr *os.ProcAttr) (*os.Process, e
 	return nil, err
 }
 
+// firstLine returns up to 128 bytes of a file's first line, and whether the file could be opened.
 func firstLine(path string) (line string, readable bool) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -100,17 +107,18 @@ func firstLine(path string) (line string, readable bool) {
 	return line, true
 }
 
-// reap waits for the command. Others that it sees are orphans from below it, and the watcher.
+// reap waits until the command exits, and sends its status to g.exited. Meanwhile it reports the command's stops to
+// g.stopped, and reaps our other children: the job's orphans, and the watcher.
 func (g *group) reap() {
 	for {
 		var s syscall.WaitStatus
 		pid, err := syscall.Wait4(-1, &s, syscall.WUNTRACED, nil)
 		switch {
 		case err == syscall.EINTR:
-		case err != nil: // not ours to wait for: cannot be, and must not hang
-			g.exited <- syscall.WaitStatus(exit.Refused << 8)
+		case err != nil: // this should be impossible; report a failure rather than hang
+			g.exited <- syscall.WaitStatus(exit.Refused << 8) // the wait status of a process that has exited with 1
 			return
-		case pid != g.id:
+		case pid != g.id: // an orphan, or the watcher
 			if !s.Stopped() {
 				g.watcher.reaped(pid, s)
 			}
@@ -126,24 +134,26 @@ func (g *group) reap() {
 	}
 }
 
-// signal sends to the command's process group. A signal that asks to end also goes to
-// all other descendants. It fails if a process may not be signalled, such as a sudo.
+// signal sends s to the command's process group. KILL, TERM, INT and QUIT also go to the descendants outside that
+// group. It fails if we may not signal one of the processes, such as a sudo.
 func (g *group) signal(s syscall.Signal) error {
 	switch s {
 	case syscall.SIGKILL:
 		return g.kill()
 	case syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT:
-		// Listed first: a parent that dies of the signal hands its children to us in the middle of a listing.
+		// List the descendants before signalling. A parent that dies of the signal passes its children to us, which
+		// would disturb a listing in progress.
+		// Leave out the group's members, and the supervised processes, to which a nested lock forwards the signal.
 		others := slices.DeleteFunc(g.tree.descendants(), func(p descendant) bool { return p.group == g.id || p.supervised })
 		err := g.signalGroup(s)
-		g.signalGroup(syscall.SIGCONT) // a stopped process sees the signal only when it goes on
+		g.signalGroup(syscall.SIGCONT) // a stopped process handles the signal only once it continues
 		for _, p := range others {
 			err = cmp.Or(err, sendSignal(p.pid, s))
 			sendSignal(p.pid, syscall.SIGCONT)
 		}
 		return err
 	case syscall.SIGHUP:
-		defer g.signalGroup(syscall.SIGCONT)
+		defer g.signalGroup(syscall.SIGCONT) // after the HUP, so that stopped processes handle it
 	}
 	return g.signalGroup(s)
 }
@@ -157,7 +167,9 @@ func (g *group) kill() error {
 		for _, p := range g.tree.descendants() {
 			if !killed[p.pid] {
 				killed[p.pid] = true
-				// The whole group, which a fork can't escape, if the job made that group.
+				// If p leads its process group, or is in another session than lock (a daemon), the job has created that
+				// group. Then kill the whole group, which a concurrent fork can't escape. Ids up to 1 are left out,
+				// because kill(2) gives 0 and -1 other meanings.
 				if p.group > 1 && (p.group == p.pid || p.daemon) {
 					sendSignal(-p.group, syscall.SIGKILL)
 				}
@@ -173,12 +185,12 @@ func (g *group) kill() error {
 
 func (g *group) signalGroup(s syscall.Signal) error {
 	if g.over {
-		return nil // the number may be another's by now
+		return nil // the kernel may have reused the group's id
 	}
 	return sendSignal(-g.id, s)
 }
 
-// sendSignal is kill(2), for which a process that has ended is no error.
+// sendSignal calls kill(2). It returns no error if the process has already exited.
 func sendSignal(pid int, s syscall.Signal) error {
 	if err := syscall.Kill(pid, s); err != syscall.ESRCH {
 		return err
@@ -198,11 +210,11 @@ func (g *group) hasStoppedDescendant() bool {
 	return found
 }
 
-// empty says whether nothing of the job is left; for after the command itself has
-// been reaped. It dismisses a watcher that has nothing left to watch.
+// empty reports whether all processes of the job have exited. Call it only after the command itself has been reaped. If
+// only the watcher is left, empty dismisses it: it kills the watcher, which has nothing left to watch.
 func (g *group) empty() bool {
 	childless := g.reapOrphans()
-	g.over = g.over || syscall.Kill(-g.id, 0) == syscall.ESRCH
+	g.over = g.over || syscall.Kill(-g.id, 0) == syscall.ESRCH // signal 0 only tests whether the group exists
 	if !g.over {
 		return false
 	}
@@ -211,12 +223,14 @@ func (g *group) empty() bool {
 			return false
 		}
 		g.watcher.dismiss()
-		childless = g.reapOrphans() // /proc may hide the processes of other users
+		childless = g.reapOrphans() // ask the kernel too, since /proc may hide the processes of other users
 	}
+	// The job is gone if lock has no children left, or only inherited ones.
 	return childless || g.tree.onlyInherited()
 }
 
-// reapOrphans reaps those that have ended, or they would be in the group for ever.
+// reapOrphans reaps the children that have exited, which would otherwise stay in the process group as zombies. It
+// reports whether lock has no children left.
 func (g *group) reapOrphans() (childless bool) {
 	for {
 		var s syscall.WaitStatus

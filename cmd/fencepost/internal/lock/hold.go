@@ -13,6 +13,13 @@ import (
 	"fencepost/client"
 )
 
+// This file supervises a running job. It forwards signals, and stops the job with TERM and then KILL if the lease
+// can't be renewed. After the command has exited, it stops the processes that the command left behind.
+//
+// The job shares the terminal with lock. The kernel stops a process group that uses the terminal from the background,
+// and that group then "waits for the terminal". So lock polls the terminal ten times a second (terminalPoll), and moves
+// a waiting group to the foreground.
+
 const (
 	// clusterLossKillDelay is the delay between TERM and KILL after the cluster has reported that the lease is lost.
 	// It is short, because somebody else may hold the lease already.
@@ -25,9 +32,9 @@ const (
 	exitTimeout = 10 * time.Second
 	// exitPoll is how often we check whether they have exited.
 	exitPoll = 5 * time.Millisecond
-	// stuckPolls is every how many polls of the terminal we look for stopped descendants.
+	// stuckPolls is the number of terminal polls between two searches for stopped descendants.
 	stuckPolls = 10
-	// hintPolls is after how many polls we say that the command waits for the terminal.
+	// hintPolls is the number of terminal polls after which we tell the user that the command waits for the terminal.
 	hintPolls = 30
 	// deadlinePoll is how often we check the lease's deadline. A single timer would not do: timers pause while the
 	// machine sleeps, but the deadline still comes closer.
@@ -44,23 +51,23 @@ type heldLease interface {
 	Err() error
 }
 
-// holding is a command that runs under a lease. One goroutine uses it.
+// A holding supervises a command that runs under a lease. It is not safe for concurrent use.
 type holding struct {
 	lease   heldLease
-	group   *group
-	send    func(syscall.Signal) error // to the group
-	signals <-chan os.Signal
+	group   *group                     // the job's processes; its channels deliver the events that run handles
+	send    func(syscall.Signal) error // sends a signal to the job
+	signals <-chan os.Signal           // the signals that lock receives
 	// killAfter is the usual delay between TERM and KILL. termLead is how long before the lease's deadline the job
 	// gets TERM.
 	killAfter, termLead time.Duration
-	messages            io.Writer // for tell
+	messages            io.Writer // where tell prints
 
 	// polls counts the polls of the terminal. waitingPolls counts the consecutive ones at which the command was
 	// waiting for the terminal.
 	polls, waitingPolls int
 	killFailed          bool // sending KILL has failed, and we have reported that
 	waitedForRenewal    bool // we woke up late for TERM, and have postponed it once to allow a renewal
-	killed              bool // we have said that the job gets KILL
+	killed              bool // we have sent KILL, and have told the user
 	pending             pendingKill
 }
 
@@ -76,7 +83,7 @@ func (h *holding) killIn(delay time.Duration, advice string) {
 	h.pending = pendingKill{time.After(delay), fmt.Sprintf("it is still running %s after TERM%s", delay, advice)}
 }
 
-// kill sends KILL, and says why the first time.
+// kill sends KILL to the job. The first call also prints the reason.
 func (h *holding) kill(why string) {
 	h.signalJob(syscall.SIGKILL)
 	if !h.killed {
@@ -85,17 +92,15 @@ func (h *holding) kill(why string) {
 	}
 }
 
-// tell says something without waiting for the reader. A full pipe or Ctrl-S must not delay a KILL.
+// tell prints a message without blocking. A full pipe or Ctrl-S must not delay a KILL.
 func (h *holding) tell(format string, args ...any) { say(h.messages, format, args...) }
 
-// run forwards signals, and ends the command before the lease can be another's. It
-// returns when the command itself has ended; lost says whether, and why, that is
-// our doing.
+// run forwards signals, and kills the job before anybody else can get the lease. It returns when the command itself
+// has exited. lost is nil unless run stopped the job because the lease was lost or could not be renewed.
 //
-// The lease's deadline is a margin of a tenth of the TTL before the first instant
-// at which somebody else can be granted it (P7). TERM is sent so long before the
-// deadline, and KILL at it, so the margin is for the KILL to take effect, and for
-// clocks.
+// The job gets TERM shortly before the lease's deadline (by h.termLead), and KILL at the deadline. Nobody else can be
+// granted the lease for another tenth of the TTL (P7). That margin allows for the KILL to take effect, and for clock
+// drift.
 func (h *holding) run() (status syscall.WaitStatus, lost error) {
 	deadlineCheck := time.NewTimer(min(h.untilTerm(), deadlinePoll))
 	defer deadlineCheck.Stop()
@@ -114,15 +119,16 @@ func (h *holding) run() (status syscall.WaitStatus, lost error) {
 			if s == syscall.SIGTERM && h.pending.timer == nil {
 				h.killIn(h.killAfter, ". If it needs longer, raise --kill-after")
 			}
-		case s := <-h.group.crashing:
+		case s := <-h.group.crashing: // lock has received a signal that would have crashed it, such as ABRT
 			h.tell("received %q, so the command gets KILL", s)
 			h.killed = true
 			h.signalJob(syscall.SIGKILL)
-		case s := <-h.group.stopped:
+		case s := <-h.group.stopped: // a signal has stopped the command
+			// Only the terminal's job control is undone. After an explicit STOP, the command stays stopped.
 			if s != syscall.SIGSTOP && h.group.terminal != nil {
 				h.resume(h.group.id, s)
 			}
-		case s := <-h.group.suspended:
+		case s := <-h.group.suspended: // lock's own process group has received a job control signal
 			h.resume(syscall.Getpgrp(), s.(syscall.Signal))
 		case <-poll:
 			h.pollTerminal()
@@ -157,7 +163,7 @@ func (h *holding) run() (status syscall.WaitStatus, lost error) {
 // nextDeadlineCheck returns the time until the lease's deadline should be checked again, or 0 if the job must get
 // TERM now.
 func (h *holding) nextDeadlineCheck() time.Duration {
-	if h.lease.Err() != nil { // this also starts a renewal that a sleep has delayed
+	if h.lease.Err() != nil { // calling Err also starts a renewal that a sleep of the machine has delayed
 		return deadlinePoll // run handles the loss when the channel Lost is closed
 	}
 	left := h.untilTerm()
@@ -179,14 +185,16 @@ func (h *holding) nextDeadlineCheck() time.Duration {
 // termSent is true if the job has already received TERM because renewals failed.
 func (h *holding) killDelayAfterLoss(lost error, termSent bool) time.Duration {
 	why, ok := errors.AsType[*client.LostError](lost)
-	if ok && why.Reason != client.LostDeadline { // the cluster has ended it, and not our clocks
+	if ok && why.Reason != client.LostDeadline { // the cluster reported the loss; our deadline did not cause it
 		return clusterLossKillDelay
 	}
 	if termSent {
 		return 0
 	}
-	// We were asleep or frozen. While nobody else can have the lease yet, KILL must still come in time.
-	// After that, the job may be running beside its successor, and gets no time at all.
+	// The deadline passed without a TERM, so the machine slept or lock was frozen. If nobody else can have the lease
+	// yet, the job gets up to half of the time until then. Otherwise it may already be running concurrently with its
+	// successor, and gets no time at all.
+	// margin is the time from now until somebody else can get the lease. It is negative if that moment has passed.
 	margin := time.Until(h.lease.Deadline()) + h.lease.TTL()/10
 	return max(0, min(clusterLossKillDelay, margin/2).Truncate(time.Millisecond))
 }
@@ -203,10 +211,10 @@ func (h *holding) leaseLoss() error {
 	return nil
 }
 
-// forward hands a signal on that was sent to us.
+// forward passes a signal that lock has received on to the job.
 func (h *holding) forward(s os.Signal) {
 	if t := h.group.terminal; t != nil && (s == syscall.SIGINT || s == syscall.SIGQUIT) {
-		t.interrupted = true
+		t.interrupted = true // the signal came from lock, so lock need not pass it on to its own group later
 	}
 	h.signalJob(s.(syscall.Signal))
 }
@@ -220,25 +228,31 @@ func (h *holding) signalJob(s syscall.Signal) {
 	}
 }
 
-// resume handles a job control signal to the command's group or ours. A lease runs
-// on, so work under it cannot wait for somebody to come back.
+// resume handles a job control signal s, such as that of Ctrl-Z. group is the process group that has received it: the
+// command's or ours. resume continues that group as soon as possible, because the lease's time keeps running, so the
+// job can't stay suspended until the user returns.
 func (h *holding) resume(group int, s syscall.Signal) {
 	if s == syscall.SIGTSTP {
 		h.tell("the command goes on: it cannot be suspended while it holds lease %s", h.lease.Name())
 	}
 	if t := h.group.terminal; t != nil {
-		t.stopped(group, s)
+		t.stopped(group, s) // sends CONT; a group that needs the terminal gets CONT only once it can have the terminal
 	}
 }
 
+// pollTerminal gives the terminal to a process group that waits for it. If the command has to wait for long, it
+// prints a hint.
 func (h *holding) pollTerminal() {
 	t := h.group.terminal
-	// The kernel tells us only when the command itself stops. It doesn't under timeout or a nested lock.
+	// The kernel notifies us only when the command itself stops. If the command is a wrapper, such as timeout or a
+	// nested lock, only a descendant stops. So search for stopped descendants now and then.
+	// If our own group (t.own) has the foreground, and a descendant is stopped, take it that the command's group
+	// (t.job) waits for the terminal.
 	h.polls++
 	if h.polls%stuckPolls == 0 && t.foreground() == t.own && h.group.hasStoppedDescendant() {
 		t.waiting[t.job] = true
 	}
-	t.poll()
+	t.poll() // hands over the terminal if it can, and then clears the group's entry in t.waiting
 	if !t.waiting[t.job] {
 		h.waitingPolls = 0
 	} else {
@@ -264,8 +278,11 @@ func (h *holding) awaitLeftovers() {
 	}
 }
 
-// finish ends what the command has left behind; exited says that no signal ended it. An error: some of it
-// may still be there, and so the lease must not be released.
+// finish stops the processes that the command left behind, and waits until they have exited. After an error, some
+// processes may still be running, so the lease must not be released.
+//
+// exited is true if the command exited of its own accord: no signal killed it, and we had not stopped it because of the
+// lease. The leftover processes then get a moment to exit before TERM.
 func (h *holding) finish(exited bool) error {
 	if h.group.empty() {
 		return nil
@@ -285,9 +302,10 @@ func (h *holding) finish(exited bool) error {
 	leaseLost := h.lease.Lost()
 	poll := time.Tick(exitPoll)
 	var giveUp <-chan time.Time // nil until this function's first KILL; fires exitTimeout later
-	// A shell dies of TERM at once. Its children have had the same TERM, and keep the rest of their time.
+	// If the job has already received TERM, its pending KILL stays as it is. A shell dies of TERM immediately, but
+	// its children received the same TERM, and keep the rest of their time.
 	if h.killed {
-		h.killIn(0, "")
+		h.killIn(0, "") // the job has had KILL already, so repeat it without delay
 	} else if !termSent {
 		h.signalJob(syscall.SIGTERM)
 		h.killIn(leftoverKillDelay, ", and its command has ended")

@@ -1,6 +1,18 @@
-// Package lock runs a command while it holds a lease, and kills the command before anybody
-// else can get that lease. It forwards signals, and shares the terminal with the command.
-// On Linux, a second process kills the command if this one can't: see watcher_linux.go.
+// Package lock implements 'fencepost lock'. It runs a command while it holds a lease, and kills the command before
+// anybody else can get that lease. It forwards signals, and shares the terminal with the command. Start reading at
+// Run in run.go.
+//
+// The comments use these words:
+//   - "lock" and "we" are this process. TERM, KILL and INT are the signals SIGTERM, SIGKILL and SIGINT.
+//   - The command is the program that the user gave. The job is the command and all processes that it starts.
+//   - The lease's deadline is when the client counts the lease as lost, unless it is renewed. The margin is the time
+//     from then until somebody else can get the lease, a tenth of the TTL.
+//   - The watcher is a second process, on Linux only, which kills the job if lock is killed or stopped. See
+//     watcher_linux.go.
+//   - A job that runs once is limited to one successful run per period, or per value such as a scheduled time. Its
+//     runs are stored in a key, the job's record. See once.go.
+//   - A note is information in that record that is only for people: when and how a run ended, or why it could not
+//     start.
 package lock
 
 import (
@@ -12,63 +24,68 @@ import (
 	"fencepost/cmd/fencepost/internal/pgfence"
 )
 
-// The exit codes of a run, beside those of its command.
+// The exit codes that lock uses in addition to those of its command.
 const (
-	ExitNotAcquired   = 75  // as EX_TEMPFAIL: another time it may go well
-	ExitLost          = 76  // the command was stopped, or had ended too late
-	ExitNotRecorded   = 77  // the command has succeeded, and may be repeated all the same
-	ExitNotExecutable = 126 // these three as shells have them
-	ExitNotFound      = 127
-	ExitSignal        = 128
+	ExitNotAcquired   = 75  // the command was not started, and a later attempt may succeed (EX_TEMPFAIL)
+	ExitLost          = 76  // the lease was lost: lock stopped the command, or the command exited too late
+	ExitNotRecorded   = 77  // the command succeeded, but the job's record doesn't show it, so it may run again
+	ExitNotExecutable = 126 // as in shells
+	ExitNotFound      = 127 // as in shells
+	ExitSignal        = 128 // plus the number of the signal that killed the command, as in shells
 )
 
-// LossParts: so long before the lease is lost, as a part of the TTL, the
-// command is asked to end. A third of the TTL goes by before the first
-// renewal, and a tenth is the margin after the loss; what is left in between,
-// more than a third, is for repeating renewals that fail.
+// LossParts is a divisor of the TTL. When renewals fail, the command gets TERM at most TTL/LossParts, a fifth of the
+// TTL, before the lease's deadline.
+//
+// This leaves enough time to retry renewals. The first renewal is sent after 33% of the TTL. The deadline is at 90%, so
+// TERM comes at 70% at the earliest. More than a third of the TTL lies in between.
 const LossParts = 5
 
-// A Claim says what lease is wanted.
+// A Claim holds the parameters for acquiring a lease. Each field sets the client's option of the same name.
 type Claim struct {
 	Holder           string
 	TTL, Wait, Grace time.Duration
-	Slots, Take      uint64
+	Slots, Take      uint64 // how many slots the lease has, and how many of them this holder takes
 }
 
-// Options are the claim as the client takes it.
+// Options returns the claim as options for the client's Acquire.
 func (a *Claim) Options() []client.AcquireOption {
 	return []client.AcquireOption{
 		client.Holder(a.Holder), client.TTL(a.TTL), client.Wait(a.Wait), client.Slots(a.Slots), client.Take(a.Take), client.Grace(a.Grace),
 	}
 }
 
-// Messages is a writer that never waits for its reader, as logwriter.Writer.
+// Messages is a writer that never blocks on a slow reader, such as logwriter.Writer.
 type Messages interface {
 	io.Writer
-	CatchUp() // waits a moment for the reader
-	Flush()   // waits longer, before the process ends
+	CatchUp() // waits briefly until the buffered messages are written
+	Flush()   // does the same with a longer timeout; call it before the process exits
 }
 
 // Config describes one run of a command. The command gets the standard streams of this process.
 type Config struct {
-	Name string // of the lease
+	Name string // the name of the lease
 	Claim
-	WaitGiven    bool           // if not, a command that runs once waits for one period
-	Once         client.Once    // how often the command may run
-	Fence        *pgfence.Fence // nil if no database checks the token
-	Argv         []string       // the command
-	Unset, Set   []string       // changes of its environment: NAME, and then NAME=value
-	KillAfter    time.Duration  // from TERM to KILL
-	Timeout      time.Duration  // of each call, beyond Wait
-	TimeoutGiven bool           // if not, a success is retried for longer
-	ConflictCode int            // the exit code if somebody else holds the lease
-	Quiet        bool           // print only warnings and failures
-	Stderr       Messages
-	Connect      func(...client.Option) (*client.Client, error)
+	// WaitGiven is true if the user has set Claim.Wait. Otherwise a job that runs once waits for the lease for one
+	// period, or for a day if it runs once per value.
+	WaitGiven bool
+	Once      client.Once    // how often the command may run
+	Fence     *pgfence.Fence // nil if no database checks the token
+	Argv      []string       // the program and its arguments
+	// Unset lists variables to remove from the command's environment (NAME), and Set those to add (NAME=value).
+	Unset, Set []string
+	KillAfter  time.Duration // the delay between TERM and KILL
+	Timeout    time.Duration // the timeout of each call to the cluster, in addition to Wait
+	// TimeoutGiven is true if the user has set Timeout. Otherwise recording a success is retried for longer than that.
+	TimeoutGiven bool
+	ConflictCode int                                            // the exit code if somebody else holds the lease
+	Quiet        bool                                           // print only warnings and failures
+	Stderr       Messages                                       // receives lock's own messages
+	Connect      func(...client.Option) (*client.Client, error) // creates a client, with the user's options plus these
 }
 
-// RunsOnce says whether Once limits how often the command runs.
+// RunsOnce reports whether the command is a job that runs once: per period (Once.Per), or per value (Once.For).
 func (c *Config) RunsOnce() bool { return c.Once.Per != 0 || c.Once.For != "" }
 
-// say tells a person something beside the output.
+// say prints one line for the user, with the prefix "fencepost: ".
 func say(w io.Writer, format string, args ...any) { fmt.Fprintf(w, "fencepost: "+format+"\n", args...) }

@@ -12,10 +12,14 @@ import (
 	"fencepost/client"
 )
 
-// outerLeasesVariable lists the leases of the locks around the innermost one, which has FENCEPOST_LEASE.
+// This file detects nesting: a job under lock may itself run lock or acquire. If it asks for the lease that the
+// enclosing lock holds, it waits for itself. Environment variables tell it which leases enclose it.
+
+// outerLeasesVariable names the environment variable that lists the leases of all enclosing locks except the
+// innermost one. The innermost lease is in FENCEPOST_LEASE and FENCEPOST_TOKEN.
 const outerLeasesVariable = "FENCEPOST_OUTER_LEASES"
 
-// enclosingLeases returns an entry for each lock whose job this process is part of.
+// enclosingLeases returns an entry NAME=TOKEN for each lock whose job this process is part of.
 func enclosingLeases() []string {
 	entries := strings.Fields(os.Getenv(outerLeasesVariable))
 	token, err := strconv.ParseUint(os.Getenv("FENCEPOST_TOKEN"), 10, 64)
@@ -25,14 +29,15 @@ func enclosingLeases() []string {
 	return entries
 }
 
-// entryPrefix is what comes before the token in an entry of enclosingLeases.
+// entryPrefix returns the part of an entry of enclosingLeases that comes before the token.
 func entryPrefix(name string) string { return url.QueryEscape(name) + "=" }
 
-// WarnIfNested warns if a claim has to wait for the job that makes it. Waiting can still be right: the
-// job may have started this process in the background.
+// WarnIfNested warns if acquiring the lease would have to wait for an enclosing lock to release it. This is not an
+// error, because the job may have started this process in the background.
 func WarnIfNested(ctx context.Context, w io.Writer, c *client.Client, name string, claim Claim) {
 	entries := enclosingLeases()
 	sameName := func(entry string) bool { return strings.HasPrefix(entry, entryPrefix(name)) }
+	// There is nothing to warn of if the claim doesn't wait, or if no enclosing lock has this lease.
 	if claim.Wait == 0 || !slices.ContainsFunc(entries, sameName) {
 		return
 	}
@@ -40,10 +45,12 @@ func WarnIfNested(ctx context.Context, w io.Writer, c *client.Client, name strin
 	ctx, cancel := context.WithTimeout(ctx, 5*reportWaitAfter) // five seconds
 	defer cancel()
 	lease, err := c.GetLease(ctx, name)
-	// Without permission to read the lease, assume that the enclosing lock has taken as many slots as this claim.
+	// blocked means that the claim can't be granted while the enclosing locks hold their slots. Without permission to
+	// read the lease, assume that they hold as many slots as this claim takes. The two then don't fit together if twice
+	// that number exceeds the lease's slots.
 	blocked := isForbidden(err) && 2*claim.Take > claim.Slots
 	if err == nil {
-		var ours uint64
+		var ours uint64 // the slots that the enclosing locks hold
 		for _, h := range lease.Holders {
 			if slices.Contains(entries, entryPrefix(name)+strconv.FormatUint(h.Token, 10)) {
 				ours += h.Take

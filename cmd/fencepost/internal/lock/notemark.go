@@ -11,15 +11,20 @@ import (
 	"fencepost/client"
 )
 
+// A lock whose command can't start acquires the lease briefly, only to note the failed start in the job's record.
+// Meanwhile, a lock on a healthy machine may find the lease held. It must not conclude that the job is running, and
+// skip it. So the failing lock appends noteMark to its holder label, and the healthy lock retries its acquire while it
+// sees that suffix.
+
 const (
-	// noteMark ends the holder label of a lease that is taken only to record a failed start.
-	// Other versions of lock look for this text, so it must not change.
+	// noteMark is the suffix of the holder label of a lease that is acquired only to record a failed start. Other
+	// versions of lock look for this text, so it must not change.
 	noteMark       = " (noting a failed start)"
-	maxHolderBytes = 256 // the cluster's limit
-	askAgainAfter  = 100 * time.Millisecond
+	maxHolderBytes = 256                    // the cluster's limit on the length of a holder label
+	askAgainAfter  = 100 * time.Millisecond // the delay before each retry of the acquire
 )
 
-// marked returns a holder label with the noteMark, if that fits.
+// marked appends noteMark to a holder label, unless the label would become too long.
 func marked(holder string) string {
 	if len(holder)+len(noteMark) > maxHolderBytes {
 		return holder
@@ -33,8 +38,11 @@ func heldForNote(err error) bool {
 	return ok && errors.Is(err, client.ErrHeld) && strings.HasSuffix(refusal.Holder, noteMark)
 }
 
-// acquireAfterNote retries an acquire that was refused, until the holder has no noteMark or the time is up.
-// It doesn't queue, because a waiter would go on waiting behind a real holder.
+// acquireAfterNote retries an acquire that was refused because of a holder with the noteMark. refusal is that error. It
+// stops at any other result, or after k.limits.retry, which is long enough for such a holder's lease to expire.
+//
+// It polls instead of joining the lease's queue. If a lock that really runs the job got the lease next, a waiter would
+// keep waiting for that job.
 func (k *lock) acquireAfterNote(ctx context.Context, c *client.Client, refusal error) (*client.Lease, error) {
 	claim := k.Claim
 	claim.Wait = 0

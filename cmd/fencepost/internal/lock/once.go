@@ -16,19 +16,27 @@ import (
 	"fencepost/internal/rundetails"
 )
 
+// This file runs a job that runs once: per period (--once-per), or per value. Several machines may start the same
+// job, and the job's record tells them whether it is still due. A run counts, so that the job is no longer due, when
+// it has succeeded. With --at-most-once, it counts as soon as it has started.
+//
+// A turn (client.OnceTurn) is one chance to run the job. It reads and writes the job's record. A run's details are its
+// times and exit status, which the record has only for people. k.progress() is stderr, unless --quiet is set.
+
 const (
-	checkAgainAfter = time.Second
+	checkAgainAfter = time.Second     // the delay between attempts to read the job's record
 	warnAgainAfter  = 5 * time.Minute // the least time between warnings that those attempts fail
 )
 
-// runOnce runs the command unless another run counts.
+// runOnce runs the command if the job is due. It checks that before it waits for the lease, and again when it holds
+// the lease.
 func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 	turn, err := c.NewOnceTurn(k.Name, k.Once)
 	if err != nil {
 		return exit.UsageError(err)
 	}
 	k.turn = turn
-	k.failedStart, err = k.newFailedStart(c)
+	k.failedStart, err = k.newFailedStart(c) // for noting in the record that the command could not start
 	if err != nil {
 		return exit.UsageError(err)
 	}
@@ -36,35 +44,38 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 		return k.notRun(run, err)
 	}
 	if !k.WaitGiven {
-		k.Wait = turn.Patience()
+		k.Wait = turn.Patience() // one period, or a day for a job that runs once per value
 	}
-	defer k.notify()()
-	l, err := k.acquireFenced(ctx, c)
+	defer k.notify()()                // catch signals until this function returns
+	l, err := k.acquireFenced(ctx, c) // also fences the database, if there is one
 	if err != nil {
 		return err
 	}
 	bounded, cancel := context.WithTimeout(ctx, k.Timeout)
 	defer cancel()
-	run, due, err := k.begin(bounded, l)
+	run, due, err := k.begin(bounded, l) // checks again and, if the job is due, writes the run to the record
 	if err != nil || !due {
 		k.release(l, releaseTimeout)
 		return k.notRun(run, err)
 	}
 	k.reportPeriodBoundary(run)
 	k.period = subjectOf(run)
+	// hold runs the command, calls the function if the command has succeeded, and releases the lease.
 	return k.hold(l, func() error { return k.record(ctx, turn, l) })
 }
 
-// check reads the record before the lease is asked for, and waits for a cluster as long as
-// a lock without these flags.
+// check reads the job's record, without the lease, and reports whether the job is due. If not, it returns the run that
+// counts. If the cluster is unavailable, check retries for as long as an acquire would: k.Wait plus k.Timeout, or
+// without limit if k.Wait is client.Forever.
 func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTurn) (client.OnceRun, bool, error) {
 	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
 	defer cancel()
-	defer tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)()
+	defer tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)() // if this takes long, print why
 	var warnedAt time.Time
 	for {
 		run, due, err := turn.Check(bounded)
-		// Without a deadline, one call ends with the client's patience.
+		// Return, unless the wait is unlimited, the cluster is unavailable, and ctx is still live. In that one case,
+		// the client has given up after its patience although we want to keep waiting, so we retry.
 		if k.Wait != client.Forever || !errors.Is(err, client.ErrUnavailable) || ctx.Err() != nil {
 			return run, due, err
 		}
@@ -72,7 +83,7 @@ func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTur
 			warnedAt = time.Now()
 			say(k.Stderr, "warning: can't read the earlier runs, still trying: %s", display.Printable(lastFailure(err).Error()))
 		}
-		// A document that can't be used ends a call at once.
+		// Some failures, such as an unusable answer, come immediately. Don't retry in a tight loop.
 		select {
 		case <-time.After(checkAgainAfter):
 		case <-ctx.Done():
@@ -81,13 +92,14 @@ func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTur
 	}
 }
 
-// notRun tells why the command is not started: an error, or else the run that counts.
+// notRun returns the result of a lock that doesn't start its command. If err is nil, the job was not due: it prints
+// the earlier run that counts, and returns nil.
 func (k *lock) notRun(run client.OnceRun, err error) error {
 	if err != nil {
 		return NotStarted("the command was not started", err)
 	}
 	verb := "already ran"
-	if run.State != "done" {
+	if run.State != "done" { // an at-most-once run, which counts however it ended
 		verb = "was already started"
 	}
 	say(k.progress(), "%s", display.Printable(fmt.Sprintf("%s %s for %s: by %s with token %d, at %s",
@@ -95,7 +107,7 @@ func (k *lock) notRun(run client.OnceRun, err error) error {
 	return nil
 }
 
-// job names the job in messages.
+// job returns the job's name for messages.
 func (k *lock) job() string {
 	if k.Once.Name == "" {
 		return k.Name
@@ -113,12 +125,14 @@ func (k *lock) reportFailure(status syscall.WaitStatus) {
 	}
 }
 
-// record is for a command that has exited with 0. ctx has ended if we got TERM or INT: the
-// command got it too, and many exit with 0 then, with their work half done.
+// record stores the success of a command that has exited with 0.
+//
+// If lock has received TERM or INT, ctx is done, and no success is stored. The command received the signal too, and
+// many commands then exit with 0 although their work is half done.
 func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Lease) error {
-	shared := rundetails.Of(turn)
+	shared := rundetails.Of(turn) // the extra data that the turn puts into its next write
 	shared.Succeeded = shared.Details.Ended
-	if k.Once.AtMostOnce {
+	if k.Once.AtMostOnce { // the run has counted since its start, so only its details are left to write
 		k.noteDetails()
 		return nil
 	}
@@ -126,6 +140,8 @@ func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Leas
 		k.noteDetails()
 		return exit.With(ExitNotRecorded, errors.New("the command was asked to end, so its run is not recorded, and may be repeated"))
 	}
+	// The write may continue past k.Timeout until extension is done. That happens when the lease is lost, or when a
+	// signal asks lock to exit, at which untilSignal calls endExtension.
 	extension, endExtension := context.WithCancel(l.Context())
 	defer endExtension()
 	bounded, cancel := k.recordContext(extension)
@@ -157,21 +173,26 @@ func (k *lock) recordContext(extension context.Context) (context.Context, contex
 	}
 }
 
+// subjectOf returns what a run is for: its value, or else the start of its period.
 func subjectOf(run client.OnceRun) string { return cmp.Or(run.Value, run.Period.Format(time.RFC3339)) }
 
 // reportPeriodBoundary tells the user if a run counts for a period that has not begun yet. It also warns if daylight
 // saving time would move the run into another period.
 func (k *lock) reportPeriodBoundary(run client.OnceRun) {
+	// A run that starts a few seconds before a period's start (run.Period) counts for that period, because schedulers
+	// don't fire exactly on time.
 	if early := run.Period.Sub(run.Started); early > 0 {
 		say(k.progress(), "this run is %s early, and counts for the period from %s", early.Round(time.Millisecond), subjectOf(run))
 	}
+	// Without a zone, periods follow UTC, whereas the scheduler probably follows local time. Daylight saving moves a
+	// run by an hour, which matters only for longer periods.
 	if k.Once.Zone == nil && k.Once.Per > time.Hour && changesPeriod(run, k.Once.Per, time.Local) {
 		say(k.Stderr, "warning: daylight saving moves this time of day into another UTC period, which would skip a run: give your scheduler's time zone with --once-zone")
 	}
 }
 
-// changesPeriod says whether a run at the same wall-clock time would be in another UTC period
-// under one of the offsets that the zone has within a year.
+// changesPeriod reports whether a run at the same local time of day would fall into another UTC period, under any UTC
+// offset that zone has within the next year. length is the length of a period.
 func changesPeriod(run client.OnceRun, length time.Duration, zone *time.Location) bool {
 	_, offset := run.Started.In(zone).Zone()
 	sincePeriodStart := max(0, run.Started.Sub(run.Period))

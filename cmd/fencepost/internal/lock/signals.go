@@ -9,14 +9,15 @@ import (
 	"time"
 )
 
-// notify has the signals sent to us, until the function that it returns is called.
+// notify starts catching the signals that lock forwards to the job. They arrive on k.signals until stop is called.
 func (k *lock) notify() (stop func()) {
 	k.signals = catchSignals(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT, syscall.SIGWINCH)
 	return func() { signal.Stop(k.signals) }
 }
 
-// untilSignal runs work. If a signal asks us to end meanwhile, it calls cancel, and returns that signal.
-func (k *lock) untilSignal(cancel, work func()) (ended os.Signal) {
+// untilSignal runs work, and waits until it returns. If TERM, INT, HUP or QUIT arrives meanwhile, it calls cancel,
+// and returns that signal. Otherwise it returns nil.
+func (k *lock) untilSignal(cancel, work func()) (received os.Signal) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -26,24 +27,26 @@ func (k *lock) untilSignal(cancel, work func()) (ended os.Signal) {
 		select {
 		case s := <-k.signals:
 			if s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT {
-				ended = s
+				received = s
 				cancel()
 			}
 		case <-done:
-			return ended
+			return received
 		}
 	}
 }
 
-// catchSuspension keeps job control from stopping us, and so the renewals. It lasts until we exit.
+// catchSuspension catches the job control signals until lock exits. They would stop lock, and with it the renewals.
 func catchSuspension() <-chan os.Signal {
-	// Not catchSignals: outside Linux, a message has had SIGTTOU ignored, which the command must not inherit.
+	// Don't use catchSignals, which skips ignored signals. Outside Linux, lock ignores SIGTTOU once it has printed a
+	// message. The command would inherit that, unless we catch the signal again here.
 	caught := make(chan os.Signal, 16)
 	signal.Notify(caught, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	return caught
 }
 
-// catchSignals leaves out what was ignored when we started (nohup): that stays so, for the command, too.
+// catchSignals returns a channel that receives the given signals. It skips those that were ignored when lock started,
+// as under nohup, so they stay ignored for the command too.
 func catchSignals(signals ...os.Signal) chan os.Signal {
 	caught := make(chan os.Signal, 16)
 	for _, s := range signals {
@@ -54,17 +57,22 @@ func catchSignals(signals ...os.Signal) chan os.Signal {
 	return caught
 }
 
-// dieOfInterrupt ends us as INT has ended the command. A shell reports that as 130, too.
-// Other callers would see a difference, and get the exit code.
+// dieOfInterrupt passes a Ctrl-C on to a calling shell. command is the command's exit status.
+//
+// Some shells, such as bash, abort a script after Ctrl-C only if their child dies of INT. So if the command died of
+// INT, and our parent is such a shell, lock kills itself with INT. The shell reports that as status 130, which is also
+// the exit code that lock would have used. Other parents could tell a death by signal from an exit, so under them lock
+// exits normally.
 func (k *lock) dieOfInterrupt(command syscall.WaitStatus) {
 	if command.Signaled() && command.Signal() == syscall.SIGINT && calledByShell() {
 		k.Stderr.Flush()
 		signal.Reset(syscall.SIGINT)
 		syscall.Kill(os.Getpid(), syscall.SIGINT)
-		<-time.After(time.Second) // another thread may get the signal
+		<-time.After(time.Second) // wait for the signal, which another thread may handle
 	}
 }
 
+// portableCrashSignals returns the signals that crash a Go program on every Unix system.
 func portableCrashSignals() []os.Signal {
 	return []os.Signal{syscall.SIGABRT, syscall.SIGILL, syscall.SIGTRAP, syscall.SIGBUS, syscall.SIGFPE, syscall.SIGSEGV, syscall.SIGSYS}
 }

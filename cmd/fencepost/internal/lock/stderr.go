@@ -9,10 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WithoutSignals returns a writer to stderr whose writes neither end this process with SIGPIPE, nor stop it
-// with SIGTTOU. A job inherits nothing of it, and a closed stdout still ends the process.
+// WithoutSignals wraps stderr for this process's own messages. A write to the result neither kills this process with
+// SIGPIPE, nor stops it with SIGTTOU. A job's signal handling stays as it is, and a write to a closed stdout still
+// kills this process.
 func WithoutSignals(stderr io.Writer) io.Writer {
-	const firstFree = 3 // Go dies of a broken pipe only on descriptors 1 and 2
+	// Go dies of a broken pipe only on descriptors 1 and 2, so write to a duplicate with a higher number.
+	const firstFree = 3
 	if stderr == os.Stderr {
 		if fd, err := unix.FcntlInt(uintptr(unix.Stderr), unix.F_DUPFD_CLOEXEC, firstFree); err == nil {
 			stderr = os.NewFile(uintptr(fd), os.Stderr.Name())
@@ -21,10 +23,10 @@ func WithoutSignals(stderr io.Writer) io.Writer {
 	return backgroundWriter{stderr}
 }
 
-// backgroundWriter may write to a terminal that the command has.
+// A backgroundWriter can write to the terminal while the command is in the foreground, and lock is not.
 type backgroundWriter struct{ io.Writer }
 
 func (w backgroundWriter) Write(message []byte) (n int, err error) {
-	inBackground(func() { n, err = w.Writer.Write(message) })
+	inBackground(func() { n, err = w.Writer.Write(message) }) // runs the write with SIGTTOU blocked or ignored
 	return n, err
 }

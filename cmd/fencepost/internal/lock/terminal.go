@@ -15,26 +15,29 @@ import (
 )
 
 const (
-	// terminalPoll is how often we look who has the terminal. A shell's fg sends no signal to a job that runs.
+	// terminalPoll is how often we check which process group is in the foreground. We must poll, because a shell's fg
+	// sends no signal to a job that is running.
 	terminalPoll = 100 * time.Millisecond
-	// resumePolls is for how long after Ctrl-Z a group is continued again and again. Programs
-	// such as less catch the signal, restore the terminal, and only then stop themselves.
+	// After Ctrl-Z, a group gets CONT at each of the next resumePolls polls. One CONT is not enough: programs such as
+	// less catch the signal, restore the terminal, and only then stop themselves.
 	resumePolls = 20
 )
 
-// A terminal is our controlling terminal. Two process groups share it: the command's, and
-// ours with the rest of the pipeline. The kernel stops a group that uses the terminal from
-// the background; we then give it the foreground and continue it.
+// A terminal is our controlling terminal. Two process groups share it: the command's, and ours, which includes the
+// rest of the shell's pipeline. The kernel stops a group that uses the terminal from the background. We then move
+// that group to the foreground and continue it.
 //
-// nil is no terminal, and the methods that are not marked do nothing.
+// A nil *terminal means that there is no terminal. Only offer and takeBack accept nil, and then do nothing.
 type terminal struct {
-	fd          int
-	own, job    int          // process groups
-	waiting     map[int]bool // the groups that are stopped until they get the foreground
-	resuming    map[int]int  // the polls at which a group is still to be continued
-	interrupted bool         // we have forwarded an INT or QUIT
+	fd       int
+	own, job int          // the ids of our process group and the command's
+	waiting  map[int]bool // the groups that are stopped until they get the foreground
+	resuming map[int]int  // for each group, how many more times it gets CONT, once per poll
+	// interrupted is true if lock has received an INT or QUIT, and has forwarded it to the job.
+	interrupted bool
 }
 
+// openControllingTerminal returns nil if lock has no controlling terminal.
 func openControllingTerminal() *terminal {
 	fd, err := syscall.Open("/dev/tty", syscall.O_RDONLY|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 	if err != nil {
@@ -49,11 +52,14 @@ func (t *terminal) foreground() int {
 	return group
 }
 
-// offer has the command start in the foreground, unless a pager or a calling script may need it.
+// offer sets attr so that the command starts in the foreground, in two cases: if lock is alone in its process group, or
+// if both stdin and stdout are the terminal. Otherwise another process of our group may need the terminal, such as a
+// pager or a calling script. offer does nothing if lock itself is in the background.
 func (t *terminal) offer(attr *syscall.SysProcAttr) {
 	if t == nil || t.foreground() != t.own {
 		return
 	}
+	// If lock leads its group and is in no pipeline, no other process shares the group.
 	alone := t.own == os.Getpid() && !slices.ContainsFunc([]*os.File{os.Stdin, os.Stdout, os.Stderr}, isPipe)
 	if alone || stream.IsTerminal(os.Stdin) && stream.IsTerminal(os.Stdout) {
 		attr.Foreground, attr.Ctty = true, t.fd
@@ -65,7 +71,8 @@ func isPipe(f *os.File) bool {
 	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
 
-// stopped handles the signal with which job control has stopped a group. t must not be nil.
+// stopped handles a group that job control has stopped with signal s. After Ctrl-Z (TSTP), the group is simply
+// continued. Any other signal means that it needs the foreground.
 func (t *terminal) stopped(group int, s syscall.Signal) {
 	if s == syscall.SIGTSTP {
 		t.resuming[group] = resumePolls
@@ -75,7 +82,7 @@ func (t *terminal) stopped(group int, s syscall.Signal) {
 	t.poll()
 }
 
-// poll continues the groups that can go on. t must not be nil.
+// poll continues the groups that were suspended, and moves a group that waits for the terminal to the foreground.
 func (t *terminal) poll() {
 	for _, group := range []int{t.own, t.job} {
 		if t.resuming[group] > 0 {
@@ -92,9 +99,10 @@ func (t *terminal) poll() {
 	}
 }
 
-// takeBack is for when the job has ended, the command with this status. A Ctrl-C that ended
-// it would have reached our group, too, if the command had not stood in front: a
-// script that runs us shall end as well.
+// takeBack returns the terminal to our process group after the job has exited. s is the command's exit status.
+//
+// Ctrl-C reaches only the group in the foreground. So if it has killed the command, a script that runs lock has not
+// received the signal. takeBack then sends it to our own group, so that the script is interrupted too.
 func (t *terminal) takeBack(s syscall.WaitStatus) {
 	if t == nil {
 		return
@@ -107,13 +115,15 @@ func (t *terminal) takeBack(s syscall.WaitStatus) {
 		return
 	}
 	setTerminalGroup(t.fd, t.own)
-	syscall.Kill(-t.own, syscall.SIGCONT) // somebody may have been waiting for it
+	syscall.Kill(-t.own, syscall.SIGCONT) // a process of our group may have been waiting for the terminal
+	// If the command died of an INT or QUIT that we did not forward, take it that the signal came from the keyboard.
 	if !t.interrupted && s.Signaled() && (s.Signal() == syscall.SIGINT || s.Signal() == syscall.SIGQUIT) {
-		syscall.Kill(-t.own, s.Signal()) // we have asked to be told of it ourselves
+		syscall.Kill(-t.own, s.Signal()) // lock itself catches this signal, and survives
 	}
 }
 
+// setTerminalGroup moves a process group to the foreground.
 func setTerminalGroup(fd, group int) {
-	// Without the foreground a command still runs; there is nobody to tell.
-	inBackground(func() { unix.IoctlSetPointerInt(fd, unix.TIOCSPGRP, group) })
+	// Errors are ignored: the command still runs without the foreground.
+	inBackground(func() { unix.IoctlSetPointerInt(fd, unix.TIOCSPGRP, group) }) // inBackground keeps SIGTTOU from stopping us
 }

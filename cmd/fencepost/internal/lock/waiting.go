@@ -34,6 +34,8 @@ func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Cl
 			return
 		case <-time.After(reportWaitAfter):
 		}
+		// Read the lease until there is a result other than a timeout. Only the first read prints a holder or a
+		// timeout, but a later one still prints a definite failure.
 		for ctx.Err() == nil {
 			who, err := waitingFor(ctx, c, name)
 			switch {
@@ -55,7 +57,8 @@ func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Cl
 	return func() bool { cancel(); <-done; return printed }
 }
 
-// timedOut reports whether a call has failed, and its last attempt says no more than that it took too long.
+// timedOut reports whether a call has failed with no known cause other than a timeout. The client returns an
+// OutcomeError when it gives up on a call. Its field Last is the error of the last attempt, or nil if there is none.
 func timedOut(err error) bool {
 	failure, ok := errors.AsType[*client.OutcomeError](err)
 	return ok && (failure.Last == nil || errors.Is(failure.Last, context.DeadlineExceeded))
@@ -69,7 +72,7 @@ func lastFailure(err error) error {
 	return err
 }
 
-// whyNoAnswer explains a wait whose question about the lease has failed.
+// whyNoAnswer returns the message for a wait during which reading the lease failed with err.
 func whyNoAnswer(name string, err error) string {
 	err = lastFailure(err)
 	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Code == wire.CodeNoLeader {
@@ -78,6 +81,7 @@ func whyNoAnswer(name string, err error) string {
 	return display.Printable(fmt.Sprintf("no node has answered yet: still trying to acquire lease %s: %v", name, err))
 }
 
+// limitOf returns a phrase that says how long the wait may last.
 func limitOf(wait time.Duration) string {
 	if wait == client.Forever {
 		return "without a limit"
@@ -85,7 +89,7 @@ func limitOf(wait time.Duration) string {
 	return "for up to " + wait.String()
 }
 
-// waitingFor says who has the lease.
+// waitingFor reads the lease, and returns a phrase that says who holds it, or why else it is unavailable.
 func waitingFor(ctx context.Context, c *client.Client, name string) (who string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reportWaitAfter)
 	defer cancel()
@@ -96,9 +100,9 @@ func waitingFor(ctx context.Context, c *client.Client, name string) (who string,
 		return "", err
 	case err == nil && l.Held:
 		return fmt.Sprintf("held by %s with token %d", l.Holder, l.Token), nil
-	case err == nil && l.Blocked:
+	case err == nil && l.Blocked: // after a restore or recovery, a name stays blocked until its old lease would have expired
 		return "which a lease from before a restore or recovery blocks (see 'fencepost unblock --help')", nil
-	case err == nil && l.GraceMS > 0:
+	case err == nil && l.GraceMS > 0: // the lease has expired, and is in its grace period
 		return "whose last holder may still be at work", nil
 	}
 	return "which nobody holds right now", nil
@@ -109,7 +113,8 @@ func isForbidden(err error) bool {
 	return ok && refusal.Code == wire.CodeForbidden
 }
 
-// WaitBound is a context that ends after a wait, and a timeout for the rest.
+// WaitBound returns a context for a call that may wait for a lease. It times out after wait plus timeout, or never if
+// wait is client.Forever.
 func WaitBound(ctx context.Context, wait, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if wait == client.Forever {
 		return context.WithCancel(ctx)

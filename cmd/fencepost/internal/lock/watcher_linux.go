@@ -14,43 +14,49 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A lock that is killed or stopped can't kill its job. So it starts a second process, the watcher, which does that
+// instead. The watcher waits for one of two events: lock's end of a socket (the link) closes, or a timer expires that
+// lock postpones at each renewal. This file is lock's side. The watcher's own code starts at RunWatcher.
+
 const (
-	// watcherLagParts: the watcher's KILL is due this part of the TTL after the lease's deadline.
-	// That is after our own KILL, and halfway to when somebody else can get the lease.
+	// watcherLagParts is a divisor of the TTL: the watcher kills the job a twentieth of the TTL after the lease's
+	// deadline. That is later than lock's own KILL, and halfway to the moment at which somebody else can get the lease.
 	watcherLagParts = 20
-	// rearmEvery is how often the watcher's timer is set without a renewal, since the client may skip a hook.
+	// rearmEvery is how often we set the watcher's timer even without hearing of a renewal, because the client may
+	// skip a call of its renewal hook.
 	rearmEvery = time.Second
 	// startTick is the resolution of a process's start time in /proc.
 	startTick = 10 * time.Millisecond
 )
 
-// A watcher is our side of a second process, which kills the job if we are killed, or stopped
-// beyond the lease's deadline. [RunWatcher] is the other side. nil is no watcher.
+// A watcher is lock's handle on the watcher process. A nil *watcher means that there is no such process.
 //
-// The goroutine that reaps our children calls its methods.
+// Its methods are called by the goroutine that reaps our children.
 type watcher struct {
 	lease    heldLease
-	renewed  <-chan struct{}
+	renewed  <-chan struct{} // receives a value when the lease has been renewed
 	warnings io.Writer
 
-	mark jobMark
-	id   processID // zero if it has not started, or has been reaped
+	mark jobMark   // a random number that the job's processes inherit, by which the watcher finds them; 0 if none
+	id   processID // the watcher's pid and start time; zero if it has not started, or has been reaped
 	// link is our end of a socket. The watcher sees it close when we die, and sends a byte before it kills.
 	link int
-	// timer is a timerfd that the watcher waits for. Unlike a message, a new deadline can't queue behind an old one.
+	// timer is a timerfd that we share with the watcher, which waits for it to expire. We don't send deadlines as
+	// messages, because a new deadline could queue behind an old one. Setting the timer replaces the old deadline.
 	timer   int
-	cleanUp func() // nil if there is nothing to clean up
-	fired   bool
+	cleanUp func() // stops followLease, and closes link and timer; nil if they are not open
+	fired   bool   // whether the watcher's byte has arrived on link
 }
 
+// newWatcher returns a watcher that has not started yet, or nil if none is needed.
 func newWatcher(l heldLease, renewed <-chan struct{}, warnings io.Writer) *watcher {
-	if os.Getpid() == 1 { // the kernel ends the PID namespace with us
+	if os.Getpid() == 1 { // when process 1 dies, the kernel kills everything in its PID namespace
 		return nil
 	}
 	return &watcher{lease: l, renewed: renewed, warnings: warnings}
 }
 
-// markJob calls start, and marks the process that it starts as the job's.
+// markJob chooses the job's mark, and calls start. The process that start creates inherits the mark.
 func (w *watcher) markJob(start func()) {
 	if w == nil {
 		start()
@@ -59,7 +65,8 @@ func (w *watcher) markJob(start func()) {
 	w.mark = markChildren(start)
 }
 
-// start starts the watcher of a command that has not been reaped, or warns.
+// start starts the watcher process, and prints a warning if that fails. command is the command's pid. The command
+// must not have been reaped yet.
 func (w *watcher) start(command int, tree *processTree) {
 	if w == nil {
 		return
@@ -69,6 +76,8 @@ func (w *watcher) start(command int, tree *processTree) {
 	}
 }
 
+// launch does the work of start. pid is the command's. tree lists lock's descendants, and is nil if /proc can't be
+// used. launch tells tree which process is the watcher, so that it isn't taken for a part of the job.
 func (w *watcher) launch(pid int, tree *processTree) error {
 	command, ok := readProcess(pid)
 	if tree == nil || !ok {
@@ -84,9 +93,11 @@ func (w *watcher) launch(pid int, tree *processTree) error {
 	}
 	defer unix.Close(watcherEnd)
 	closeAllOnExec()
-	args := watchedJob{command: command.processID, session: session, mark: w.mark}.args()
+	args := watchedJob{command: command.processID, session: session, mark: w.mark}.args() // the watcher's command line
 	err = w.spawn(args, watcherEnd)
-	// The recipes reload our oldest child. Among children of the same age, pgrep takes the lowest pid.
+	// The systemd recipe in docs/guide/recipes.md finds the command as lock's oldest child, with pgrep --oldest. Among
+	// children with the same start time, pgrep picks the lowest pid. So if the watcher has the command's start time and
+	// a lower pid, kill it, and start it again one tick later.
 	if err == nil && w.id.started == command.started && w.id.pid < pid {
 		w.kill()
 		<-time.After(startTick)
@@ -122,23 +133,26 @@ func (w *watcher) connect() (watcherEnd int, err error) {
 	return ends[1], nil
 }
 
+// spawn starts this program again as the watcher process, in a session of its own.
 func (w *watcher) spawn(args []string, link int) error {
 	attr := &syscall.ProcAttr{
-		Dir:   "/",
-		Env:   []string{"GOMAXPROCS=1"},
-		Files: []uintptr{watcherLink: uintptr(link), watcherTimer: uintptr(w.timer), 2: uintptr(w.timer)}, // Go wants three
+		Dir: "/",
+		Env: []string{"GOMAXPROCS=1"},
+		// The link and the timer become the watcher's descriptors 0 and 1. The Go runtime expects three open
+		// descriptors, so the timer is also passed as 2.
+		Files: []uintptr{watcherLink: uintptr(link), watcherTimer: uintptr(w.timer), 2: uintptr(w.timer)},
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	}
-	pid, err := syscall.ForkExec("/proc/self/exe", args, attr) // also if the file has been replaced
+	pid, err := syscall.ForkExec("/proc/self/exe", args, attr) // this works even if the program's file has been replaced
 	if err != nil {
 		return err
 	}
-	p, _ := readProcess(pid) // it is there until we reap it
+	p, _ := readProcess(pid) // the process stays in /proc until we reap it
 	w.id = processID{pid, p.started}
 	return nil
 }
 
-// closeAllOnExec keeps the descriptors of our caller from the children that we start from now on.
+// closeAllOnExec keeps later children from inheriting the extra descriptors that lock got from its caller.
 func closeAllOnExec() {
 	entries, _ := os.ReadDir("/proc/self/fd")
 	for _, e := range entries {
@@ -148,13 +162,16 @@ func closeAllOnExec() {
 	}
 }
 
+// followLease moves the timer whenever the lease's deadline moves, until the lease is lost or ctx is done.
 func (w *watcher) followLease(ctx context.Context) {
 	for again := time.Tick(rearmEvery); ; {
 		select {
 		case <-w.renewed:
 		case <-again:
 		case <-w.lease.Lost():
-			if time.Until(w.lease.Deadline()) > 0 { // the cluster has ended it, so the job has its time after TERM
+			// A loss before the deadline was reported by the cluster. lock then sends TERM, and KILL after the short
+			// clusterLossKillDelay. The watcher must not kill the job before that, so allow twice that delay.
+			if time.Until(w.lease.Deadline()) > 0 {
 				w.arm(2 * clusterLossKillDelay)
 			}
 			return
@@ -165,22 +182,24 @@ func (w *watcher) followLease(ctx context.Context) {
 	}
 }
 
-// arm sets the timer by the lease's deadline, but to no less than atLeast from now.
+// arm sets the timer to expire shortly after the lease's deadline, but no sooner than atLeast from now. Pass 0 for no
+// such minimum.
 func (w *watcher) arm(atLeast time.Duration) {
 	left := time.Until(w.lease.Deadline()) + w.lease.TTL()/watcherLagParts
-	left = max(left, atLeast, time.Nanosecond) // zero would switch it off
+	left = max(left, atLeast, time.Nanosecond) // zero would disarm the timer
 	setting := unix.ItimerSpec{Value: unix.NsecToTimespec(left.Nanoseconds())}
 	unix.TimerfdSettime(w.timer, 0, &setting, nil) // it fails only for invalid arguments
 }
 
-// reaped is told of each child that has been reaped.
+// reaped must be called for each child that lock reaps. It warns if that child is the watcher, unless the watcher
+// exited after killing the job.
 func (w *watcher) reaped(pid int, status syscall.WaitStatus) {
 	if !w.isRunning() || pid != w.id.pid {
 		return
 	}
 	w.id = processID{}
 	switch {
-	case w.hasFired():
+	case w.hasFired(): // the expected exit
 	case status.Signaled():
 		w.warn(fmt.Sprintf("was ended by signal %d", status.Signal()))
 	default:
@@ -194,7 +213,7 @@ func (w *watcher) warn(what string) {
 
 func (w *watcher) isRunning() bool { return w != nil && w.id.pid != 0 }
 
-// hasFired says whether the watcher has begun to kill the job.
+// hasFired reports whether the watcher has begun to kill the job.
 func (w *watcher) hasFired() bool {
 	if w == nil {
 		return false
@@ -206,7 +225,8 @@ func (w *watcher) hasFired() bool {
 	return w.fired
 }
 
-// dismiss ends the watcher, which then kills nothing. It may be called again.
+// dismiss kills the watcher process, and only then closes the link, so that the watcher doesn't kill the job. It is
+// safe to call more than once.
 func (w *watcher) dismiss() {
 	if w == nil || w.cleanUp == nil {
 		return
@@ -219,7 +239,7 @@ func (w *watcher) dismiss() {
 	w.cleanUp = nil
 }
 
-// kill kills and reaps the watcher. Its pid can't be another's, because only we reap it.
+// kill kills and reaps the watcher process. Its pid can't have been reused, because only we reap it.
 func (w *watcher) kill() {
 	syscall.Kill(w.id.pid, syscall.SIGKILL)
 	_, err := syscall.Wait4(w.id.pid, nil, 0, nil)

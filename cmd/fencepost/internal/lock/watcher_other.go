@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// A watcher does nothing outside Linux.
+// A watcher is lock's handle on the watcher process, which exists only on Linux. Here, newWatcher returns nil, and the
+// methods do nothing. Only markJob still calls its argument, which starts the command.
 type watcher struct{}
 
 // RunWatcher does nothing: only on Linux does a job have a watcher.

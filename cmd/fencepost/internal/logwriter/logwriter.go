@@ -1,4 +1,4 @@
-// Package logwriter passes lines on without waiting for whoever reads them.
+// Package logwriter provides a writer that never blocks, even if the reader of its output stalls.
 package logwriter
 
 import (
@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	logBacklog = 1024                   // lines that wait for whoever reads the log
-	logCatchUp = 200 * time.Millisecond // that work waits for a reader, to keep lines in order with other output
-	logFlush   = 2 * time.Second        // that an ending process waits for the rest
+	logBacklog = 1024                   // how many lines may be queued
+	logCatchUp = 200 * time.Millisecond // how long CatchUp waits
+	logFlush   = 2 * time.Second        // how long Flush waits
 )
 
-// Writer passes a node's log, or a command's messages, on without ever waiting for the reader. A pipe that
-// nobody reads would otherwise stop Raft, whose goroutines log, or a lock that holds a
-// lease. What does not fit into the backlog is left out, and the log says how much.
+// A Writer queues a node's log, or a subcommand's messages, and writes them in the background. Otherwise a pipe that
+// nobody reads would block Raft, whose goroutines log, or a 'fencepost lock' that holds a lease. If the queue is
+// full, lines are dropped, and a later line says how many.
 type Writer struct {
 	to      io.Writer
 	json    atomic.Bool
@@ -25,24 +25,25 @@ type Writer struct {
 	writing atomic.Pointer[time.Time] // when the write that is in progress began; nil: there is none
 }
 
-// logLine is a line, or, with a channel, the end of those to wait for.
+// A logLine is an item in the queue: a line of text or, if reached is set, a marker. reached is closed once
+// everything before the marker has been written.
 type logLine struct {
 	dropped int64 // lines dropped just before this item
 	text    []byte
 	reached chan struct{}
 }
 
-// New starts passing on, for as long as the process lives.
+// New returns a Writer that writes to to. Its goroutine runs until the process exits.
 func New(to io.Writer) *Writer {
 	w := &Writer{to: to, lines: make(chan logLine, logBacklog)}
 	go w.run()
 	return w
 }
 
-// SetJSON says whether the lines are JSON, so that the one about left-out lines is, too.
+// SetJSON sets whether the log is in JSON. If it is, the notice about dropped lines is in JSON, too.
 func (w *Writer) SetJSON(json bool) { w.json.Store(json) }
 
-// Write takes one line. It may be called from any goroutine.
+// Write queues one line, or drops it if the queue is full. It may be called from any goroutine.
 func (w *Writer) Write(line []byte) (int, error) {
 	dropped := w.dropped.Swap(0) // this line carries the count of the lines dropped before it
 	select {
@@ -77,11 +78,13 @@ func (w *Writer) droppedNotice(count int64) []byte {
 func (w *Writer) writeOut(text []byte) {
 	began := time.Now()
 	w.writing.Store(&began)
-	_, _ = w.to.Write(text) // there is nowhere to tell it
+	_, _ = w.to.Write(text) // there is nowhere to report an error
 	w.writing.Store(nil)
 }
 
-// CatchUp waits a moment for what was written. It returns at once if the reader has already stalled for that long.
+// CatchUp waits briefly until the queued lines are written, to keep them in order with other output. It waits at most
+// logCatchUp, less the time for which the current write has been blocked already. So once the reader has stalled,
+// CatchUp returns immediately.
 func (w *Writer) CatchUp() {
 	timeout := logCatchUp
 	if began := w.writing.Load(); began != nil {
@@ -92,7 +95,7 @@ func (w *Writer) CatchUp() {
 	}
 }
 
-// Flush waits longer for what was written. It is for a process that has done its work.
+// Flush waits up to logFlush until the queued lines are written. Call it before the process exits.
 func (w *Writer) Flush() { w.await(logFlush) }
 
 // await queues a marker, and waits until all lines before it are written, or the timeout has passed.

@@ -23,18 +23,21 @@ func overriddenFlags(flags *pflag.FlagSet) map[string]bool {
 	return map[string]bool{"auth-token": hasValue("auth-token-file"), "auth-token-file": hasValue("auth-token")}
 }
 
+// trimToken removes a leading byte order mark, and white space at both ends.
 func trimToken(s string) string { return strings.TrimSpace(strings.TrimPrefix(s, "\ufeff")) }
 
-// mayBeToken reports whether a path looks like hexadecimal or base64 text, which an error must not print.
+// mayBeToken reports whether path could be an auth token that was given in place of a file name: it is long,
+// relative, and has no dot. An error must not print such a path.
 func mayBeToken(path string) bool {
 	return len(path) >= 20 && !filepath.IsAbs(path) && !strings.Contains(path, ".")
 }
 
-// CheckToken refuses a token that can't be sent, and says why without printing it.
+// CheckToken returns an error if token has any character other than visible ASCII, and so can't be sent in a header.
+// The error names source, where the token came from, and never prints the token.
 func CheckToken(token, source string) error {
 	var why string
 	switch {
-	case !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
+	case !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }): // all characters are visible ASCII
 		return nil
 	case strings.TrimSpace(token) == "":
 		why = "has only white space"
@@ -48,8 +51,8 @@ func CheckToken(token, source string) error {
 	return fmt.Errorf("%s %s", source, why)
 }
 
-// ReadToken reads a token file. once says that neither this process nor a child can count on
-// reading it again: it is a pipe, or the name of an open descriptor.
+// ReadToken reads and validates the auth token in the file at path. once is true if the file can be read only once,
+// so that neither this process nor a child can count on reading it again.
 func ReadToken(path string) (token string, once bool, err error) {
 	if path == stream.Stdio {
 		return "", false, errors.New("give the path of a file, not -")
@@ -65,6 +68,8 @@ func ReadToken(path string) (token string, once bool, err error) {
 		return "", false, fmt.Errorf("%s is empty", path)
 	}
 	info, err := os.Stat(path)
+	// The file counts as readable only once if it is not a regular file, such as a pipe, or if its path names an open
+	// file descriptor.
 	once = err == nil && !info.Mode().IsRegular() || path == "/dev/stdin" || strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
 	return token, once, CheckToken(token, path)
 }

@@ -1,5 +1,20 @@
-// Package options reads the flags of a command from the command line, the environment and a
-// file, and warns about settings that are not used as given. See docs/guide/options.md.
+// Package options sets the flags of a subcommand from three sources. In order of priority, they are the command line,
+// the FENCEPOST_* environment variables, and the YAML file that --config names. It also warns about settings that are
+// not used as given. docs/guide/options.md describes this for users.
+//
+// In the configuration file, each command has a section: a mapping whose keys are the command's flags and the names
+// of its subcommands. The top level is the section of the root command.
+//
+// A trait is a label that package main attaches to a flag or a command, to say how this package is to treat it. Has
+// tests for a flag's trait, and traits.go describes all of them. For example, File and Directory mark a flag that
+// takes a path, and Local marks a command that is no client of a cluster. Check marks a flag that is a safety check,
+// such as --if-version or --dry-run, so that leaving it out by mistake does harm.
+//
+// A flagReview collects the warnings about one command (warnings.go). Its method text(flag) returns a flag's value,
+// and warnIf(flag, condition, ...) adds a warning if the flag was set and the condition holds. The package also has
+// flag types for numbers, durations, sizes, times and key=value pairs.
+//
+// stream.Stdio is "-", which stands for stdin in place of a file name.
 package options
 
 import (
@@ -21,11 +36,13 @@ import (
 	"fencepost/internal/yamlindent"
 )
 
-// Sources has, by flag, the variable or the line of the file that has set it.
+// Sources maps a flag's name to a description of the environment variable or configuration line that has set it. A
+// flag that was given on the command line, or not at all, has no entry.
 type Sources map[string]string
 
-// Fill sets the flags of a command that the command line left open: from the environment, else
-// from the file that --config names. It runs before anything reads a flag.
+// Fill sets the flags of cmd that the command line did not set: from the environment, or else from the file that
+// --config names. It returns where those values came from, and warnings about the settings and about args, the
+// positional arguments. in opens the configuration file, which may be stdin. Call Fill before anything reads a flag.
 func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnings []string, err error) {
 	s = Sources{}
 	review := &flagReview{FlagSet: cmd.Flags(), cmd: cmd, command: strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")}
@@ -41,6 +58,8 @@ func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnin
 			return nil, nil, fmt.Errorf("read --config: %w", err)
 		}
 		if err := s.fromFile(raw, cmd, review); err != nil {
+			// yamlindent finds wrong indents and invisible characters, which make YAML mean something other than it
+			// seems to.
 			return nil, nil, fmt.Errorf("%s: %w", stream.InputName(path), yamlindent.Explain(raw, err))
 		}
 		for _, w := range yamlindent.Warnings(raw) {
@@ -54,7 +73,7 @@ func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnin
 	return s, review.warnings, nil
 }
 
-// Of says where the value of a flag came from, for an error about it.
+// Of describes where a flag's value came from, for use in an error message.
 func (s Sources) Of(flag string) string { return cmp.Or(s[flag], "--"+flag) }
 
 // InFile reports whether the value of a flag came from the configuration file.
@@ -62,7 +81,7 @@ func (s Sources) InFile(flag string) bool { return s[flag] != "" && s[flag] != v
 
 func variableSource(flag string) string { return "environment variable " + Variable(flag) }
 
-// hasMoreDocuments says whether anything follows the first YAML document.
+// hasMoreDocuments reports whether anything other than empty documents follows the first YAML document.
 func hasMoreDocuments(raw []byte) bool {
 	d := yaml.NewDecoder(bytes.NewReader(raw))
 	for first := true; ; first = false {
@@ -76,29 +95,32 @@ func hasMoreDocuments(raw []byte) bool {
 	}
 }
 
-// settable says whether a flag may come from outside the command line. "version"
-// may not: images tend to set FENCEPOST_VERSION for other ends.
+// settable reports whether the environment or the configuration file may set a flag. --version is excluded because
+// container images often set FENCEPOST_VERSION for other purposes.
 func settable(f *pflag.Flag) bool { return f.Name != "help" && f.Name != "version" }
 
-// Variable is the name of the environment variable that sets a flag.
+// Variable returns the name of the environment variable that sets a flag.
 func Variable(flag string) string {
 	return "FENCEPOST_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// fromEnvironment ignores empty variables: a shell that clears one often leaves
-// it so. 'fencepost lock' sets a lease and its token. That lease is not the one of a token
-// on the command line, and --force takes no token.
+// fromEnvironment sets the flags that are still unset from their environment variables. It ignores empty variables,
+// because scripts often clear a variable by making it empty.
 func (s Sources) fromEnvironment(flags *pflag.FlagSet) error {
 	var errs []error
 	ignored := overriddenFlags(flags) // --auth-token if --auth-token-file has a value, and the reverse
+	// 'fencepost lock' sets FENCEPOST_LEASE and FENCEPOST_TOKEN for its job. A --token on the command line need not
+	// belong to that lease, so FENCEPOST_LEASE is then ignored. --force is used instead of a token, so with it
+	// FENCEPOST_TOKEN is ignored.
 	ignored["lease"], ignored["token"] = flags.Changed("token"), flags.Changed("force")
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := os.Getenv(Variable(f.Name))
+		// Skip a flag that is already set, whose variable is empty, or that must not come from the environment.
 		if f.Changed || value == "" || !settable(f) || ignored[f.Name] || Has(f, NoVariable) {
 			return
 		}
 		if f.Value.Type() == "bool" {
-			value = plainBool(value)
+			value = plainBool(value) // also accepts yes, no, on and off
 		}
 		s[f.Name] = variableSource(f.Name)
 		if err := flags.Set(f.Name, value); err != nil {
@@ -108,8 +130,9 @@ func (s Sources) fromEnvironment(flags *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-// fromFile checks the whole file, so that a mistake shows whatever command is
-// run, and applies the part that is on the way to cmd.
+// fromFile sets the flags that are still unset from raw, the content of the configuration file. It uses the sections
+// of cmd and its ancestors. It checks the keys of all other sections too, so that a mistake is reported whichever
+// subcommand runs.
 func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) error {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(raw, &doc); err != nil {
@@ -139,12 +162,14 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 		if n.Kind == yaml.AliasNode {
 			n = n.Alias
 		}
+		// A null value counts as left out. But that would silently switch off a safety check, so for such a flag the
+		// null goes on to setFromFile.
 		if n.Tag == "!!null" && !Has(f, Check) {
 			review.warnings = append(review.warnings, source+" is empty, and counts as left out")
 			continue
 		}
 		if pathsFromConfig && isPath(f) && n.Kind == yaml.ScalarNode {
-			n = new(*n) // an alias may share it
+			n = new(*n) // change a copy, because a YAML alias may refer to the same node
 			if n.Value, err = resolveFlagPath(f, configPath, n.Value); err != nil {
 				return err
 			}
@@ -161,7 +186,8 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 	return nil
 }
 
-// setFromFile sets a flag. Items that may contain commas are set one by one.
+// setFromFile sets a flag to a YAML value. The items of a stringArray flag or a Pairs flag may contain commas, so
+// they are set one by one, instead of being joined into one string.
 func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
 	value, err := flagValue(n)
 	if err != nil {
@@ -169,20 +195,27 @@ func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
 	}
 	pairs, isPairs := f.Value.(*pairsValue)
 	switch kind := f.Value.Type(); {
-	case n.Tag == "!!null" && value != "": // an empty value is the flag's to refuse, or gets a warning
+	// YAML gives the tag !!null both to an explicit "null" or "~", and to a key without any value. Refuse the first.
+	// The second sets the flag to "", which the flag either refuses, or which causes a warning later.
+	case n.Tag == "!!null" && value != "":
 		return errors.New("must not be null, which would switch off a check: give a value, or remove the line")
 	case kind == "bool":
 		err = flags.Set(f.Name, plainBool(value))
 	case (kind == "int" || kind == "size") && n.Tag == "!!float":
-		err = flags.Set(f.Name, plainNumber(value))
+		err = flags.Set(f.Name, plainNumber(value)) // such as 1e+06, rewritten in plain digits
+	// A list for a repeatable flag or a Pairs flag. A mapping for a repeatable flag also comes here, and is refused.
 	case kind == "stringArray" && n.Kind != yaml.ScalarNode, isPairs && n.Kind == yaml.SequenceNode:
 		for _, item := range n.Content {
-			if n.Kind != yaml.SequenceNode || item.Tag == "!!null" { // as a prefix, "" would allow all names
+			// An item without a value is refused: it would become "", which as a permission's prefix allows all
+			// names.
+			if n.Kind != yaml.SequenceNode || item.Tag == "!!null" {
 				return errors.New("must be a list of plain values")
 			}
 			err = errors.Join(err, flags.Set(f.Name, item.Value))
 		}
 	case isPairs && n.Kind == yaml.MappingNode:
+		// A mapping's Content alternates keys and values. Skip a pair whose value is an explicit null, but keep a key
+		// without any value.
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			if v := n.Content[i+1]; v.Tag != "!!null" || v.Value == "" {
 				pairs.add(n.Content[i].Value, v.Value)
@@ -209,7 +242,7 @@ func readSection(n *yaml.Node, owner, target *cobra.Command, values map[string]*
 	seen := make(map[string]bool)
 	var nextSection *yaml.Node
 	var nextCommand *cobra.Command
-	for i := 0; i+1 < len(n.Content); i += 2 {
+	for i := 0; i+1 < len(n.Content); i += 2 { // Content alternates keys and values
 		key, value := n.Content[i], n.Content[i+1]
 		if seen[key.Value] {
 			return fmt.Errorf("line %d: %q stands twice", key.Line, key.Value)
@@ -250,8 +283,8 @@ func leadsTo(c, target *cobra.Command) bool {
 	return false
 }
 
-// flagValue is a YAML value as a flag's text: lists and mappings as the flags
-// that take several values write them.
+// flagValue converts a YAML value to the text that the flag would get on the command line. A list becomes "a,b", and
+// a mapping becomes "a=1,b=2".
 func flagValue(n *yaml.Node) (string, error) {
 	switch n.Kind {
 	case yaml.AliasNode:
@@ -261,6 +294,7 @@ func flagValue(n *yaml.Node) (string, error) {
 	case yaml.SequenceNode:
 		parts := make([]string, len(n.Content))
 		for i, item := range n.Content {
+			// Refuse a nested item, and an explicit "null" or "~". An item without any value counts as "".
 			if item.Kind != yaml.ScalarNode || item.Tag == "!!null" && item.Value != "" {
 				return "", errors.New("must be a list of plain values")
 			}
@@ -280,7 +314,8 @@ func flagValue(n *yaml.Node) (string, error) {
 	return "", errors.New("must be a value")
 }
 
-// FillFromFile sets the flags of a command from a file alone, as for a process on another machine.
+// FillFromFile sets the flags of cmd from a configuration file, and ignores the environment. It serves to check a
+// file that a process on another machine will read.
 func FillFromFile(cmd *cobra.Command, path string) error {
 	raw, err := os.ReadFile(path)
 	if err != nil {

@@ -24,6 +24,8 @@ func isMissingRelative(path string) bool {
 	return err != nil
 }
 
+// workingDirectory returns the working directory's path, for a message that says "the working directory, PATH". If
+// there is no path, it returns words that fit into the same place.
 func workingDirectory() string {
 	dir, err := os.Getwd()
 	if err != nil {
@@ -32,20 +34,23 @@ func workingDirectory() string {
 	return dir
 }
 
-// DirectoryAdvice explains an error of a command that names a relative path which does not exist; "": it names none.
+// DirectoryAdvice returns advice if err mentions a relative path that cmd was given and that does not exist.
+// Otherwise it returns "".
 func DirectoryAdvice(cmd *cobra.Command, err error) string {
 	var paths []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if isPath(f) || f.Name == "config" {
+		if isPath(f) || f.Name == "config" { // isPath: the flag has the trait File or Directory
 			paths = append(paths, f.Value.String())
 		}
 	})
+	// The argument of a snapshot subcommand is a path, too, and must exist. The exception is 'save' without --keep,
+	// whose argument names a file to create.
 	if cmd.HasParent() && cmd.Parent().Name() == "snapshot" && (cmd.Name() != "save" || cmd.Flags().Changed("keep")) {
 		paths = append(paths, cmd.Flags().Args()...)
 	}
 	for _, path := range paths {
 		if isMissingRelative(path) && strings.Contains(err.Error(), path) {
-			// It does not repeat the path, which may be a token that was given to the wrong flag.
+			// Don't repeat the path: it may be an auth token that was given to the wrong flag.
 			return "That path starts in the working directory, " + workingDirectory() + ". Change to the right directory, or give the whole path."
 		}
 	}
@@ -60,6 +65,7 @@ func (r *flagReview) warnIfBesideConfig(configPath, source, path string) {
 	}
 	beside := filepath.Join(filepath.Dir(configPath), path)
 	if _, err := os.Stat(beside); err == nil {
+		// pathsKey is "paths-from-config", the setting that makes relative paths start at the file's directory.
 		r.warnings = append(r.warnings, fmt.Sprintf("%s starts at the working directory, %s. If you mean %s, put '%s: true' at the top of the file", source, workingDirectory(), beside, pathsKey))
 	}
 }

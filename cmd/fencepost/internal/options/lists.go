@@ -11,14 +11,16 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// pflag reads lists and pairs as CSV: it refuses or drops quotes inside an item, and ignores all
-// lines but the first. Here, a value is CSV only if all of it is valid CSV. Otherwise its quotes are text.
+// This file parses flags that take lists or key=value pairs. pflag's own flag types read such a value as CSV. So they
+// refuse or drop quotes inside an item, and ignore all lines but the first. Here, a value is read as CSV only if all
+// of it is valid CSV. Otherwise its quotes are ordinary characters.
 
 // Pairs adds a flag for key=value pairs, which may be repeated.
 func Pairs(f *pflag.FlagSet, to *map[string]string, name, usage string) {
-	addFlag(f, &pairsValue{to}, true, name, usage)
+	addFlag(f, &pairsValue{to}, true, name, usage) // true: the help shows no default
 }
 
+// pairsValue is the pflag.Value of a flag that Pairs has added.
 type pairsValue struct{ to *map[string]string }
 
 func (p *pairsValue) Set(s string) error {
@@ -49,12 +51,17 @@ func (p *pairsValue) String() string {
 
 func (*pairsValue) Type() string { return "key=value" }
 
-// splitPairs returns the pairs of one value of the flag, such as "a=1, b=2".
+// splitPairs splits one value of the flag, such as "a=1, b=2", into its pairs. A pair's value may contain commas, so
+// splitPairs tries three readings in turn: a single pair, a line of CSV, and a split at the commas that precede a
+// key.
 func splitPairs(s string) []string {
 	quoted := strings.HasPrefix(s, `"`)
+	// If s has only one "=" and does not begin with a quote, it is a single pair, whatever commas it has.
 	if !quoted && strings.Count(s, "=") == 1 {
 		return []string{s}
 	}
+	// Read s as CSV if that gives one line in which every item is a pair. If s has no quotes, first remove the white
+	// space between each comma and the next key.
 	list := s
 	if !strings.Contains(s, `"`) {
 		list = regexp.MustCompile(`,\s+([^,=]+=)`).ReplaceAllString(s, ",$1")
@@ -64,11 +71,12 @@ func splitPairs(s string) []string {
 	if err == nil && len(lines) == 1 && !slices.ContainsFunc(lines[0], isNoPair) {
 		return lines[0]
 	}
-	// Only a comma that a plain key follows begins another pair, and none within quotes does.
+	// Otherwise, a comma begins a new pair only if it is outside quotes, and is followed by a simple key and "=".
 	var pairs []string
 	start := 0
+	// For each such comma, at[0] is the comma's position, and at[2] is where the key after it begins.
 	for _, at := range regexp.MustCompile(`,\s*([\pL\pN_./-]+=)`).FindAllStringSubmatchIndex(s, -1) {
-		if pair := s[start:at[0]]; strings.Count(pair, `"`)%2 == 0 {
+		if pair := s[start:at[0]]; strings.Count(pair, `"`)%2 == 0 { // an even number of quotes: the comma is outside them
 			pairs = append(pairs, pair)
 			start = at[2]
 		}
@@ -76,7 +84,8 @@ func splitPairs(s string) []string {
 	return append(pairs, s[start:])
 }
 
-// quotedList rewrites a list that has quotes as one line of valid CSV.
+// quotedList rewrites a list that contains quotes as one line of valid CSV, for pflag to parse. If s is not valid
+// CSV, it is split at commas and line breaks, and the quotes remain part of the items.
 func quotedList(s string) string {
 	lines, err := readCSV(s)
 	if err != nil {
@@ -85,6 +94,7 @@ func quotedList(s string) string {
 	return asCSV(slices.Concat(lines...))
 }
 
+// readCSV parses s as CSV. Its lines may have different numbers of items.
 func readCSV(s string) ([][]string, error) {
 	r := csv.NewReader(strings.NewReader(s))
 	r.FieldsPerRecord = -1
@@ -92,6 +102,7 @@ func readCSV(s string) ([][]string, error) {
 	return r.ReadAll()
 }
 
+// asCSV formats items as one line of CSV, without the final newline.
 func asCSV(items []string) string {
 	var line strings.Builder
 	_ = csv.NewWriter(&line).WriteAll([][]string{items}) // a Builder never fails

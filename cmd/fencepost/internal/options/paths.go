@@ -14,15 +14,20 @@ import (
 	"fencepost/cmd/fencepost/internal/stream"
 )
 
-// pathsKey is the one key of a configuration file that is no flag. If it is true, the file's relative
-// paths start at the file. Otherwise they start at the working directory, like those of flags.
+// This file resolves the relative paths in a configuration file.
+
+// pathsKey is a top-level key of the configuration file that is neither a flag nor a command. If it is true, relative
+// paths in the file start at the file's directory. Otherwise they start at the working directory, like paths on the
+// command line.
 const pathsKey = "paths-from-config"
 
 func isPath(f *pflag.Flag) bool { return Has(f, File) || Has(f, Directory) }
 
-// ServerInputs returns the flags that are set to the path of a file that a server reads.
+// ServerInputs returns the flags that are set and name a file that a server reads. It leaves out the flags that only
+// clients use.
 func ServerInputs(flags *pflag.FlagSet) (inputs []*pflag.Flag) {
 	flags.Visit(func(f *pflag.Flag) {
+		// The trait Connection marks the flags that only clients use.
 		if Has(f, File) && !Has(f, Connection) && f.Value.String() != "" {
 			inputs = append(inputs, f)
 		}
@@ -33,10 +38,11 @@ func ServerInputs(flags *pflag.FlagSet) (inputs []*pflag.Flag) {
 // takePathsKey removes pathsKey from top, the top-level mapping of the configuration file, and returns its value. It
 // returns false if the key is absent.
 func takePathsKey(top *yaml.Node, configPath string) (bool, error) {
+	// A YAML mapping's Content alternates keys and values.
 	for i := 0; top.Kind == yaml.MappingNode && i+1 < len(top.Content); i += 2 {
 		if key, value := top.Content[i], top.Content[i+1]; key.Value == pathsKey {
 			top.Content = slices.Delete(top.Content, i, i+2)
-			on, err := strconv.ParseBool(plainBool(value.Value))
+			on, err := strconv.ParseBool(plainBool(value.Value)) // plainBool also accepts yes, no, on and off
 			if err != nil {
 				err = errors.New("must be true or false")
 			} else if on && configPath == stream.Stdio {
@@ -64,7 +70,7 @@ func resolveFlagPath(f *pflag.Flag, configPath, path string) (string, error) {
 	if _, err := os.Stat(beside); err == nil && isMissingRelative(path) {
 		return beside, nil
 	}
-	return path, nil // which may also be a word, such as ssh's "none"
+	return path, nil // even if there is no such file: --ssh-config may be the word "none"
 }
 
 // resolveAgainstConfig makes path absolute, taking it as relative to the directory of the configuration file.

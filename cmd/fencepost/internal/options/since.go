@@ -9,8 +9,9 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Since adds a flag for a time in the past.
+// Since adds a flag for a time in the past, which the user gives as a time or as a duration before now.
 func Since(f *pflag.FlagSet, to *time.Time, name, usage string) {
+	// The argument true keeps the help from showing a default.
 	addFlag(f, sinceValue{to}, true, name, usage+`: a duration such as 12h, or a local time such as "2026-12-24 22:00"`)
 }
 
@@ -18,14 +19,14 @@ type sinceValue struct{ to *time.Time }
 
 func (v sinceValue) Set(s string) error {
 	now := time.Now()
-	t, err := wire.ParseSince(s, now)
+	t, err := wire.ParseSince(s, now) // a duration counts back from now
 	switch {
 	case err != nil:
 		return err
-	case t.After(now.Add(time.Minute)): // a time copied from the cluster may be a little ahead
+	case t.After(now.Add(time.Minute)): // allow a minute, because a time copied from the cluster may be ahead of this clock
 		return errors.New("that is in the future")
 	}
-	*v.to = time.UnixMilli(max(t.UnixMilli(), 0))
+	*v.to = time.UnixMilli(max(t.UnixMilli(), 0)) // a time before 1970 becomes the Unix epoch
 	return nil
 }
 

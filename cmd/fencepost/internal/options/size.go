@@ -13,7 +13,8 @@ import (
 
 const sizeExample = "a size such as 512MiB, 1.5GiB or 2GB, or a number of bytes"
 
-// Size adds a flag for a number of bytes from least to most. Its default is what the variable has.
+// Size adds a flag for a number of bytes between least and most, inclusive, in the syntax of ParseSize. The flag
+// stores its value in *to, whose current value is the default.
 func Size[T int | uint64](f *pflag.FlagSet, to *T, name string, least, most T, usage string) {
 	flag := f.VarPF(&sizeValue[T]{to: to, least: least, most: most}, name, "", usage)
 	flag.DefValue = formatSize(uint64(*to))
@@ -44,39 +45,42 @@ func (*sizeValue[T]) Type() string { return "size" }
 // KiB, Ki and K, and so on up to T, are powers of 1024. The case of a unit doesn't matter.
 func ParseSize(text string) (uint64, error) {
 	text = strings.TrimSpace(text)
-	if n, err := Decimal[uint64](text); err == nil {
+	if n, err := Decimal[uint64](text); err == nil { // a plain number of bytes, without a unit
 		return n, nil
 	}
+	// parts[1] is the number, which may have a fraction, and parts[2] is the unit.
 	parts := regexp.MustCompile(`^\+?(\d{1,30}(?:\.\d{1,30})?)[\s\p{Zs}]*(b|bytes?|[kmgt]i?b?)$`).FindStringSubmatch(strings.ToLower(text))
 	if parts == nil {
 		return 0, errors.New("must be " + sizeExample)
 	}
 	number, _ := new(big.Rat).SetString(parts[1]) // always decimal, even after a leading zero
 	number.Mul(number, new(big.Rat).SetUint64(unitBytes(parts[2])))
-	whole := new(big.Int).Quo(number.Num(), number.Denom())
+	whole := new(big.Int).Quo(number.Num(), number.Denom()) // number, now in bytes, rounded down
 	switch {
 	case !whole.IsInt64():
 		return 0, errors.New("is too large")
-	case !number.IsInt() && (whole.Sign() == 0 || unitBytes(parts[2]) == 1): // rounding to 0 would switch something off
+	// A fraction of a byte is usually dropped, as in 0.1KiB. But refuse it in two cases: if the size would become 0,
+	// which switches some settings off, or if the unit is bytes, as in 1.5B.
+	case !number.IsInt() && (whole.Sign() == 0 || unitBytes(parts[2]) == 1):
 		return 0, errors.New("must be a whole number of bytes")
 	}
 	return whole.Uint64(), nil
 }
 
-// unitBytes is the size of a unit in lower case.
+// unitBytes returns the number of bytes in a unit, which must be in lower case.
 func unitBytes(unit string) uint64 {
 	base := uint64(1024)
-	if unit[1:] == "b" {
+	if unit[1:] == "b" { // kb, mb, gb or tb
 		base = 1000
 	}
 	size := uint64(1)
-	for range strings.IndexByte("kmgt", unit[0]) + 1 {
+	for range strings.IndexByte("kmgt", unit[0]) + 1 { // once for k, twice for m, and so on; not at all for bytes
 		size *= base
 	}
 	return size
 }
 
-// formatSize is exact: it uses the largest binary unit that divides n.
+// formatSize formats n without rounding, in the largest binary unit that divides it.
 func formatSize(n uint64) string {
 	unit := ""
 	for _, larger := range []string{"KiB", "MiB", "GiB", "TiB"} {

@@ -10,14 +10,16 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Values come from people, templates and files saved on Windows. The functions here accept other
-// spellings of the same value. None turns a value into an empty one, which may mean "left out" or
-// "all names".
+// Flag values come from people, from templates, and from files saved on Windows. So they may have stray line endings,
+// spaces or capital letters. The functions in this file normalize such spellings. None of them makes a value empty,
+// because an empty value may mean "left out" or "all names".
 
-// AcceptSpellings makes the text flags of a command and its subcommands clean their values, whether
-// those come from the command line, the environment or the file.
+// AcceptSpellings wraps the string and list flags of cmd and its subcommands, so that they normalize their values,
+// whether those come from the command line, the environment or the configuration file.
 func AcceptSpellings(cmd *cobra.Command) {
 	wrap := func(f *pflag.Flag) {
+		// Choose the cleaning function by the flag's type. A stringArray flag takes one item each time it is given,
+		// and a stringSlice flag takes a list. Other types have no function, and are left alone.
 		clean := map[string]func(string) string{
 			"string": withoutLineEnd, "stringArray": withoutLineEnd,
 			"stringSlice": func(s string) string { return commaList(f, s) },
@@ -26,7 +28,7 @@ func AcceptSpellings(cmd *cobra.Command) {
 			return
 		}
 		if Has(f, AuthToken) {
-			clean = trimToken
+			clean = trimToken // removes a byte order mark, and white space at both ends
 		}
 		// A flag that takes one of a few fixed words accepts them in any letter case. The two wrappers nest, so clean
 		// runs first, and then lowerWords.
@@ -35,7 +37,7 @@ func AcceptSpellings(cmd *cobra.Command) {
 		}
 		f.Value = (cleaned{f.Value, clean})
 		if f.DefValue == "[]" {
-			f.DefValue = "" // the help does not show it then
+			f.DefValue = "" // keeps the help from printing "(default [])"
 		}
 	}
 	cmd.Flags().VisitAll(wrap)
@@ -45,6 +47,8 @@ func AcceptSpellings(cmd *cobra.Command) {
 	}
 }
 
+// cleaned is a flag value that passes its input through clean before setting it. If clean returns "", the original
+// input is used.
 type cleaned struct {
 	pflag.Value
 	clean func(string) string
@@ -66,8 +70,8 @@ func lowerWords(s string) string {
 	return s
 }
 
-// withoutLineEnd removes trailing line breaks, unless a file has exactly that name: a node must
-// find the data directory that it has made with one.
+// withoutLineEnd removes trailing line breaks from s, unless a file has exactly the name s. A node whose data
+// directory was created with a line break in its name must still find that directory.
 func withoutLineEnd(s string) string {
 	trimmed := strings.TrimRight(s, "\r\n")
 	if trimmed != s {
@@ -78,22 +82,23 @@ func withoutLineEnd(s string) string {
 	return trimmed
 }
 
-// commaList rewrites "a, b", "a b" and an item on each line as "a,b". Empty items stay, to be refused,
-// unless the flag skips them.
+// commaList rewrites a list that is separated by commas, spaces or line breaks in the form "a,b". It keeps empty
+// items, so that the subcommand can refuse them, unless the flag has the trait SkipsEmptyItems.
 func commaList(f *pflag.Flag, s string) string {
-	separator := `\s*,\s*|\s+`
+	separator := `\s*,\s*|\s+` // a comma with any white space around it, or white space alone
 	switch {
 	case strings.Contains(s, `"`):
-		return quotedList(strings.TrimSpace(s))
-	case Has(f, SpacesInItems):
+		return quotedList(strings.TrimSpace(s)) // reads the list as CSV if it is valid CSV
+	case Has(f, SpacesInItems): // only commas and line breaks separate items
 		separator = `\s*[,\r\n]\s*`
-	case Has(f, SkipsEmptyItems):
+	case Has(f, SkipsEmptyItems): // any run of commas and white space is one separator
 		s, separator = strings.Trim(s, ", \t\r\n"), `[\s,]+`
 	}
 	return regexp.MustCompile(separator).ReplaceAllString(strings.TrimSpace(s), ",")
 }
 
-// plainBool rewrites yes, no, on and off for a flag that takes true or false.
+// plainBool converts yes, no, on and off, in any letter case, to "true" or "false". It leaves other text for the flag
+// to parse, without trailing line breaks.
 func plainBool(s string) string {
 	switch word := strings.ToLower(strings.TrimSpace(s)); word {
 	case "true", "yes", "on":
@@ -104,8 +109,10 @@ func plainBool(s string) string {
 	return strings.TrimRight(s, "\r\n")
 }
 
-// plainNumber rewrites the YAML numbers 10000.0 and 1e+06 in digits, without rounding.
+// plainNumber rewrites a YAML float that is a whole number, such as 10000.0 or 1e+06, in plain digits. It never
+// rounds: any other text is returned unchanged.
 func plainNumber(s string) string {
+	// Accept only a decimal number without a sign, with an optional fraction and exponent, each of a limited length.
 	if regexp.MustCompile(`^(0|[1-9]\d{0,30})(\.\d{1,30})?([eE][+-]?\d\d?)?$`).MatchString(s) {
 		if n, ok := new(big.Rat).SetString(s); ok && n.IsInt() {
 			return n.Num().String()

@@ -7,7 +7,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// maxSuggestions is how many names still help. More mean that the word resembles none in particular.
+// maxSuggestions is the most names that an error suggests. If more names match, the misspelt word resembles none in
+// particular, and nothing is suggested.
 const maxSuggestions = 3
 
 // suggestFlag returns what to add to the error about an unknown flag, such as ": did you mean --ttl?", or "".
@@ -15,7 +16,8 @@ func suggestFlag(cmd *cobra.Command, word string) string {
 	return suggest(word, flagNames(cmd.Flags()), "--")
 }
 
-// suggestKey does the same for an unknown key in a command's section of the file.
+// suggestKey is like suggestFlag, for an unknown key in cmd's section of the configuration file. Such a key may have
+// been meant as a flag or as a subcommand.
 func suggestKey(cmd *cobra.Command, word string) string {
 	names := flagNames(cmd.LocalFlags())
 	for _, sub := range cmd.Commands() {
@@ -35,9 +37,11 @@ func flagNames(flags *pflag.FlagSet) (names []string) {
 	return names
 }
 
-// suggest offers the names that begin with a word, or else those that differ from it in the fewest letters.
+// suggest returns ": did you mean …?" with the names that begin with word, or else with those at the smallest edit
+// distance from it. It puts dashes before each name. It returns "" if no name is close, or if too many are.
 func suggest(word string, names []string, dashes string) string {
-	speller := &cobra.Command{} // Cobra offers its spelling suggestions only for commands
+	// Cobra offers its spelling suggestions only for commands, so make a dummy command of each name.
+	speller := &cobra.Command{}
 	for _, name := range names {
 		if name != word {
 			speller.AddCommand(&cobra.Command{Use: name, Run: func(*cobra.Command, []string) {}})

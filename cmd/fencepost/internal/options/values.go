@@ -14,27 +14,29 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Flags for numbers and durations are our own. Those of pflag read 020, 0x10 and 1_6 as
-// 16, which is the token of another lease, and they take a limit of -1.
+// This file has our own flag types for numbers and durations, each with a range. pflag's integer flags read 020, 0x10
+// and 1_6 all as 16, so a mistyped token could become the token of another lease. They also accept -1 as a limit.
 
-// The upper limits of flags that have no other.
+// These are the upper limits for flags that have no natural one.
 const (
-	MaxCount = math.MaxInt32        // of leases, waiters and the like
-	MaxSpan  = 365 * 24 * time.Hour // what sums of durations have room for
+	MaxCount = math.MaxInt32        // for counts, such as of leases or waiters
+	MaxSpan  = 365 * 24 * time.Hour // for durations; small enough that their sums don't overflow
 )
 
-// Number adds a flag for a whole number from least to most. Its default is what the
-// variable has.
+// Number adds a flag for a whole number between least and most, inclusive. The flag stores its value in *to, whose
+// current value is the default.
 func Number[T int | uint64](f *pflag.FlagSet, to *T, name string, least, most T, usage string) {
+	// The "" is the hint for errors, of which there is none yet. The help shows a default only if it is not 0.
 	addFlag(f, &Limited[T]{to, least, most, "a whole number in decimal digits", Decimal[T], ""}, *to == 0, name, usage)
 }
 
-// Duration is Number for a duration.
+// Duration is like Number, but for a duration.
 func Duration(f *pflag.FlagSet, to *time.Duration, name string, least, most time.Duration, usage string) {
 	addFlag(f, &Limited[time.Duration]{to, least, most, "a duration such as 10s, 1m30s or 1d", wire.ParseDuration, ""}, *to == 0, name, usage)
 }
 
-// HintOnRefusal adds a hint to the error for a bad value of a flag from Duration.
+// HintOnRefusal sets a hint that is appended to the error for an invalid value. The flag must have been added by the
+// function Duration.
 func HintOnRefusal(f *pflag.FlagSet, name, hint string) {
 	f.Lookup(name).Value.(*Limited[time.Duration]).hint = ". " + hint
 }
@@ -43,17 +45,17 @@ func HintOnRefusal(f *pflag.FlagSet, name, hint string) {
 func addFlag(f *pflag.FlagSet, v pflag.Value, hideDefault bool, name, usage string) {
 	flag := f.VarPF(v, name, "", usage)
 	if hideDefault {
-		flag.DefValue = "" // the help does not show it then
+		flag.DefValue = ""
 	}
 }
 
-// Limited is the value of such a flag.
+// Limited is the pflag.Value of a flag that Number or Duration has added. It accepts values from Least to Most.
 type Limited[T int | uint64 | time.Duration] struct {
 	to          *T
 	Least, Most T
 	syntax      string // describes the expected syntax in the error for an invalid value
 	parse       func(string) (T, error)
-	hint        string // follows the error for a bad value
+	hint        string // is appended to that error
 }
 
 func (l *Limited[T]) Set(s string) error {
@@ -77,22 +79,24 @@ func (l *Limited[T]) Type() string {
 	return "int"
 }
 
-// Decimal reads digits, without a sign or leading zeros.
+// Decimal parses a number that has only decimal digits, without a sign or leading zeros.
 func Decimal[T int | uint64](s string) (T, error) {
-	n, err := strconv.ParseUint(s, 10, 63)
+	n, err := strconv.ParseUint(s, 10, 63) // 63 bits, so that it also fits into an int
+	// If the number prints differently, s had leading zeros.
 	if err == nil && strconv.FormatUint(n, 10) != s {
 		err = strconv.ErrSyntax
 	}
 	return T(n), err
 }
 
-// Wait adds a flag for a duration, or "forever".
+// Wait adds a flag that takes a duration or the word "forever", which it stores as client.Forever.
 func Wait(f *pflag.FlagSet, to *time.Duration, name, usage string) {
+	// The range is 0 to MaxSpan, and there is no hint. The help shows a default only if it is not 0.
 	wait := &waitValue{Limited[time.Duration]{to, 0, MaxSpan, "forever, or a duration such as 10s", wire.ParseDuration, ""}}
 	addFlag(f, wait, *to == 0, name, usage)
 }
 
-// waitValue is a duration, or forever.
+// waitValue is the pflag.Value of a flag that Wait has added.
 type waitValue struct{ Limited[time.Duration] }
 
 func (w *waitValue) Set(s string) error {

@@ -20,10 +20,10 @@ import (
 	"fencepost/internal/endpointlist"
 )
 
-// A setting that is not used as given gets a warning, not an error: a command line that
-// worked with an earlier release has to keep working.
+// This file warns about settings that are ignored, adjusted, or probably mistaken. They are warnings and not errors,
+// because a command line that worked with an earlier release has to keep working.
 
-// A flagReview collects the warnings about one command's settings.
+// A flagReview collects the warnings about one command's settings. Fill calls its check methods.
 type flagReview struct {
 	*pflag.FlagSet
 	cmd      *cobra.Command
@@ -38,6 +38,7 @@ func (r *flagReview) warnIf(flag string, condition bool, format string, args ...
 	}
 }
 
+// text returns a flag's value, or "" if the command has no such flag.
 func (r *flagReview) text(flag string) string {
 	if f := r.Lookup(flag); f != nil {
 		return f.Value.String()
@@ -45,22 +46,28 @@ func (r *flagReview) text(flag string) string {
 	return ""
 }
 
-// number and duration are zero for a flag that the command does not have.
+// number returns a flag's value as a number, or 0 if the command has no such flag.
 func (r *flagReview) number(flag string) uint64 {
 	n, _ := Decimal[uint64](r.text(flag))
 	return n
 }
 
+// duration returns a flag's value as a duration, or 0 if the command has no such flag or the value is no duration.
 func (r *flagReview) duration(flag string) time.Duration {
 	d, _ := time.ParseDuration(r.text(flag))
 	return d
 }
 
+// is reports whether the command has any of these traits.
 func (r *flagReview) is(traits ...CommandTrait) bool { return CommandHas(r.cmd, traits...) }
 
+// isClient reports whether the command talks to a cluster as its client. All commands do, unless they or a parent are
+// marked as local. The trait Client overrides a local parent.
 func (r *flagReview) isClient() bool { return r.is(Client) || !r.is(Local, ObviouslyLocal) }
 
-// ignores reports whether the command has no use for a global flag.
+// ignores reports whether the command has no use for the global flag f. A client uses all of them. Any other command
+// ignores the flags for connecting (the trait Connection), the TLS flags unless it has UsesTLS, and --timeout unless
+// it has UsesTimeout.
 func (r *flagReview) ignores(f *pflag.Flag) bool {
 	return !r.isClient() && (Has(f, Connection) || Has(f, TLS) && !r.is(UsesTLS) || f.Name == "timeout" && !r.is(UsesTimeout))
 }
@@ -79,10 +86,14 @@ func (r *flagReview) checkGlobalFlags() {
 // checkValues warns about values that are empty, get rounded or capped, or have no effect. It runs after all sources
 // have been applied.
 func (r *flagReview) checkValues() {
-	r.Visit(func(f *pflag.Flag) { // often a shell variable that was not set
+	// An empty value often comes from a shell variable that was not set. Warn if it equals the flag's default, unless
+	// the command deals with an empty value itself (HandlesEmpty).
+	r.Visit(func(f *pflag.Flag) {
 		empty := f.Value.String() == "" || f.Value.Type() == "stringSlice" && f.Value.String() == "[]"
 		r.warnIf(f.Name, empty && f.DefValue == "" && !Has(f, HandlesEmpty), "is empty, and counts as left out")
 	})
+	// The API takes whole milliseconds, so a duration with the trait Milliseconds is rounded up. The comparison with
+	// MaxSpan, the greatest duration that a user can type, excludes "--wait forever".
 	r.Visit(func(f *pflag.Flag) {
 		d := r.duration(f.Name)
 		r.warnIf(f.Name, Has(f, Milliseconds) && d%time.Millisecond != 0 && d <= MaxSpan, "%s is not a whole number of milliseconds: using %s", d, d.Truncate(time.Millisecond)+time.Millisecond)
@@ -95,11 +106,13 @@ func (r *flagReview) checkValues() {
 	case "dev":
 		r.checkDataOwner(filepath.Join(r.text("data-dir"), "n1")) // the directory of dev's first node
 	case "recover":
+		// Recovery replaces a node's log, Raft snapshots and identity file. Warn if one of them is a symbolic link.
 		for _, name := range []string{"raft.db", "snapshots", "node.json"} {
 			target, err := os.Readlink(filepath.Join(r.text("data-dir"), name))
 			r.warnIf("data-dir", err == nil, "has a link from %s to %s: the recovered data takes the place of the link, and its target is no longer used", name, target)
 		}
 	case "auth add", "auth remove", "auth rotate", "auth rotate-secret", "auth grant", "auth revoke":
+		// Saving replaces the file with a new one, so its other hard links are not updated.
 		if info, err := os.Stat(r.text("auth-file")); err == nil && info.Mode().IsRegular() && datadir.StatOf(info).Links > 1 {
 			r.warnings = append(r.warnings, "--auth-file has other hard links, which keep the old content: a node that reads one of them still accepts the old tokens")
 		}
@@ -166,6 +179,8 @@ func withoutTLS(endpoints []string) (plain []string) {
 func (r *flagReview) checkEmptyVariables() {
 	r.VisitAll(func(f *pflag.Flag) {
 		value, set := os.LookupEnv(Variable(f.Name))
+		// The variable is set but empty, the command uses the flag, the flag is a safety check, and the command line
+		// has not set it. The last clause is the exception for FENCEPOST_LEASE.
 		if set && value == "" && !r.ignores(f) && Has(f, Check) && !f.Changed && (f.Name != "lease" || !r.Changed("token")) {
 			r.warnings = append(r.warnings, Variable(f.Name)+" is empty, and counts as left out")
 		}
@@ -211,6 +226,7 @@ func (r *flagReview) checkServerValues() {
 
 // checkDataOwner warns if root is about to run a node whose data in dir belongs to another user.
 func (r *flagReview) checkDataOwner(dir string) {
+	// Take the owner of node.json, the node's identity file, or else that of the directory.
 	info, err := os.Stat(filepath.Join(dir, "node.json"))
 	if err != nil {
 		info, err = os.Stat(dir)
@@ -226,9 +242,9 @@ func (r *flagReview) checkDataOwner(dir string) {
 // checkMisspeltVariables warns about FENCEPOST_* variables that set no flag, but closely resemble the variable of one
 // of cmd's flags. Other unknown variables are normal: Kubernetes sets FENCEPOST_SERVICE_HOST, for example.
 func (r *flagReview) checkMisspeltVariables(cmd *cobra.Command) {
-	const shortest = len("FENCEPOST_") + 6 // all shorter names are similar
-	// Cobra offers its spelling suggestions only for commands.
-	names := &cobra.Command{SuggestionsMinimumDistance: 2}
+	const shortest = len("FENCEPOST_") + 6 // a shorter name would resemble too many flags
+	// Cobra offers its spelling suggestions only for commands, so make a dummy command of each variable's name.
+	names := &cobra.Command{SuggestionsMinimumDistance: 2} // at most two edits count as similar
 	r.VisitAll(func(f *pflag.Flag) {
 		names.AddCommand(&cobra.Command{Use: Variable(f.Name), Run: func(*cobra.Command, []string) {}})
 	})
@@ -243,6 +259,7 @@ func (r *flagReview) checkMisspeltVariables(cmd *cobra.Command) {
 	}
 }
 
+// setsAFlag reports whether name is the environment variable of a flag of cmd, or of any command below it.
 func setsAFlag(cmd *cobra.Command, name string) (sets bool) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { sets = sets || Variable(f.Name) == name })
 	return sets || slices.ContainsFunc(cmd.Commands(), func(sub *cobra.Command) bool { return setsAFlag(sub, name) })

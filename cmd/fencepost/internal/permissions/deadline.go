@@ -8,16 +8,18 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// A Deadline is the value of a flag: a time, or a duration from now. Zero: it was not given.
+// A Deadline is the value of a flag that says when an auth token expires, such as --expires. Time is zero if the flag
+// was not given.
 type Deadline struct{ Time time.Time }
 
-// Set refuses a time in the past, which is likely a typing error; "0s" is now.
+// Set parses a duration from now, a date, or a time in RFC 3339. It refuses a date or time in the past, which is
+// probably a typing error, and one after the year 9999, which RFC 3339 can't express. The duration "0s" means now.
 func (d *Deadline) Set(s string) error {
 	s, now := strings.TrimSpace(s), time.Now().UTC()
-	if span, err := wire.ParseDuration(s); err == nil && span >= 0 {
-		d.Time = now.Add(span).Truncate(time.Second)
-		if span > 0 {
-			d.Time = d.Time.Add(time.Second) // at least as long as was asked
+	if duration, err := wire.ParseDuration(s); err == nil && duration >= 0 {
+		d.Time = now.Add(duration).Truncate(time.Second)
+		if duration > 0 {
+			d.Time = d.Time.Add(time.Second) // round up, so that the auth token lasts at least as long as requested
 		}
 		return nil
 	}
@@ -35,10 +37,10 @@ func (d *Deadline) Set(s string) error {
 
 func (d *Deadline) String() string { return Timestamp(d.Time) }
 
-// Type is what the help calls the value.
+// Type returns the placeholder for the flag's value in the help.
 func (*Deadline) Type() string { return "when" }
 
-// Timestamp is a time in RFC 3339, or "" for zero.
+// Timestamp formats t in RFC 3339. It returns "" for the zero time.
 func Timestamp(t time.Time) string {
 	if t.IsZero() {
 		return ""

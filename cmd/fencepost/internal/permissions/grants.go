@@ -1,4 +1,11 @@
-// Package permissions has the work of the auth commands: edits of a permissions file, and how it is shown.
+// Package permissions does the work of the 'fencepost auth' subcommands. It grants and revokes permissions, rotates
+// auth tokens and the node secret, formats principals, and waits until all nodes use a permissions file. Package
+// access defines, reads and saves that file.
+//
+// In this package, "token" always means an auth token. The node secret is the secret in the file by which nodes
+// recognize each other. An access.Policy is the content of the file, and an access.Principal is one principal in it.
+// The file has only the hash of a principal's token, in TokenHash. While a token is being replaced (a rotation), the
+// principal also has an "old token", in OldTokenHash. A zero expiry means that a token never expires.
 package permissions
 
 import (
@@ -10,13 +17,13 @@ import (
 	"fencepost/httpapi/access"
 )
 
-// A permission is an action, and for most actions a prefix of names.
+// A permission allows one action on all names that begin with prefix. The actions admin and backup have no prefix.
 type permission struct {
 	action access.Action
 	prefix string
 }
 
-// String is the flag that gives the permission.
+// String returns the flag that grants the permission, such as --read "jobs/".
 func (p permission) String() string {
 	if p.action == access.Admin || p.action == access.Backup {
 		return "--" + string(p.action)
@@ -24,11 +31,13 @@ func (p permission) String() string {
 	return fmt.Sprintf("--%s %q", p.action, p.prefix)
 }
 
-// covers says whether p allows all that other does.
+// covers reports whether p allows everything that other allows. That is so if both have the same action, and other's
+// prefix begins with p's: "jobs/" covers "jobs/mail/". It is also so if p is admin and other is backup.
 func (p permission) covers(other permission) bool {
 	return p.action == other.action && strings.HasPrefix(other.prefix, p.prefix) || p.action == access.Admin && other.action == access.Backup
 }
 
+// prefixLists returns pointers to p's fields for the actions that have prefixes.
 func prefixLists(p *access.Principal) map[access.Action]*[]string {
 	return map[access.Action]*[]string{access.Read: &p.Read, access.Acquire: &p.Acquire, access.Write: &p.Write, access.Watch: &p.Watch}
 }
@@ -38,7 +47,7 @@ func boolFields(p *access.Principal) map[access.Action]*bool {
 	return map[access.Action]*bool{access.Admin: &p.Admin, access.Backup: &p.Backup}
 }
 
-// permissionsOf lists each permission once.
+// permissionsOf returns p's permissions, without duplicates.
 func permissionsOf(p *access.Principal) (all []permission) {
 	for _, a := range access.Actions() {
 		// An action is either a switch (admin, backup), or has a list of prefixes.
@@ -57,13 +66,13 @@ func permissionsOf(p *access.Principal) (all []permission) {
 	return all
 }
 
-// Any says whether a principal has any permission.
+// Any reports whether a principal has any permission.
 func Any(p *access.Principal) bool { return len(permissionsOf(p)) > 0 }
 
 // set adds p to principal if granted is true, and else removes p from it.
 func (p permission) set(principal *access.Principal, granted bool) {
 	switch list := prefixLists(principal)[p.action]; {
-	case list == nil:
+	case list == nil: // admin or backup
 		*boolFields(principal)[p.action] = granted
 	case granted:
 		*list = append(*list, p.prefix)
@@ -72,7 +81,7 @@ func (p permission) set(principal *access.Principal, granted bool) {
 	}
 }
 
-// flagsOf joins the permissions of a principal that match.
+// flagsOf returns those of p's permissions for which match is true, written as flags and separated by spaces.
 func flagsOf(p *access.Principal, match func(permission) bool) string {
 	var flags []string
 	for _, perm := range permissionsOf(p) {
@@ -132,7 +141,7 @@ func Revoke(name string, principal, revoked *access.Principal) (warnings []strin
 	return warnings, nil
 }
 
-// Flags are all permissions of a principal, as one would give them.
+// Flags returns all of p's permissions, written as the flags that would grant them.
 func Flags(p *access.Principal) string {
 	if !Any(p) {
 		return "no permissions"

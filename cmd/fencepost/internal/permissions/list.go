@@ -9,15 +9,17 @@ import (
 	"fencepost/httpapi/access"
 )
 
-// List has the principals as documents and as the rows of a table, without the hashes of their tokens.
+// List returns the output of 'fencepost auth list' in both forms: a JSON document for each principal, and the rows of
+// a table. Neither includes the hashes of auth tokens.
 func List(p *access.Policy) (documents []map[string]any, rows [][]string) {
-	documents = []map[string]any{} // never null
+	documents = []map[string]any{} // so that JSON has [] instead of null
 	rows = [][]string{{"NAME", "WITH", "READ", "ACQUIRE", "WRITE", "WATCH", "ADMIN", "BACKUP"}}
 	anyBackup := false
 	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
 		principal := p.Principals[name]
 		anyBackup = anyBackup || principal.Backup
 		documents = append(documents, Document(name, principal))
+		// The last cell asks Allows, so that it also says yes for an admin, who may save backups too.
 		rows = append(rows, []string{
 			name, credentials(principal), prefixes(principal.Read), prefixes(principal.Acquire), prefixes(principal.Write), prefixes(principal.Watch),
 			yesOrDash(principal.Admin), yesOrDash(p.Allows(name, access.Backup, "")),
@@ -31,9 +33,10 @@ func List(p *access.Policy) (documents []map[string]any, rows [][]string) {
 	return documents, rows
 }
 
-// Document is a principal for -o json. An expiry of "" is never.
+// Document returns a principal as it is printed with -o json. An expiry of "" means that the auth token never
+// expires.
 func Document(name string, p *access.Principal) map[string]any {
-	list := func(s []string) []string { return append([]string{}, s...) } // never null
+	list := func(s []string) []string { return append([]string{}, s...) } // so that JSON has [] instead of null
 	return map[string]any{
 		"name": name, "certificate": p.Certificate, "admin": p.Admin, "backup": p.Backup,
 		"read": list(p.Read), "acquire": list(p.Acquire), "write": list(p.Write), "watch": list(p.Watch),
@@ -41,6 +44,7 @@ func Document(name string, p *access.Principal) map[string]any {
 	}
 }
 
+// credentials describes how a principal authenticates, for the column WITH.
 func credentials(p *access.Principal) string {
 	var all []string
 	if p.Certificate != "" {
@@ -66,11 +70,13 @@ func expirySuffix(expires time.Time) string {
 	return " until " + Timestamp(expires)
 }
 
-// CanAuthenticate says whether a principal has a certificate, or a token that has not expired.
+// CanAuthenticate reports whether a principal has a certificate, a token that has not expired, or an old token that
+// has not expired.
 func CanAuthenticate(p *access.Principal) bool {
 	return p.Certificate != "" || p.TokenHash != "" && !access.Expired(p.TokenExpires) || oldTokenWorks(p)
 }
 
+// prefixes formats a list of prefixes for the table, such as "jobs/* mail*".
 func prefixes(list []string) string {
 	if len(list) == 0 {
 		return "-"

@@ -9,30 +9,40 @@ import (
 	"fencepost/httpapi/access"
 )
 
-// A Rotation gives a principal a new token.
+// A rotation replaces a credential in two steps, so that its users have time to switch. The first step adds a new
+// credential, and keeps the current one valid as the "old" one. The second step, --finish, drops the old one. This
+// file rotates a principal's auth token, and the node secret.
+
+// A Rotation holds the flags of 'fencepost auth rotate'.
 type Rotation struct {
-	Expires    Deadline // of the new token
-	KeepOld    Deadline // the old token's own expiry holds if that is earlier
-	ReplaceNew bool     // of a rotation under way, in place of beginning one
+	// A Deadline holds one time, in its field Time.
+	Expires    Deadline // when the new token expires; zero means never
+	KeepOld    Deadline // when the old token expires, unless its own expiry is earlier; zero sets no limit
+	ReplaceNew bool     // replace the new token of an unfinished rotation, instead of beginning another
 }
 
-// Begin returns the new token. The token that clients use goes on working.
+// Begin gives p a new auth token, and returns it. Normally p's current token becomes its old token, which stays valid
+// until its own expiry or KeepOld, whichever comes first. name is the principal's name, for errors.
 func (r Rotation) Begin(name string, p *access.Principal) (token string, err error) {
 	switch {
 	case p.TokenHash == "":
 		return "", fmt.Errorf("%s has no token, but the certificate %q: issue a new certificate with that common name", name, p.Certificate)
 	case r.ReplaceNew && p.OldTokenHash == "":
 		return "", fmt.Errorf("%s has only one token: leave out --replace-new", name)
-	case r.ReplaceNew || access.Expired(p.TokenExpires): // the old one stays
+	case r.ReplaceNew || access.Expired(p.TokenExpires):
+		// The current token is to be replaced, or has expired, so it is not kept. Any old token stays as it is.
 	case oldTokenWorks(p):
 		return "", fmt.Errorf("%s has two tokens already, and a third would end one that may be in use. "+
 			"Drop the old one first with --finish; if the new one was lost, use --replace-new", name)
 	default:
 		p.OldTokenHash, p.OldTokenExpires = p.TokenHash, p.TokenExpires
 	}
-	if until := r.KeepOld.Time; !until.IsZero() && (p.OldTokenExpires.IsZero() || until.Before(p.OldTokenExpires)) {
-		p.OldTokenExpires = until
+	// KeepOld can only shorten the old token's life: it applies if that token would never expire, or would expire
+	// later.
+	if keepUntil := r.KeepOld.Time; !keepUntil.IsZero() && (p.OldTokenExpires.IsZero() || keepUntil.Before(p.OldTokenExpires)) {
+		p.OldTokenExpires = keepUntil
 	}
+	// Drop an old token that has expired, as after --keep-old 0s.
 	if !oldTokenWorks(p) {
 		p.OldTokenHash, p.OldTokenExpires = "", time.Time{}
 	}
@@ -45,7 +55,7 @@ func oldTokenWorks(p *access.Principal) bool {
 	return p.OldTokenHash != "" && !access.Expired(p.OldTokenExpires)
 }
 
-// Rotated says which tokens a principal has after Begin.
+// Rotated returns the message to print after Begin. It says which of the principal's tokens work, and for how long.
 func Rotated(name string, p *access.Principal) string {
 	text := fmt.Sprintf("%s has a new token, which %s. ", name, lifetime(p.TokenExpires))
 	if p.OldTokenHash == "" {

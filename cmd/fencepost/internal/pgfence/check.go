@@ -12,15 +12,21 @@ import (
 	"fencepost/guard"
 )
 
-// A resource is a table, such as orders, or one value of its column, such as orders/7.
+// This file checks that the tables named with --fence are really protected, and that the job's login can't bypass
+// their triggers. Each error says how to repair the set-up.
+//
+// queryRow returns a query's first row as a map from column name to text, in which NULL is "" and true is "t".
+
+// A resource is an argument of --fence. It is a whole table, such as orders, or the rows that have one value in the
+// column by which the table is protected, such as orders/7.
 type resource struct {
-	name, table string
-	hasValue    bool
+	name, table string // name is the whole argument, and table the part before the slash
+	hasValue    bool   // whether name has the form table/value
 }
 
 func parseResource(name string) (resource, error) {
 	table, value, hasValue := strings.Cut(name, "/")
-	if _, err := guard.Postgres.Protect(table); err != nil {
+	if _, err := guard.Postgres.Protect(table); err != nil { // called only to validate the table's name
 		return resource{}, fmt.Errorf("--fence takes a table, or table/value: %w", err)
 	}
 	if hasValue && value == "" {
@@ -29,9 +35,11 @@ func parseResource(name string) (resource, error) {
 	return resource{name: name, table: table, hasValue: hasValue}, nil
 }
 
+// quotedTable returns the table's name quoted for SQL: "table" or "schema"."table".
 func (r resource) quotedTable() string { return `"` + strings.Replace(r.table, ".", `"."`, 1) + `"` }
 
-// check fails unless the database refuses this login, or its writes to every table, without the current token.
+// check fails unless each requested fence works. If the login is fenced, the database must refuse connections without
+// the current token. For each resource, it must refuse writes without that token.
 func (f *Fence) check(ctx context.Context, conn *pgconn.PgConn) error {
 	if f.login {
 		if err := f.checkLogin(ctx, conn); err != nil || len(f.resources) == 0 {
@@ -46,15 +54,23 @@ func (f *Fence) check(ctx context.Context, conn *pgconn.PgConn) error {
 	return f.checkSession(ctx, conn)
 }
 
-// catalogQuery works with every version of the guard, and without one. The set-up of an older
-// version would leave newer functions in place, so the version is that of the row trigger's source.
+// catalogQuery looks up table $1, its trigger, and the column by which it is protected, if any. That column is the
+// trigger's second argument. The query works with every version of the SQL guard, and without one.
+//
+// The result's column "current" says whether the guard is new enough for --fence. It is if the trigger function
+// fencepost.guarded calls fencepost.fence_row. Testing whether fence_row exists would not do: running an older set-up
+// replaces the trigger function, but leaves newer functions in place.
 const catalogQuery = `
 	SELECT current_database() AS database, quote_ident(current_user) AS role, to_regclass($1) AS relation,
 		(SELECT strpos(prosrc, 'fencepost.fence_row') > 0 FROM pg_proc WHERE oid = to_regproc('fencepost.guarded')) AS current,
 		t.oid AS trigger, split_part(encode(t.tgargs, 'escape'), E'\\000', 2) AS by_column
 	FROM (SELECT) one LEFT JOIN pg_trigger t ON t.tgrelid = to_regclass($1) AND t.tgname IN ('fencepost_guarded', 'fencepost_guarded_row')`
 
-// triggersQuery tells whether all triggers of a table and its partitions are enabled, and check the resource that the name means.
+// triggersQuery reports whether the protection of table $1 is intact. fencepost.family lists the protected table and
+// all its partitions. Each of them must have all three of our triggers, and each trigger must:
+//   - be enabled, which is 'O' or 'A' in tgenabled;
+//   - have the right resource as its first argument: the one that fencepost.resolve finds for the name $2. In tgargs,
+//     each argument ends with a zero byte.
 const triggersQuery = `
 	SELECT bool_and(3 = (
 		SELECT count(*) FROM pg_trigger WHERE tgrelid = member AND tgenabled IN ('O', 'A')
@@ -62,12 +78,15 @@ const triggersQuery = `
 			AND position(convert_to(resource, getdatabaseencoding()) || decode('00', 'hex') IN tgargs) = 1)) AS intact
 	FROM fencepost.family(fencepost.root(to_regclass($1))) member, fencepost.resolve($2, current_schemas(false)) resource`
 
+// checkTable fails unless the resource's table is protected in the way that its name implies, and this role may call
+// the SQL guard for it.
 func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource) error {
 	table, err := queryRow(ctx, conn, f.timeout, catalogQuery, r.quotedTable())
 	if err != nil {
 		return fmt.Errorf("looking for table %s: %w", r.table, err)
 	}
 	column := table["by_column"]
+	// psqlCommand returns a psql command line for the server that conn is connected to.
 	setUp := "As the owner of the table and the guard, run: " + setUpCommand(r, column, psqlCommand(conn, table["database"]))
 	switch {
 	case table["relation"] == "":
@@ -88,6 +107,7 @@ func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource)
 	if triggers["intact"] != "t" {
 		return fmt.Errorf("a trigger of table %s or of a partition is missing, disabled or too old. %s", r.table, setUp)
 	}
+	// fencepost.authorize fails if the role may not write the resource's table. The SQL guard makes the same check.
 	_, err = queryRow(ctx, conn, f.timeout, "SELECT fencepost.authorize(current_user, fencepost.resolve($1, current_schemas(false)))", r.name)
 	if sqlState(err) == insufficientPrivilege {
 		return fmt.Errorf("%w. Run: GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s%s", err, table["relation"], table["role"], advice(err))
@@ -95,7 +115,7 @@ func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource)
 	return err
 }
 
-// setUpCommand is the shell command that protects the resource's table. column is "" if it is unknown.
+// setUpCommand returns the shell command that protects the resource's table. column is "" if it is unknown.
 func setUpCommand(r resource, column, psql string) string {
 	target := r.table
 	if r.hasValue {
@@ -104,18 +124,23 @@ func setUpCommand(r resource, column, psql string) string {
 	return fmt.Sprintf("fencepost guard sql --dialect postgres --protect %s | %s", shellWord(target), psql)
 }
 
+// shellWord quotes text for a shell, if that is necessary.
 func shellWord(text string) string {
+	// Nothing is left after the trimming if text has only these harmless characters.
 	if strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz0123456789_.:/=-") == "" {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
+// sessionQuery reads what checkSession needs. "maintains" is true if the login is a member of the role
+// fencepost_maintenance, which may write to protected tables without a token.
 const sessionQuery = `
 	SELECT quote_ident(session_user) AS login, fencepost.maintains() AS maintains, current_setting('session_replication_role') AS replication,
 		current_setting('fencepost.lease', true) AS lease, current_setting('fencepost.token', true) AS token`
 
-// checkSession fails if a connection of this login would lose the token, or could write without it.
+// checkSession fails if a connection of this login would lose the token, or could write without it. It judges by our
+// own session, which has connected with the lease's name in its options, but without a token.
 func (f *Fence) checkSession(ctx context.Context, conn *pgconn.PgConn) error {
 	session, err := queryRow(ctx, conn, f.timeout, sessionQuery)
 	login := session["login"]

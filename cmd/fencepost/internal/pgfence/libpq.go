@@ -17,10 +17,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// parseHosts returns the servers to try, in their order.
+// parseHosts returns a configuration for each server that url names, in the order in which to try them.
 func parseHosts(url string) ([]*pgconn.Config, error) {
 	defer defaultHome()()
-	config, err := parseConfig(url)
+	config, err := parseConfig(url) // the driver's reading of url and the PG variables
 	if err != nil {
 		return nil, err
 	}
@@ -30,8 +30,8 @@ func parseHosts(url string) ([]*pgconn.Config, error) {
 	return splitHosts(url, config)
 }
 
-// defaultHome sets an empty HOME to the account's directory. The driver looks only there for
-// passwords, services and certificates.
+// defaultHome sets HOME to the user account's home directory if it is empty or unset, until undo is called. The driver
+// looks for password, service and certificate files only under HOME, whereas libpq also finds them without it.
 func defaultHome() (undo func()) {
 	home, isSet := os.LookupEnv("HOME")
 	if home != "" {
@@ -46,10 +46,14 @@ func defaultHome() (undo func()) {
 	return func() { os.Unsetenv("HOME") }
 }
 
-// splitHosts returns a configuration for each host, with its own password. The driver would search
-// the password file only for the first host, and not for the default database.
+// splitHosts returns a configuration for each host in config, each with its own password.
+//
+// The driver looks up only one password in the password file: that of the first host. And if url names no database, it
+// misses the entry for the default database, which has the user's name. So splitHosts parses url again for each host,
+// with an explicit database name.
 func splitHosts(url string, config *pgconn.Config) (hosts []*pgconn.Config, err error) {
 	url = withParameter(url, "dbname", cmp.Or(config.Database, config.User))
+	// config.Fallbacks has the further hosts. It can repeat a host, with and without TLS, so drop the repetitions.
 	addresses := append([]*pgconn.FallbackConfig{{Host: config.Host, Port: config.Port}}, config.Fallbacks...)
 	addresses = slices.CompactFunc(addresses, func(a, b *pgconn.FallbackConfig) bool { return a.Host == b.Host && a.Port == b.Port })
 	for _, address := range addresses {
@@ -58,7 +62,7 @@ func splitHosts(url string, config *pgconn.Config) (hosts []*pgconn.Config, err 
 		if err != nil {
 			return nil, err
 		}
-		host.Password = cmp.Or(host.Password, config.Password) // a job that uses pgx has the first host's for all
+		host.Password = cmp.Or(host.Password, config.Password) // fall back to the first host's password, as a job that uses pgx does
 		hosts = append(hosts, host)
 	}
 	return hosts, nil
@@ -68,12 +72,12 @@ func isURL(url string) bool {
 	return strings.HasPrefix(url, "postgres://") || strings.HasPrefix(url, "postgresql://")
 }
 
-// withParameter overrides a parameter of a URL, or of a text such as "host=db user=jobs".
+// withParameter returns url with one parameter overridden. url may also be a string such as "host=db user=jobs".
 func withParameter(url, name, value string) string {
 	if !isURL(url) {
 		url = keywordPair.ReplaceAllStringFunc(url, func(pair string) string {
 			if _, value, _ := strings.Cut(pair, "="); strings.TrimSpace(value) == "" {
-				return pair + "''" // or it would take the next word for its value
+				return pair + "''" // an unquoted empty value would swallow the parameter that we append
 			}
 			return pair
 		})
@@ -81,15 +85,17 @@ func withParameter(url, name, value string) string {
 	}
 	base, query, _ := strings.Cut(url, "?")
 	added := name + "=" + strings.ReplaceAll(neturl.QueryEscape(value), "+", "%20")
-	return base + "?" + strings.TrimPrefix(strings.TrimSuffix(query, "&")+"&"+added, "&")
+	return base + "?" + strings.TrimPrefix(strings.TrimSuffix(query, "&")+"&"+added, "&") // the last value of a parameter wins
 }
 
 var (
+	// keywordPair matches name=value. Its groups are the name, the value if it is quoted, and the value if it is not.
 	keywordPair = regexp.MustCompile(`([^\s=]+)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|\S)*))`)
-	backslashed = regexp.MustCompile(`\\(.)`)
+	backslashed = regexp.MustCompile(`\\(.)`) // matches an escaped character
 )
 
-// parameters returns the named parameters of a url that the driver has accepted. It keeps some of them to itself.
+// parameters returns the parameters of url by name. The driver must already have accepted url. We parse it again
+// because the driver's configuration doesn't expose all parameters.
 func parameters(url string) map[string]string {
 	found := map[string]string{}
 	if !isURL(url) {
@@ -113,8 +119,9 @@ func parameters(url string) map[string]string {
 	return found
 }
 
-// checkService fails if the service could mean two databases or logins. Of repeated
-// sections and keys, libpq takes the first and pgx the last, and the job may use either.
+// checkService fails if the connection service, a section of pg_service.conf, could mean two different databases or
+// logins. If a section or a setting is repeated, libpq uses the first and pgx the last, and the job may use either
+// library.
 func checkService(url string) error {
 	given := parameters(url)
 	service := cmp.Or(given["service"], os.Getenv("PGSERVICE"))
@@ -128,6 +135,7 @@ func checkService(url string) error {
 	}
 	first, last := readService(string(text), service)
 	for _, key := range []string{"host", "hostaddr", "port", "dbname", "user", "options", "target_session_attrs"} {
+		// A difference doesn't matter if url sets the parameter, because that overrides the service.
 		if first[key] != last[key] && given[key] == "" {
 			return fmt.Errorf("%s has service %s or its %s twice, so lock and the job could use different databases: remove one", path, service, key)
 		}
@@ -135,11 +143,12 @@ func checkService(url string) error {
 	return nil
 }
 
-// readService returns the first values of the service's first section, and the last values of its last.
+// readService returns a service's settings in both readings. first is libpq's: the first value of each setting in the
+// first matching section. last is pgx's: the last values in the last matching section.
 func readService(text, service string) (first, last map[string]string) {
 	first = map[string]string{}
-	sections := 0
-	inside := false
+	sections := 0   // how many sections of this service have begun
+	inside := false // whether the line is in such a section
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if strings.HasPrefix(line, "[") {

@@ -9,27 +9,30 @@ import (
 	"fencepost/fsm"
 )
 
-// maxLoginBytes is the length at which PostgreSQL would cut a name.
+// This file builds the SQL that 'fencepost guard sql' prints for --protect-login and --unprotect-login.
+
+// maxLoginBytes is the longest name that PostgreSQL does not truncate.
 const maxLoginBytes = 63
 
-// loginSQL has two scripts, and the parts that they include.
+// loginSQL holds script-protect.sql, script-unprotect.sql, and the files that they include.
 //
 //go:embed login/*.sql
 var loginSQL embed.FS
 
-// LoginSetUp returns SQL that frees the logins in unprotect, and then fences each LOGIN=LEASE in protect.
+// LoginSetUp returns SQL that removes the login fence from the logins in unprotect, and then installs it for each
+// LOGIN=LEASE in protect. It returns "" if both are empty.
 func LoginSetUp(protect, unprotect []string) (string, error) {
 	if len(protect) == 0 && len(unprotect) == 0 {
 		return "", nil
 	}
-	var freed []string
+	var freed []string // the logins in unprotect, as SQL literals
 	for _, login := range unprotect {
 		if err := fsm.CheckName(login, maxLoginBytes); err != nil {
 			return "", fmt.Errorf("--unprotect-login %q: the login's name: %w", login, err)
 		}
 		freed = append(freed, literal(login))
 	}
-	var rows []string
+	var rows []string // an SQL row (login, lease) for each pair in protect
 	for _, pair := range protect {
 		login, lease, isPair := strings.Cut(pair, "=")
 		if !isPair {
@@ -43,6 +46,8 @@ func LoginSetUp(protect, unprotect []string) (string, error) {
 		}
 		rows = append(rows, fmt.Sprintf("(%s, %s)", literal(login), literal(lease)))
 	}
+	// script-protect.sql handles both lists. script-unprotect.sql is for a call that only removes fences. includeFiles
+	// replaces the name in braces with the file's text, which has the placeholders {protect} and {unprotect}.
 	script := "{script-protect.sql}"
 	if len(rows) == 0 {
 		script = "{script-unprotect.sql}"
@@ -55,7 +60,8 @@ func LoginSetUp(protect, unprotect []string) (string, error) {
 	return logins.Replace(script), nil
 }
 
-// includeFiles replaces each {name.sql} by that file. text/template would make the program 4 MB larger.
+// includeFiles replaces each {name.sql} in text with the content of that file, recursively. It avoids text/template,
+// which would make the program 4 MB larger.
 func includeFiles(text string) (string, error) {
 	for _, match := range regexp.MustCompile(`\{([a-z-]+\.sql)\}`).FindAllStringSubmatch(text, -1) {
 		file, err := loginSQL.ReadFile("login/" + match[1])
@@ -71,7 +77,8 @@ func includeFiles(text string) (string, error) {
 	return text, nil
 }
 
-// literal quotes text for SQL. The result is safe inside dollar quotes, and in any client encoding.
+// literal quotes text as an SQL string of the form E'…'. It writes quotes, backslashes, dollar signs and non-ASCII
+// bytes as \xNN. So the result is safe inside dollar quotes, and in any client encoding.
 func literal(text string) string {
 	var escaped strings.Builder
 	for _, b := range []byte(text) {

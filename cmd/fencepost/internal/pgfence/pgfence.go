@@ -1,5 +1,15 @@
-// Package pgfence prepares a PostgreSQL database for a job whose connections carry the fencing
-// token. The tables' side is in guard/schema/postgres-fence.sql, and the login's in the folder login.
+// Package pgfence prepares a PostgreSQL database for a job under 'fencepost lock'. The job's connections carry the
+// lease's name and fencing token in the environment variable PGOPTIONS. The database checks them in one or both of
+// these ways:
+//   - With --fence, the triggers of protected tables check the token of each write. Their SQL is in
+//     guard/schema/postgres-fence.sql.
+//   - With --fence-login, a login trigger checks the token of each new connection. Its SQL is in the directory login.
+//
+// lock calls Check before it acquires the lease, Raise before it starts the job, and Recheck after the job. To raise
+// a fence is to store the new token in the database, which shuts former holders out. A takeover is that step as a
+// whole, including the termination of former holders' sessions. A set-up is the SQL that an administrator runs once
+// to install the triggers. "The driver" is pgx, which lock uses. libpq is PostgreSQL's C library, which most jobs
+// use.
 package pgfence
 
 import (
@@ -12,25 +22,27 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// evictionTime is what a takeover may need after its timeout, to end the former holder's sessions.
+// The takeover timeout is how long a takeover waits for a former holder's open transaction. evictionTime is the extra
+// time that it then gets to terminate that holder's sessions.
 const evictionTime = 10 * time.Second
 
 // minTakeoverWait is the time that a former holder's transaction still gets after the takeover timeout has passed.
 const minTakeoverWait = 250 * time.Millisecond
 
-// A Fence is the login and the resources that a lease guards in one database.
+// A Fence describes what a lease protects in one database: the job's login, some resources, or both.
 type Fence struct {
-	hosts      []*pgconn.Config
+	hosts      []*pgconn.Config // the servers to try, in order
 	lease      string
-	login      bool // whether the login is fenced
-	resources  []resource
-	tableIDs   map[string]string // by name, as Raise found them
-	databaseID string            // its OID, as Raise found it
-	token      uint64            // that Raise has stored for the login
-	timeout    time.Duration     // of each step, beyond the wait for a former holder
+	login      bool              // whether the login is fenced
+	resources  []resource        // the arguments of --fence: tables, or parts of tables
+	tableIDs   map[string]string // the OID of each table by name, as Raise found it
+	databaseID string            // the database's OID, as Raise found it; Recheck compares the OIDs
+	token      uint64            // the token that Raise has stored for the login
+	timeout    time.Duration     // the timeout of each step, in addition to the wait for a former holder
 }
 
-// New checks the arguments, and connects to nothing. The PG variables fill in what url leaves out.
+// New validates the arguments, and returns a Fence without connecting. Environment variables such as PGHOST fill in
+// what url leaves out. login is true if the job's login is to be fenced.
 func New(url, lease string, login bool, resources []string, timeout time.Duration) (*Fence, error) {
 	hosts, err := parseHosts(url)
 	if err != nil {
@@ -56,6 +68,7 @@ func (f *Fence) Raise(ctx context.Context, token uint64) error {
 		if err := f.check(ctx, conn); err != nil {
 			return err
 		}
+		// queryRow runs a statement with a timeout and arguments, and returns its first row as a map.
 		if _, err := queryRow(ctx, conn, f.timeout, durableQuery, strconv.FormatBool(f.login)); err != nil {
 			return fmt.Errorf("turning synchronous_commit on: %w", err)
 		}
@@ -64,21 +77,25 @@ func (f *Fence) Raise(ctx context.Context, token uint64) error {
 				return err
 			}
 		}
-		if err := f.rememberTables(ctx, conn); err != nil {
+		if err := f.rememberTables(ctx, conn); err != nil { // fills in f.tableIDs
 			return err
 		}
 		return f.raiseTables(ctx, conn, token)
 	})
 }
 
-// durableQuery keeps a crash from bringing the former holder's token back. A login's token ($1) must also
-// reach the synchronous standbys. For tables, a job that has chosen not to wait for them still doesn't.
+// durableQuery raises synchronous_commit for this session, so that a crash of the database can't bring the former
+// holder's token back. It changes only the settings 'off' and 'local', which don't wait for standbys.
+//
+// $1 is true if the login is fenced. The setting then becomes 'on', because the login's token must also reach the
+// synchronous standbys. Otherwise it becomes 'local': a local flush is enough for tables, since the job's own commits
+// don't wait for standbys either.
 const durableQuery = `
 	SELECT set_config('synchronous_commit', CASE WHEN $1 THEN 'on' ELSE 'local' END, false)
 	WHERE current_setting('synchronous_commit') IN ('off', 'local')`
 
-// raiseTables makes the token the watermark of all resources. It waits for the
-// transactions of former holders, and ends them after the takeover timeout.
+// raiseTables makes the token the watermark of all resources. It waits for the open transactions of former holders,
+// and terminates their sessions after the takeover timeout.
 func (f *Fence) raiseTables(ctx context.Context, conn *pgconn.PgConn, token uint64) error {
 	takeover, err := f.takeoverTimeout(ctx, conn)
 	if err != nil {
@@ -89,6 +106,8 @@ func (f *Fence) raiseTables(ctx context.Context, conn *pgconn.PgConn, token uint
 	takeoverDeadline := time.Now().Add(takeover)
 	queryTimeout := takeover + evictionTime + f.timeout
 	for _, r := range f.resources {
+		// guard calls the SQL guard, which raises the resource's watermark. The first "true" selects the mode in which
+		// one holder's transactions may run concurrently. The second limits lock_timeout to this transaction.
 		guard := func(lockTimeout time.Duration) error {
 			_, err := queryRow(ctx, conn, queryTimeout, "SELECT fencepost.guard($1, $2, $3, true) FROM set_config('lock_timeout', $4, true)",
 				r.name, f.lease, strconv.FormatUint(token, 10), strconv.FormatInt(lockTimeout.Milliseconds(), 10))
@@ -98,7 +117,7 @@ func (f *Fence) raiseTables(ctx context.Context, conn *pgconn.PgConn, token uint
 		// session. So pass twice the time that is left of the takeover timeout, which all resources share.
 		err := guard(2 * max(time.Until(takeoverDeadline), minTakeoverWait))
 		if sqlState(err) == lockNotAvailable {
-			err = guard(0) // the other half was too short
+			err = guard(0) // the second half was too short, so retry without a lock_timeout
 		}
 		if err != nil {
 			return fmt.Errorf("shutting former holders out of %s: %w%s", r.name, err, advice(err))
@@ -115,13 +134,14 @@ func (f *Fence) takeoverTimeout(ctx context.Context, conn *pgconn.PgConn) (time.
 	return time.ParseDuration(row["seconds"] + "s")
 }
 
-// advice returns a sentence that says what to do about an error of the guard, or "".
+// advice returns a sentence to append to an error of the SQL guard, which says what to do. It returns "" if there is
+// no advice.
 func advice(err error) string {
 	refusal, ok := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return ". Look for what blocks it: psql -c 'TABLE pg_stat_activity' -c 'TABLE pg_prepared_xacts'"
-	case sqlState(err) == wrongLease:
+	case sqlState(err) == wrongLease: // the resource or login belongs to another lease
 		return ". Correct the lease's name, or reset the watermark: see docs/guide/databases.md"
 	case ok && refusal.Hint != "":
 		return ". " + refusal.Hint

@@ -11,7 +11,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// ErrPasswordRejected means that Recheck could not log in. A short-lived password may expire during any job.
+// A job can destroy its own fence, for example by dropping and recreating a table. This file detects that after the
+// job has exited, by comparing the database with what Raise found.
+//
+// An OID is PostgreSQL's id of a table or database. One that is dropped and created again gets a new OID. queryRow
+// returns a query's first row as a map from column name to text, or nil if there is no row.
+
+// ErrPasswordRejected means that Recheck could not log in. That need not be a fault, because a short-lived password may
+// expire during any job.
 var ErrPasswordRejected = errors.New("the database no longer accepts the password")
 
 // Recheck fails if the login's database or a table was dropped or replaced since Raise, or has lost its protection.
@@ -21,7 +28,7 @@ func (f *Fence) Recheck(ctx context.Context) error {
 		if f.login {
 			failures = append(failures, f.recheckLogin(ctx, conn))
 		}
-		seen := map[string]bool{}
+		seen := map[string]bool{} // several resources, such as orders/7 and orders/8, can share a table
 		for _, r := range f.resources {
 			if !seen[r.table] && !conn.IsClosed() {
 				failures = append(failures, f.recheckTable(ctx, conn, r))
@@ -36,9 +43,13 @@ func (f *Fence) Recheck(ctx context.Context) error {
 	return err
 }
 
-// rejectsPassword reports whether a host has rejected the password.
-// PAM, which checks RDS's tokens, and LDAP and RADIUS share their SQLSTATE with other refusals, such as a missing role.
-// Their messages may be translated, but keep the method's name.
+// rejectsPassword reports whether a server has rejected the password. err may join the errors of several hosts, and
+// then one rejection is enough.
+//
+// Usually the SQLSTATE says so. But if the server checks passwords through PAM (as for the temporary passwords of
+// Amazon RDS), LDAP or RADIUS, a rejection has the same SQLSTATE as other refusals, such as a missing role. It is then
+// recognized by the server function that raised it, auth_failed, and by the method's name in the message. That name is
+// there even if the message is translated.
 func rejectsPassword(err error) bool {
 	if hosts, ok := err.(interface{ Unwrap() []error }); ok {
 		return slices.ContainsFunc(hosts.Unwrap(), rejectsPassword)
@@ -54,19 +65,23 @@ var passwordMethod = regexp.MustCompile(`\b(PAM|LDAP|RADIUS)\b`)
 
 const databaseQuery = "SELECT oid AS id, datname AS name FROM pg_database WHERE datname = current_database()"
 
+// recheckLogin fails if, since Raise, the database was replaced, the login lost its fence, or the stored token went
+// back to a lower one.
 func (f *Fence) recheckLogin(ctx context.Context, conn *pgconn.PgConn) error {
 	database, err := queryRow(ctx, conn, f.timeout, databaseQuery)
 	if err != nil {
 		return fmt.Errorf("identifying the database: %w", err)
 	}
-	unfenced := f.checkLogin(ctx, conn)
+	fenceErr := f.checkLogin(ctx, conn) // the same check as before the job
 	if database["id"] != f.databaseID {
 		replaced := fmt.Errorf("database %s was replaced, so former holders may have written to it. Have the job replace a schema instead", database["name"])
-		return errors.Join(replaced, unfenced)
+		return errors.Join(replaced, fenceErr)
 	}
-	if unfenced != nil {
-		return unfenced
+	if fenceErr != nil {
+		return fenceErr
 	}
+	// tokenQuery selects the lease's stored token. So there is a row only if that token is below the one that Raise
+	// stored.
 	older, err := queryRow(ctx, conn, f.timeout, tokenQuery+" AND token < $1", strconv.FormatUint(f.token, 10))
 	if err != nil {
 		return fmt.Errorf("reading the login's token: %w", err)
@@ -77,7 +92,7 @@ func (f *Fence) recheckLogin(ctx context.Context, conn *pgconn.PgConn) error {
 	return nil
 }
 
-// rememberLogin notes the token, and which database gets it.
+// rememberLogin saves the token and the database's OID in f, for recheckLogin.
 func (f *Fence) rememberLogin(ctx context.Context, conn *pgconn.PgConn, token uint64) error {
 	database, err := queryRow(ctx, conn, f.timeout, databaseQuery)
 	if err != nil {
@@ -99,7 +114,7 @@ func (f *Fence) recheckTable(ctx context.Context, conn *pgconn.PgConn, r resourc
 	return f.checkTable(ctx, conn, r)
 }
 
-// rememberTables notes which table each name means.
+// rememberTables saves the OID of each table in f, so that recheckTable can detect a replaced table.
 func (f *Fence) rememberTables(ctx context.Context, conn *pgconn.PgConn) error {
 	f.tableIDs = map[string]string{}
 	for _, r := range f.resources {

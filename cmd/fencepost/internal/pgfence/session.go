@@ -13,17 +13,21 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Another lock ends our session at most once, so few attempts are enough.
+// This file opens lock's own database sessions, and explains failures to connect.
+
+// These limit the retries of inSession. Another lock that takes over the login terminates all its sessions, including
+// ours. It does so only once, so a few attempts are enough.
 const (
 	maxAttempts = 10
 	retryAfter  = 50 * time.Millisecond
 )
 
-// hostKey is where a connection's custom data has its *pgconn.Config.
+// hostKey is the map key under which a connection's CustomData holds the *pgconn.Config of its host.
 const hostKey = "host"
 
-// inSession runs work in a new session. If that session is ended, it tries again.
-// It does so at a connection limit, too: the session of another lock, or one just closed, counts for a moment.
+// inSession runs work in a new database session. It retries if the server terminates that session. It also retries at
+// a connection limit, because another lock's session, or one that was just closed, counts towards the limit for a
+// moment.
 func (f *Fence) inSession(ctx context.Context, work func(context.Context, *pgconn.PgConn) error) error {
 	for attempt := 1; ; attempt++ {
 		conn, err := f.connect(ctx)
@@ -53,7 +57,8 @@ func wasTerminated(err error) bool {
 	return slices.ContainsFunc(closed, func(target error) bool { return errors.Is(err, target) })
 }
 
-// connect opens a session like the job's, with the lease but without a token, on the first host that fits.
+// connect opens a session on the first host that accepts it. Like the job's sessions, it carries the lease's name.
+// Unlike them, it has no token.
 func (f *Fence) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	var failures []error
 	for _, host := range f.hosts {
@@ -63,6 +68,7 @@ func (f *Fence) connect(ctx context.Context) (*pgconn.PgConn, error) {
 			return conn, nil
 		}
 		failures = append(failures, connectError{host, err})
+		// After one of these refusals, try no further host. The driver does the same with its own list of hosts.
 		if slices.Contains([]string{invalidPassword, unknownDatabase, insufficientPrivilege}, sqlState(err)) {
 			break
 		}
@@ -74,20 +80,24 @@ func (f *Fence) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	return nil, errors.Join(failures...)
 }
 
+// connectTo opens a session on one host, with the settings that lock's statements need.
 func (f *Fence) connectTo(ctx context.Context, host *pgconn.Config) (*pgconn.PgConn, error) {
 	config := host.Copy()
 	options := withSetting(config.RuntimeParams["options"], "fencepost.lease", f.lease)
-	// At a higher level, a takeover fails whenever the former holder commits meanwhile.
+	// At a stricter isolation level, a takeover would fail whenever the former holder commits during it.
 	options = withSetting(options, "default_transaction_isolation", "read committed")
 	options = withSetting(options, "default_transaction_read_only", "off")
 	if f.login {
-		// A parameter of its own would override the options, and evict would then see an old token.
+		// The URL may set these two as connection parameters, which would override the options above. At a stricter
+		// isolation level, the SQL function that terminates former holders' sessions (evict) would see an old token.
 		delete(config.RuntimeParams, "default_transaction_isolation")
 		delete(config.RuntimeParams, "default_transaction_read_only")
+		// This asks the login trigger to admit us without a token.
 		options = withSetting(options, "fencepost.lock", "connecting")
+		// Turn off any timeouts that are set for the job's login. lock has its own.
 		options = withSetting(options, "statement_timeout", "0")
 		options = withSetting(options, "lock_timeout", "0")
-		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
+		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary // refuse a standby
 	}
 	config.RuntimeParams["options"] = options
 	ctx, cancel := context.WithTimeout(ctx, f.timeout)
@@ -95,7 +105,7 @@ func (f *Fence) connectTo(ctx context.Context, host *pgconn.Config) (*pgconn.PgC
 	return pgconn.ConnectConfig(ctx, config)
 }
 
-// A connectError says what to do about a failure to connect.
+// A connectError is a failure to connect to one host. Its message says what to do about it.
 type connectError struct {
 	host *pgconn.Config
 	err  error
@@ -104,7 +114,7 @@ type connectError struct {
 func (e connectError) Unwrap() error { return e.err }
 
 func (e connectError) Error() string {
-	cause := strings.Join(strings.Fields(e.err.Error()), " ") // it has a line for each attempt
+	cause := strings.Join(strings.Fields(e.err.Error()), " ") // join the driver's lines, one for each attempt
 	refusal, refused := errors.AsType[*pgconn.PgError](e.err)
 	if refused {
 		cause = fmt.Sprintf("connecting to %s:%d as %s: %v", e.host.Host, e.host.Port, e.host.User, refusal)
@@ -112,9 +122,10 @@ func (e connectError) Error() string {
 	switch state := sqlState(e.err); {
 	case errors.Is(e.err, pgconn.ErrStandbyConnection):
 		return fmt.Sprintf("%s:%d is a standby. Run lock with the primary among the hosts of PGHOST or FENCEPOST_FENCE_URL", e.host.Host, e.host.Port)
-	case state == protocolViolation:
+	case state == protocolViolation: // PgBouncer uses this code for all its errors
 		return cause + ". " + poolerAdvice
-	case state == undefinedObject: // its name may be the rest of a password
+	// The server doesn't know a parameter. Don't print the parameter's name, which may be a part of a password.
+	case state == undefinedObject:
 		return "the database does not know a parameter in --fence-url or PGOPTIONS: remove those that are only for your driver, such as schema"
 	case state == invalidPassword:
 		return cause + ". Put the password into PGPASSWORD or ~/.pgpass, and try it with: psql -c 'SELECT 1'"
@@ -128,7 +139,7 @@ func (e connectError) Error() string {
 	return cause + ". Name the database in PGHOST, PGUSER and PGDATABASE, or in FENCEPOST_FENCE_URL, and try it with: psql -c 'SELECT 1'"
 }
 
-// psqlCommand is a shell command that connects to the same server as conn.
+// psqlCommand returns a shell command that connects to the same server as conn.
 func psqlCommand(conn *pgconn.PgConn, database string) string {
 	host := conn.CustomData()[hostKey].(*pgconn.Config)
 	return fmt.Sprintf("psql -h %s -p %d -d %s", shellWord(host.Host), host.Port, shellWord(database))

@@ -1,4 +1,6 @@
-// Package prefix deletes keys by prefix, and tells a person what happened.
+// Package prefix does the work of 'fencepost kv delete-prefix': it lists or deletes the keys that begin with a
+// prefix, and reports the result. The client does this in steps, with one request for each batch of keys, so a
+// deletion can fail halfway.
 package prefix
 
 import (
@@ -17,22 +19,24 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// previewKeys is how many keys are shown before the question whether to delete them all.
+// previewKeys is how many keys Preview shows before the user is asked to confirm the deletion.
 const previewKeys = 10
 
-// A Deletion is one run of the command.
+// A Deletion holds the settings of one run of 'kv delete-prefix'.
 type Deletion struct {
 	Client  *client.Client
 	Prefix  string
-	AsOf    uint64        // 0: now
-	Timeout time.Duration // of each step
+	AsOf    uint64        // keys written after this index are kept; 0 means the current index
+	Timeout time.Duration // applies to each step, not to the whole deletion
 }
 
-// A Report is what a run did, or would do.
+// A Report sums up what a deletion has deleted, or what a dry run would delete.
 type Report struct {
 	Prefix string `json:"prefix"`
+	// DeletedPrefix supplies Count and Bytes (the keys deleted, and the size of their values), AsOf (the index up to
+	// which keys are deleted), Kept (how many were written after it), DryRun, and Keys (only from Collect).
 	wire.DeletedPrefix
-	Complete bool `json:"complete"`
+	Complete bool `json:"complete"` // false if an error stopped the run early
 }
 
 func (r Report) String() string {
@@ -54,10 +58,10 @@ func countKeys(count uint64) string {
 	return fmt.Sprint(count, " keys")
 }
 
-// Collect is a dry run whose report has all the keys.
+// Collect performs a dry run, and returns a report that lists all matching keys.
 func (d Deletion) Collect(ctx context.Context) (Report, error) {
 	var all []wire.MatchedKey
-	r, err := d.run(ctx, true, func(keys []wire.MatchedKey) error {
+	r, err := d.run(ctx, true, func(keys []wire.MatchedKey) error { // true: a dry run
 		all = append(all, keys...)
 		return nil
 	})
@@ -65,20 +69,21 @@ func (d Deletion) Collect(ctx context.Context) (Report, error) {
 	return r, err
 }
 
-// List is a dry run that prints the keys as they come.
+// List performs a dry run, and prints the matching keys as each step returns them.
 func (d Deletion) List(ctx context.Context, w io.Writer) (Report, error) {
 	header := true
-	return d.run(ctx, true, func(keys []wire.MatchedKey) error {
+	return d.run(ctx, true, func(keys []wire.MatchedKey) error { // true: a dry run
 		err := printKeys(w, keys, header)
-		header = header && len(keys) == 0
+		header = header && len(keys) == 0 // print the header only once, above the first key
 		return err
 	})
 }
 
-// Preview is a dry run that prints only the first keys.
+// Preview performs a dry run, and prints the first previewKeys matching keys and the number of the others.
 func (d Deletion) Preview(ctx context.Context, w io.Writer) (Report, error) {
 	var first []wire.MatchedKey
-	r, err := d.run(ctx, true, func(keys []wire.MatchedKey) error {
+	r, err := d.run(ctx, true, func(keys []wire.MatchedKey) error { // true: a dry run
+		// Take as many keys as are still missing from previewKeys.
 		first = append(first, keys[:min(len(keys), previewKeys-len(first))]...)
 		return nil
 	})
@@ -100,15 +105,17 @@ func printKeys(w io.Writer, keys []wire.MatchedKey, header bool) error {
 	for _, k := range keys {
 		rows = append(rows, []string{k.Key, strconv.FormatUint(k.Version, 10), strconv.FormatUint(k.Bytes, 10), cmp.Or(k.Lease, "(open)")})
 	}
-	buffered := bufio.NewWriter(w) // a table is written cell by cell
+	buffered := bufio.NewWriter(w) // display.Table makes a write for each cell
 	return cmp.Or(display.Table(buffered, rows...), buffered.Flush())
 }
 
-// Delete deletes the keys. If it stops after it may have deleted some, the error has the exit code
-// exit.Unknown, since all others say that nothing was changed.
+// Delete deletes the keys. If it fails when some keys may already be deleted, its error has the exit code
+// exit.Unknown, because the other exit codes for failures promise that nothing was changed.
 func (d Deletion) Delete(ctx context.Context) (Report, error) {
+	// This is no dry run (false), and nothing is done with the keys of each step.
 	r, err := d.run(ctx, false, func([]wire.MatchedKey) error { return nil })
-	unknown := errors.Is(err, client.ErrUnknown)
+	unknown := errors.Is(err, client.ErrUnknown) // the last step may or may not have been applied
+	// Return the result unchanged after a success, or after a failure that has definitely deleted nothing.
 	if err == nil || r.Count == 0 && !unknown {
 		return r, err
 	}
@@ -128,6 +135,7 @@ func (d Deletion) run(ctx context.Context, dryRun bool, visit func([]wire.Matche
 	defer cancel(nil)
 	stepTimer := time.AfterFunc(d.Timeout, func() { cancel(context.DeadlineExceeded) })
 	defer stepTimer.Stop()
+	// The client calls Progress after each step.
 	sum, err := d.Client.DeletePrefix(ctx, d.Prefix, client.DeletePrefixOptions{DryRun: dryRun, AsOf: d.AsOf, Progress: func(step *wire.DeletedPrefix) error {
 		stepTimer.Stop() // don't count the time in visit, which may wait for a slow reader of the output
 		defer stepTimer.Reset(d.Timeout)

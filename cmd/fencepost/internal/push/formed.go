@@ -9,10 +9,18 @@ import (
 	"fencepost/cmd/fencepost/internal/setup"
 )
 
-// A second cluster would issue the first one's fencing tokens again. So once a cluster has formed,
-// its folders and machines get join-only. --new-cluster lifts that on the machines alone, so that
-// any later push restores it, also after an interruption.
+// This file keeps the nodes from forming a second, empty cluster, which would issue the first cluster's fencing
+// tokens again. Once a cluster has formed, a push turns on join-only in its folders and on its machines. The names
+// here call that "protecting" them.
+//
+// --new-cluster "lifts" the protection: it removes join-only on the machines, but not in the folders. So any later
+// push restores the setting, even if this one is interrupted.
+//
+// For a node n, n.Files[name] is a file in its folder, and n.has(name) is that file on its machine. p.reached() lists
+// the nodes for which nothing has failed so far. p.latestStatus() is the status of the most up-to-date member that has
+// answered, or nil if none has.
 
+// hasData reports whether the node's data directory belongs to a cluster.
 func (n *node) hasData() bool { return n.machine.data.ClusterID != "" }
 
 // clusterExists reports whether a node that the push has reached belongs to a cluster.
@@ -20,7 +28,9 @@ func (p *push) clusterExists() bool {
 	return p.latestStatus() != nil || slices.ContainsFunc(p.reached(), (*node).hasData)
 }
 
-// hasFormed reports whether these nodes have ever had a cluster. The directory may be a copy that has never seen it.
+// hasFormed reports whether these nodes have ever formed a cluster. The cluster directory records the cluster's ID
+// (p.export.Cluster) once a push has seen it. But this copy of the directory may lack that record, so hasFormed also
+// looks for other evidence.
 func (p *push) hasFormed() bool {
 	// Evidence is a member's data in a directory that the unit does not use (otherDataDir), or the join-only line that
 	// a push adds (the "formed mark"), on the machine or in the folder.
@@ -30,7 +40,9 @@ func (p *push) hasFormed() bool {
 	return p.export.Cluster() != "" || p.clusterExists() || slices.ContainsFunc(p.reached(), hasEvidence)
 }
 
-// refusalToStart keeps --start from forming an empty cluster in place of the one that the directory has had.
+// refusalToStart returns an error if --start would form an empty cluster in place of a former one. That is the case
+// if a cluster has formed before, all machines were reached, and none has its data. --new-cluster overrides the
+// refusal.
 func (p *push) refusalToStart() error {
 	if !p.Start || p.NewCluster || !p.hasFormed() || p.clusterExists() || len(p.reached()) < len(p.nodes) {
 		return nil
@@ -47,14 +59,18 @@ func (p *push) refusalToStart() error {
 		"If the nodes have moved, bring their data directories. If the data is lost, follow 'All nodes are lost' in docs/operations/lost.md", cluster, elsewhere)
 }
 
-// wouldReplaceItself reports whether the unit lacks data that a start by hand has left elsewhere, and that may be a member's.
+// wouldReplaceItself reports whether starting the node's unit could replace the node's own membership. That can
+// happen if the node was once started by hand, with another data directory than the unit's. The unit would then start
+// empty, and join as a new member of the same name.
 func (p *push) wouldReplaceItself(n *node) bool {
 	if n.hasData() || n.machine.otherDataDir == "" {
 		return false
 	}
 	if latest := p.latestStatus(); latest != nil {
+		// otherID is the member ID in that other data directory.
 		return slices.Contains(latest.Members, n.machine.otherID)
 	}
+	// No member has answered, so assume that the other data is still needed, unless the user wants a new cluster.
 	return !p.NewCluster
 }
 
@@ -62,7 +78,8 @@ func (n *node) otherDataNote() string {
 	return fmt.Sprintf("has data in %s, but its unit uses %s", n.machine.otherDataDir, n.machine.service.dataDir)
 }
 
-// planJoinOnly puts join-only into the folders if the cluster has formed, and decides whether the machines get it.
+// planJoinOnly turns on join-only in the folders if the cluster has formed. If --new-cluster is given and no cluster
+// exists, it also sets each node's liftedConfig, so that the machines get a configuration without join-only.
 func (p *push) planJoinOnly() error {
 	formed := p.hasFormed()
 	lift := p.NewCluster && !p.clusterExists()
@@ -72,6 +89,7 @@ func (p *push) planJoinOnly() error {
 			err = p.protectFolder(n)
 		}
 		n.liftedConfig = nil
+		// A "special" file, such as a symbolic link, is never replaced, so its join-only can't be lifted.
 		if err == nil && lift && !n.machine.files[configFile].special {
 			n.liftedConfig, err = setup.WithoutJoinOnly(n.Files[configFile])
 		}
@@ -82,10 +100,15 @@ func (p *push) planJoinOnly() error {
 	return nil
 }
 
+// protectFolder turns on join-only in the configuration in a node's folder, both in n.Files and on disk. There are two
+// exceptions, for which n.unprotected gets a message for the report:
+//   - The machine's configuration is a symbolic link with other content. A push does not replace links, so the folder
+//     gets the machine's content.
+//   - The node is too old for join-only. The setting is then removed.
 func (p *push) protectFolder(n *node) error {
 	config, err := setup.WithJoinOnly(n.Files[configFile])
 	switch {
-	case n.failure != nil:
+	case n.failure != nil: // nothing is known about the machine, so protect the folder anyway
 	case n.machine.files[configFile].special && !bytes.Equal(config, n.has(configFile)):
 		n.unprotected = "has no join-only, because its " + configFile + " is a symbolic link: add the setting there and in its folder"
 		config = n.has(configFile)
@@ -100,23 +123,31 @@ func (p *push) protectFolder(n *node) error {
 	if p.DryRun {
 		return nil
 	}
-	if err := p.export.SaveConfig(n.Node, config); err != nil { // a pipeline's directory may be read-only
+	if err := p.export.SaveConfig(n.Node, config); err != nil { // in CI, the directory may be read-only
 		n.unprotected = "join-only could not be saved in its folder, so don't copy that by hand: " + err.Error()
 	}
 	return nil
 }
 
-// predatesJoinOnly reports whether the node would refuse to start with that setting.
+// predatesJoinOnly reports whether the node's version is too old to know join-only, and would refuse to start with
+// it.
 func (n *node) predatesJoinOnly() bool {
+	// machine.joinOnly is what the installed program's --help has shown, or "" if the program could not be run.
 	if n.machine.joinOnly != "" {
 		return n.machine.joinOnly == "unsupported"
 	}
-	// The program may be in a container. All versions that report their voters have the setting.
+	// The program was not found on the machine, perhaps because it runs in a container, so judge by the node's status.
+	// Every version that reports its voters also supports join-only. So the node is too old if it is a member that has
+	// applied entries, but reports no voters.
 	return n.status != nil && n.status.Index > 0 && !n.status.Removed && n.status.Voters == nil
 }
 
-// awaitCluster waits until running nodes have formed their cluster. systemd may have started them
-// before this push could, since it keeps restarting a node that join-only stops.
+// awaitCluster waits up to p.Wait until the nodes have formed their cluster. It returns early if a node is stopped or
+// has a problem.
+//
+// The previous stage, startNodes, waits only for the nodes that it has started itself, and that may be none. systemd
+// keeps restarting a node that exits because of join-only, so the nodes may have come up as soon as the setting was
+// lifted.
 func (p *push) awaitCluster(ctx context.Context) {
 	cannotForm := func(n *node) bool {
 		// The node is stopped, the push has abandoned it, it may not be using its files, or its start has failed.
@@ -126,12 +157,13 @@ func (p *push) awaitCluster(ctx context.Context) {
 		if p.clusterExists() || slices.ContainsFunc(p.nodes, cannotForm) {
 			return true
 		}
-		inParallel(p.nodes, func(n *node) { n.observe(ctx) })
+		inParallel(p.nodes, func(n *node) { n.observe(ctx) }) // asks each node for its status again
 		return false
 	})
 }
 
-// protectNewCluster records and protects a cluster that has formed during this push.
+// protectNewCluster is the last stage of a push. If a cluster exists, which may have formed only during this push, it
+// saves the cluster's ID, and turns on join-only in the folders and on the machines.
 func (p *push) protectNewCluster(ctx context.Context) error {
 	if p.DryRun {
 		return nil
@@ -151,6 +183,7 @@ func (p *push) protectNewCluster(ctx context.Context) error {
 	if err := p.planJoinOnly(); err != nil {
 		return err
 	}
+	// Install the configuration on the reached nodes that the user has selected, where it differs.
 	inParallel(p.changeable(), func(n *node) {
 		if files := n.filesToInstall(map[string][]byte{configFile: n.Files[configFile]}); len(files) > 0 {
 			p.installAndAwait(ctx, n, files)

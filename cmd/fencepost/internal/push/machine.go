@@ -20,8 +20,12 @@ import (
 	"fencepost/cmd/fencepost/internal/setup"
 )
 
-// restartFile has the listening socket of the process whose settings were changed. Once the node
-// has another socket, it has been restarted.
+// This file reads and changes a node's machine. It calls the shell functions of machine.sh, such as enter, describe
+// and stage, through the node's ssh session, and parses their output.
+
+// restartFile records on a machine that its node needs a restart. When a push changes the settings of a running node,
+// it writes the ID of the node's listening socket into this file. Once the node listens on a socket with another ID,
+// it has been restarted.
 const restartFile = ".push-restart"
 
 // isBookkeepingFile reports whether a file is one that a push leaves for later pushes, rather than one from the folder.
@@ -30,45 +34,47 @@ func isBookkeepingFile(name string) bool { return name == restartFile || name ==
 
 // A machine is what a push has found on a node's host.
 type machine struct {
-	directoryID string // equal for two nodes only if they have the same directory on the same machine
-	directory   string
-	ownerID     string
-	addresses   []string // empty: unknown
+	directoryID string   // equal for two nodes only if they have the same directory on the same machine
+	directory   string   // the absolute path of the directory in which the files are installed
+	ownerID     string   // the numeric ID of the user that the node runs as
+	addresses   []string // the machine's IP addresses, those of IPv6 as 32 hex digits; empty if unknown
 	files       map[string]file
-	data        datadir.Identity // of the data directory; zero: there is none
+	data        datadir.Identity // the identity in the node's data directory; zero if there is none
 	service     service
 
-	otherDataDir string // has a member's data from a start by hand, and is not the unit's
-	otherID      string // that member's
-	joinOnly     string // supported or unsupported by the installed program; "": none was found
+	// otherDataDir is usually "". A node that was once started by hand may have left a member's data in the directory
+	// that its configuration names, while its unit uses another. otherDataDir is then that configured directory.
+	otherDataDir string
+	otherID      string // the member ID in otherDataDir
+	joinOnly     string // whether the installed program knows join-only: "supported", "unsupported", or "" if unknown
 }
 
-// lacks says that the machine is known not to have an address.
+// lacks reports whether the machine is known not to have an IP address.
 func (m *machine) lacks(ip netip.Addr) bool {
 	return len(m.addresses) > 0 && !slices.Contains(m.addresses, ip.String()) && !slices.Contains(m.addresses, hex.EncodeToString(ip.AsSlice()))
 }
 
-// A file is one on a machine.
+// A file describes a file on a machine.
 type file struct {
 	checksum      string
-	content       []byte // nil for keys, and for files that a push need not understand
+	content       []byte // nil for private keys, and for other files that a push need not parse
 	ownerID, mode string
-	special       bool      // a symbolic link, or no file at all
-	written       time.Time // by this machine's clock
+	special       bool      // it is a symbolic link, or not a regular file
+	written       time.Time // when it last changed, converted to the clock of the computer that runs the push
 }
 
 // service is the state of a node's process.
 type service struct {
-	socket  string // identifies the socket on the API's port; "": nothing listens
+	socket  string // the ID of the socket that listens on the API's port; "" if nothing listens
 	hasUnit bool   // fencepost.service runs the configuration in the pushed directory
-	active  bool
-	dataDir string // on the unit's command line
-	program string // that the unit runs, if it is fencepost itself
+	active  bool   // systemd reports the unit as active or reloading
+	dataDir string // the unit's --data-dir, or ""
+	program string // the path of the program that the unit runs, if it runs fencepost directly
 }
 
 func (s service) running() bool { return s.active || s.socket != "" }
 
-// fields splits each line of an answer into its first word and the rest.
+// fields maps the first word of each line to the rest of that line.
 func fields(lines []string) map[string]string {
 	all := map[string]string{}
 	for _, line := range lines {
@@ -78,9 +84,11 @@ func fields(lines []string) map[string]string {
 	return all
 }
 
+// enter changes the session's working directory to dir, and initializes n.machine. owner is the name of the user that
+// the node runs as.
 func (n *node) enter(dir, owner string) error {
 	if !path.IsAbs(dir) {
-		dir = "./" + dir // cd has a meaning of its own for "-"
+		dir = "./" + dir // cd would take a directory named "-" for the previous directory
 	}
 	lines, err := n.session.call(command("enter", dir, owner))
 	if err != nil {
@@ -98,6 +106,7 @@ func (n *node) inspect() error {
 	if err != nil {
 		return err
 	}
+	// Look for each file of the node's folder (n.Files), and for the bookkeeping files.
 	names := append(slices.Collect(maps.Keys(n.Files)), restartFile, unprotectedFile)
 	if n.machine.files, err = n.describe(names, skew); err != nil {
 		return err
@@ -113,7 +122,11 @@ func (n *node) inspect() error {
 	return n.findData()
 }
 
+// findData reads the identity in the node's data directory, which is the unit's --data-dir, or else the configuration's
+// data-dir. If the two differ, it also checks whether the latter has a member's data (see machine.otherDataDir).
 func (n *node) findData() (err error) {
+	// If the configuration on the machine (n.has) names no data directory, assume "data", which 'fencepost init'
+	// writes.
 	configured := cmp.Or(parseConfig(n.has(configFile)).DataDir, "data")
 	if !path.IsAbs(configured) {
 		configured = path.Join(n.machine.directory, configured)
@@ -130,14 +143,17 @@ func (n *node) findData() (err error) {
 	return err
 }
 
+// readIdentity returns the identity in a data directory on the machine. It is zero if there is none.
 func (n *node) readIdentity(dataDir string) (id datadir.Identity, err error) {
 	name := path.Join(dataDir, "node.json")
-	found, err := n.describe([]string{name}, 0)
+	found, err := n.describe([]string{name}, 0)  // 0: no clock skew, because the file's time is not needed
 	_ = json.Unmarshal(found[name].content, &id) // the node itself reports a damaged file
 	return id, err
 }
 
-// clockSkew is by how much the machine's clock is at least ahead. A slow answer makes it smaller, never larger.
+// clockSkew returns how far the machine's clock is ahead of the local one, or a negative duration if it is behind. The
+// machine read its clock at some unknown time during the call. So only the part of the difference that lies outside the
+// call counts, and a slow answer never exaggerates the skew.
 func (n *node) clockSkew() (time.Duration, error) {
 	askedAt := time.Now()
 	lines, err := n.session.call("clock")
@@ -150,6 +166,7 @@ func (n *node) clockSkew() (time.Duration, error) {
 	return max(0, remoteTime.Sub(answeredAt)) + min(0, remoteTime.Sub(askedAt)), err
 }
 
+// parseTime parses a Unix time of the form SECONDS.NANOSECONDS.
 func parseTime(text string) (time.Time, error) {
 	whole, fraction, _ := strings.Cut(text, ".")
 	seconds, errSeconds := strconv.ParseInt(whole, 10, 64)
@@ -160,6 +177,8 @@ func parseTime(text string) (time.Time, error) {
 	return time.Unix(seconds, nanos), nil
 }
 
+// describe returns those of the named files that exist on the machine. It fetches the content only of the files that
+// a push parses. skew is the result of clockSkew, and is subtracted from the files' times.
 func (n *node) describe(names []string, skew time.Duration) (map[string]file, error) {
 	needContent := []string{configFile, permissionsFile, "api.crt", "api-ca.crt", "raft.crt", "raft-ca.crt", restartFile, unprotectedFile, "node.json"}
 	var commands []string
@@ -168,6 +187,7 @@ func (n *node) describe(names []string, skew time.Duration) (map[string]file, er
 		if slices.Contains(needContent, path.Base(name)) {
 			content = "content"
 		}
+		// The output line for this file will begin with i. The argument "content" asks for the content, too.
 		commands = append(commands, command("describe", strconv.Itoa(i), name, content))
 	}
 	lines, err := n.session.call(commands...)
@@ -185,6 +205,7 @@ func (n *node) describe(names []string, skew time.Duration) (map[string]file, er
 	return files, nil
 }
 
+// parseFile parses the output of the shell function describe: KIND CHECKSUM OWNER MODE TIME [BASE64-CONTENT].
 func parseFile(answer string, skew time.Duration) (file, error) {
 	words := strings.Fields(answer)
 	if len(words) < 5 {
@@ -198,8 +219,10 @@ func parseFile(answer string, skew time.Duration) (file, error) {
 	return f, err
 }
 
+// readService updates n.machine.service, from the machine's listening sockets and from 'systemctl show'.
 func (n *node) readService() error {
 	port := cmp.Or(parseConfig(n.has(configFile)).listenPort(), n.Port)
+	// The port is passed in hex, as /proc/net/tcp lists it.
 	lines, err := n.session.call(command("service_state", fmt.Sprintf("%04X", port)))
 	if err != nil {
 		return err
@@ -211,6 +234,7 @@ func (n *node) readService() error {
 		if match := regexp.MustCompile(`--data-dir[= ](\S+)`).FindStringSubmatch(found["ExecStart"]); match != nil {
 			s.dataDir = match[1]
 		}
+		// systemctl shows the command line as "argv[]=PROGRAM server ...".
 		if match := regexp.MustCompile(`argv\[\]=(\S+) server `).FindStringSubmatch(found["ExecStart"]); match != nil {
 			s.program = match[1]
 		}
@@ -219,7 +243,8 @@ func (n *node) readService() error {
 	return nil
 }
 
-// has is the content of a file on the machine; nil: there is none, or it is a sample.
+// has returns the content of a file on the machine. It returns nil if the file is missing, if its content was not
+// fetched, or if it is an unedited sample from the operating system package.
 func (n *node) has(name string) []byte {
 	if f := n.machine.files[name]; !isSample(f.checksum) {
 		return f.content
@@ -227,7 +252,8 @@ func (n *node) has(name string) []byte {
 	return nil
 }
 
-// modeOf lets jobs on the machine read certificates, and keeps all else private.
+// modeOf returns the mode with which a file is installed. Jobs on the machine may read certificates, and all other
+// files are private.
 func modeOf(name string) string {
 	if strings.HasSuffix(name, ".crt") {
 		return "644"
@@ -235,10 +261,14 @@ func modeOf(name string) string {
 	return "600"
 }
 
-// install replaces files on the machine. Those that are named in keep are saved first.
+// install writes files to a staging directory on the machine, and then moves them into place. That fails if a file to
+// be replaced has changed since the push read it. The old versions of the files named in keep are saved in .replaced.
 func (n *node) install(files map[string][]byte, keep []string) error {
+	// commit collects the words of the final command, which moves the files into place. It gets each file's name, and
+	// the checksum that the file to be replaced must still have ("none" if there is no such file).
 	commands, commit := []string{"begin_staging"}, []string{"commit"}
-	// In reverse order, each key precedes its certificate, and the push's own hidden files come last.
+	// In reverse alphabetical order, each private key precedes its certificate, and the hidden bookkeeping files come
+	// last.
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(files))) {
 		commands = append(commands, command("stage", name, modeOf(name), setup.Checksum(files[name]), base64.StdEncoding.EncodeToString(files[name])))
 		old, exists := n.machine.files[name]

@@ -19,15 +19,24 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// Running nodes reload their certificates and permissions automatically. This file asks a node's API which files the
+// node is using, so that a push can confirm that the installed files have taken effect.
+//
+// For a node n, n.has(name) returns the content of a file on its machine, and n.Files[name] that of the file in its
+// folder. n.API() is the host:port of its API.
+
 const (
 	pollInterval = 500 * time.Millisecond
-	requestLimit = 5 * time.Second
-	// reloadTime is how long after a change a node has surely looked at its TLS files. It does so
-	// every three seconds at the latest.
+	requestLimit = 5 * time.Second // the timeout of one request to a node
+	// reloadTime is how long after a change a node has definitely checked its TLS files. It checks them at least
+	// every three seconds.
 	reloadTime = 5 * time.Second
 )
 
-// observe finds out whether the node runs, and whether it uses the files on its machine.
+// observe finds out whether the node runs, and whether it uses the files on its machine. It updates these fields:
+//   - n.running, and n.status, which is the node's answer or nil.
+//   - n.unconfirmed: why a running node is not known to use its files, or nil.
+//   - n.failure: the error from reading the state of the node's process over ssh, or nil.
 func (n *node) observe(ctx context.Context) {
 	n.failure = n.readService()
 	if n.failure != nil {
@@ -36,6 +45,7 @@ func (n *node) observe(ctx context.Context) {
 	n.status = nil
 	n.unconfirmed = nil
 	n.running = n.machine.service.running()
+	// No folder has been installed yet, so there is no node secret with which to ask.
 	if n.isNew() {
 		return
 	}
@@ -50,11 +60,13 @@ func (n *node) observe(ctx context.Context) {
 	n.unconfirmed = n.compare(status, served)
 }
 
-// compare says what the node uses in place of the files on its machine; nil: nothing.
+// compare returns nil if the node uses the permissions and TLS files on its machine, and otherwise an error that
+// describes the difference. served is the certificate that the node presented when it sent status.
 func (n *node) compare(status *cluster.PeerStatus, served *x509.Certificate) error {
 	if status.Name != n.Name {
 		return fmt.Errorf("node %s answers at %s", status.Name, n.API())
 	}
+	// Condition.Files has an item for each kind of file that the node reloads: "permissions", "http" and "raft".
 	if status.Condition == nil {
 		return errors.New("is too old to report its files: upgrade it")
 	}
@@ -70,23 +82,27 @@ func (n *node) compare(status *cluster.PeerStatus, served *x509.Certificate) err
 	if chain := certificatesIn(n.has("api.crt")); len(chain) == 0 || !served.Equal(chain[0]) {
 		return errors.New("shows another certificate: " + advice)
 	}
+	// Check the TLS files of both ports. use is the port's name in the status, and name is the base name of its files.
+	// bundle is the file of trusted CAs.
 	for use, name := range map[string]string{"http": "api", "raft": "raft"} {
 		cert, bundle := n.machine.files[name+".crt"], n.machine.files[name+"-ca.crt"]
 		i := slices.IndexFunc(status.Condition.Files, func(f cluster.ReloadedFile) bool { return f.Use == use })
 		switch {
-		case i >= 0 && status.Condition.Files[i].Digest == certs.Digest(cert.content, bundle.content):
-		case i < 0 || status.Condition.Files[i].Digest != "":
+		case i >= 0 && status.Condition.Files[i].Digest == certs.Digest(cert.content, bundle.content): // the node uses these files
+		case i < 0 || status.Condition.Files[i].Digest != "": // the port has no TLS, or uses other files
 			return fmt.Errorf("uses another %s.crt or %[1]s-ca.crt: %s", name, advice)
 		case n.askedAt.Sub(cert.written) < reloadTime || n.askedAt.Sub(bundle.written) < reloadTime:
-			// A node of version 0.2.0 has no digest. It only says whether it has rejected what is on disk.
+			// The node has reported no digest, so it is of version 0.2.0. It has rejected no file, so it counts as
+			// using its files once they were written at least reloadTime before the status was requested.
 			return errors.New("has not had the time to reload its certificates")
 		}
 	}
 	return nil
 }
 
-// askStatus asks as the other nodes do, with the node secret. An admin's auth token would not do: the
-// push may be about to replace it.
+// askStatus returns the node's status, and the certificate that the node presented. It authenticates as other nodes
+// do, with a node secret from the machine's permissions file, and tries each secret in that file. It does not use an
+// admin's auth token, because the push may be about to replace that.
 func (n *node) askStatus(ctx context.Context) (*cluster.PeerStatus, *x509.Certificate, error) {
 	n.askedAt = time.Now()
 	err := errors.New("its permissions file is not valid")
@@ -106,13 +122,14 @@ func (n *node) askStatus(ctx context.Context) (*cluster.PeerStatus, *x509.Certif
 	return nil, nil, err
 }
 
-// ready says why the node does not do its part in the cluster; nil: it does.
+// ready returns nil if the node reports that it is ready, and otherwise the reason.
 func (n *node) ready(ctx context.Context) error {
-	_, _, err := n.get(ctx, "/readyz", "")
+	_, _, err := n.get(ctx, "/readyz", "") // "": no Authorization header
 	return err
 }
 
-// get makes a request on a new connection, and also returns the certificate that the node has shown.
+// get sends a GET request to the node's API on a new connection. It returns the body, and the certificate that the
+// node presented. If the node answers with a status other than 200, get returns the certificate along with the error.
 func (n *node) get(ctx context.Context, path, authorization string) ([]byte, *x509.Certificate, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+n.API()+path, nil)
 	if err != nil {
@@ -140,12 +157,13 @@ func (n *node) get(ctx context.Context, path, authorization string) ([]byte, *x5
 	return body, response.TLS.PeerCertificates[0], err
 }
 
-// tlsConfig accepts a certificate from a CA of the folder or of the machine. It may have expired, or
-// be for the node's previous address: replacing it is what the push is for.
+// tlsConfig returns the TLS configuration for requests to the node. It accepts any certificate that is signed by a CA
+// in the folder or on the machine. The certificate may have expired, or be for the node's previous address, because
+// the push may be needed to replace exactly such a certificate.
 func (n *node) tlsConfig() *tls.Config {
 	cas := slices.Concat(certificatesIn(n.Files["api-ca.crt"]), certificatesIn(n.has("api-ca.crt")))
 	config := &tls.Config{
-		InsecureSkipVerify: true, // in favour of VerifyConnection
+		InsecureSkipVerify: true, // VerifyConnection checks the certificate instead
 		VerifyConnection: func(state tls.ConnectionState) error {
 			if signerOf(state.PeerCertificates[0], cas) == nil {
 				return errors.New("its certificate is from an unknown CA")
@@ -159,7 +177,8 @@ func (n *node) tlsConfig() *tls.Config {
 	return config
 }
 
-// repeatUntil calls done until it returns true, or the time is up. The last call begins after that time.
+// repeatUntil polls done until it returns true, limit has passed, or ctx is done. When limit has passed, it calls
+// done one last time.
 func repeatUntil(ctx context.Context, limit time.Duration, done func() bool) {
 	deadline := time.Now().Add(limit)
 	for ticks := time.Tick(pollInterval); ; {

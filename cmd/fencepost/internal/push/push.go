@@ -1,12 +1,22 @@
-// Package push installs the folders of package setup on their machines, for 'fencepost init push':
+// Package push implements 'fencepost init push', which installs the nodes' files on their machines over ssh. Its
+// words are:
+//   - The cluster directory is where 'fencepost init' (package setup) keeps a cluster's files, on the operator's
+//     machine. Operators may have several copies of it.
+//   - A node's folder is the part of that directory with the files that the node should have.
+//   - A node's machine is the host on which it runs, and its unit is the systemd service fencepost.service there.
+//   - The node secret is the secret in the permissions file with which nodes authenticate to each other.
+//   - A rotation replaces the CAs or the node secret in several steps, so that the nodes never lose contact.
+//   - join-only is the server setting that forbids a node without data to form a new cluster.
+//
+// A push has these stages:
 //
 //  1. It opens a root shell on each machine, and locks the node's directory there (login.go, ssh.go).
-//  2. It reads what the machines have (machine.go), and stops if any has something unexpected (refusals.go),
-//     or if a node could not start with its settings (settings.go).
-//  3. It installs as much as is safe (rotation.go), and waits until the nodes use it (observe.go).
-//     It repeats that until no node can go further.
+//  2. It reads the machines' files (machine.go). It stops if any machine has something unexpected (refusals.go), or
+//     if a node could not start with its settings (settings.go).
+//  3. It installs as much as is safe (rotation.go), and waits until the nodes use the new files (observe.go). It
+//     repeats such rounds until there is nothing more that it can safely install.
 //  4. On request, it starts and restarts nodes (units.go).
-//  5. Once the cluster has formed, it keeps empty nodes from forming another (formed.go).
+//  5. Once the cluster has formed, it turns on join-only (formed.go).
 package push
 
 import (
@@ -24,64 +34,71 @@ import (
 	"fencepost/cmd/fencepost/internal/setup"
 )
 
-// maxRounds is more than the longest rotation needs: trust the new CA, use it, drop the old one.
+// maxRounds bounds the rounds of installation. It is more than the longest rotation needs: trust the new CA, use it,
+// drop the old one.
 const maxRounds = 8
 
-// Options are what the user has asked for.
+// Options holds the command-line arguments of a push.
 type Options struct {
-	Nodes      []string // the names of those to change; empty: all
-	Overwrite  []string // NODE/FILE
-	NodeDir    string
-	Owner      string
-	Wait       time.Duration // for a node to use its files, to become ready, or for another push to end
-	SSH        SSH
-	Check      Check // nil: the settings are not checked
+	Nodes      []string      // the names of the nodes to change; empty means all
+	Overwrite  []string      // files to replace even if they were edited on the machine, each as NODE/FILE
+	NodeDir    string        // the directory on each machine in which the files are installed
+	Owner      string        // the user that the node runs as, who owns the files
+	Wait       time.Duration // how long to wait for a node to use its files or become ready, or for another push
+	SSH        SSH           // how to log in to the machines
+	Check      Check         // validates a node's settings; nil skips that
 	DryRun     bool
-	Start      bool
-	NewCluster bool
-	Restart    bool
+	Start      bool // start the nodes that are stopped
+	NewCluster bool // let Start form a new, empty cluster, although these nodes have had one before
+	Restart    bool // restart the nodes whose settings have changed
 }
 
 // A node is one node's folder, and what the push knows about its machine.
 type node struct {
-	setup.Folder
-	selected bool
-	session  *session
-	machine  machine
-	failure  error // why the push has given up on it
+	setup.Folder          // the node's Name and address, and in Files the contents of its folder, by file name
+	selected     bool     // the user wants this node changed; the others are only inspected
+	session      *session // nil if ssh could not connect
+	machine      machine  // what the push has found on the machine: its files, the node's data and its unit
+	failure      error    // the error after which the push has abandoned this node, or nil
 
 	running bool
 	askedAt time.Time           // when the node's status was last requested
-	status  *cluster.PeerStatus // nil: it has not answered
+	status  *cluster.PeerStatus // nil if the node has not answered
 	// unconfirmed is the reason why a running node is not known to use the files on its machine. It is nil if the
 	// node uses them, or is stopped.
 	unconfirmed error
 
-	liftedConfig []byte // installed in place of the folder's until a new cluster has formed; usually nil
+	// liftedConfig is nil, except with --new-cluster while no cluster exists. It is then the folder's configuration
+	// with join-only removed ("lifted"), and is installed in place of the folder's, so that the nodes can form a
+	// cluster.
+	liftedConfig []byte
 
 	outcome
 }
 
-// outcome is what the push has done with a node.
+// outcome records what the push has done with a node, for the report.
 type outcome struct {
-	installed   []string
-	overwritten []string
-	held        []string // why it lacks some of its folder
-	unprotected string   // why its machine or its folder lacks join-only
-	action      string   // started or restarted
-	unitFailure error    // why it was not started or restarted as asked, or is not ready after that
+	installed   []string // the names of the files that were installed
+	overwritten []string // the names of the files with a conflict that --overwrite allows the push to replace
+	held        []string // messages that explain why a rotation holds back some of the folder's files
+	unprotected string   // a message that explains why the machine or the folder lacks join-only, or ""
+	action      string   // "started", "restarted" or ""
+	unitFailure error    // why the node was not started or restarted as requested, or is not ready afterwards
 }
 
-// isNew says that the machine has never had a folder.
+// isNew reports whether no folder has been installed on the node's machine yet. (n.has returns the content of a file on
+// the machine, or nil.)
 func (n *node) isNew() bool { return n.has(permissionsFile) == nil && n.has("raft.crt") == nil }
 
+// A push is one run of 'fencepost init push'.
 type push struct {
 	Options
-	export *setup.Export
+	export *setup.Export // the cluster directory, which stays locked during the push
 	nodes  []*node
 }
 
-// Run pushes the folders. An error with exit code 1 or 2 means that no machine was changed.
+// Run pushes the folders of export. An error with exit code 1 (refused) or 2 (wrong usage) means that no machine was
+// changed. Problems of single nodes are in the report.
 func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) {
 	p := &push{Options: o, export: export}
 	if err := p.selectNodes(); err != nil {
@@ -97,16 +114,20 @@ func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) 
 		return nil, err
 	}
 	inParallel(p.reached(), func(n *node) { n.failure = n.inspect() })
+	// Stop if a machine belongs to another node, or has a file that the push must not overwrite.
 	if err := p.refusal(); err != nil {
 		return nil, err
 	}
+	// Find out which nodes run, and whether they use the files on their machines.
 	inParallel(p.reached(), func(n *node) { n.observe(ctx) })
+	// If the cluster has formed, turn on join-only in the folders.
 	if err := p.planJoinOnly(); err != nil {
 		return nil, err
 	}
 	if err := p.checkSettings(); err != nil {
 		return nil, err
 	}
+	// Stop if --start would form an empty cluster in place of a former one.
 	if err := p.refusalToStart(); err != nil {
 		return nil, err
 	}
@@ -114,7 +135,7 @@ func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) 
 	if err == nil {
 		p.restartNodes(ctx)
 		p.startNodes(ctx)
-		err = p.protectNewCluster(ctx)
+		err = p.protectNewCluster(ctx) // turns on join-only, if the cluster has formed by now
 	}
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
@@ -125,6 +146,7 @@ func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) 
 	return p.report(), nil
 }
 
+// selectNodes fills p.nodes, marks the nodes that the user has selected, and validates the options.
 func (p *push) selectNodes() error {
 	var files []string
 	for _, folder := range p.export.Folders {
@@ -153,6 +175,7 @@ func (p *push) selectNodes() error {
 	return nil
 }
 
+// named returns the node with this name, ignoring case, or nil.
 func (p *push) named(name string) *node {
 	for _, n := range p.nodes {
 		if strings.EqualFold(n.Name, name) {
@@ -166,10 +189,10 @@ func (p *push) where(keep func(*node) bool) []*node {
 	return slices.DeleteFunc(slices.Clone(p.nodes), func(n *node) bool { return !keep(n) })
 }
 
-// reached lists the nodes that the push has not given up on.
+// reached returns the nodes for which nothing has failed so far.
 func (p *push) reached() []*node { return p.where(func(n *node) bool { return n.failure == nil }) }
 
-// changeable lists those of them that the user wants changed.
+// changeable returns the reached nodes that the user has selected.
 func (p *push) changeable() []*node {
 	return p.where(func(n *node) bool { return n.failure == nil && n.selected })
 }
@@ -182,11 +205,14 @@ func inParallel(nodes []*node, do func(*node)) {
 	wg.Wait()
 }
 
-// lock takes the machines' locks in the order of the names, so that of two pushes one gets all.
+// lock enters the node's directory on each machine, and locks it against other pushes. It locks in the order of the
+// nodes' names, so that two concurrent pushes can't deadlock.
 func (p *push) lock() error {
 	inParallel(p.reached(), func(n *node) { n.failure = n.enter(p.NodeDir, p.Owner) })
 	nodes := p.reached()
 	slices.SortFunc(nodes, func(a, b *node) int { return strings.Compare(a.Name, b.Name) })
+	// seconds is how long to wait for another push's lock. It stays well below callLimit, after which a call that has
+	// not returned kills the ssh session.
 	seconds := strconv.FormatFloat(min(p.Wait, callLimit/2).Seconds(), 'f', 3, 64)
 	for i, n := range nodes {
 		// Refuse if an earlier node has the same directory on the same machine.
@@ -200,7 +226,11 @@ func (p *push) lock() error {
 	return nil
 }
 
+// installInRounds installs the folders. Each round installs what is safe now, and waits until the nodes use it, which
+// may make the next step of a rotation safe. A dry run only simulates the rounds.
 func (p *push) installInRounds(ctx context.Context) error {
+	// clientsFirst is true if no machine trusts the CA of the API certificate in its folder yet. That CA is then new,
+	// and the clients probably don't trust it either. So this push leaves the old API certificates in use.
 	clientsFirst := !slices.ContainsFunc(p.reached(), func(n *node) bool { return issuerOf(n.Files["api.crt"], certificatesIn(n.has("api-ca.crt"))) != nil })
 	for round := 0; round < maxRounds && ctx.Err() == nil; round++ {
 		changes := p.planRound(clientsFirst)
@@ -214,7 +244,9 @@ func (p *push) installInRounds(ctx context.Context) error {
 			}
 			continue
 		}
-		// An interrupted push may still install an intermediate file, for as long as its session lasts.
+		// A rotation installs intermediate files, which differ from the folder's. Record them in the history first,
+		// with the latest time at which a machine may write them. If this push is interrupted, that is when the ssh
+		// session times out (sessionLimit). After the round, the time is corrected to the present.
 		if err := p.rememberIntermediate(changes, time.Now().Add(sessionLimit)); err != nil {
 			return err
 		}
@@ -232,7 +264,7 @@ func (p *push) installInRounds(ctx context.Context) error {
 	return nil
 }
 
-// planRound returns the files to install now, for the nodes that get any.
+// planRound returns the files to install in this round, by node and file name. It omits nodes that get none.
 func (p *push) planRound(clientsFirst bool) map[*node]map[string][]byte {
 	// The survey sorts the members into two groups: those whose files in use are confirmed, and the unknown rest.
 	s := &survey{unknown: p.membersWithoutFolder(), clientsFirst: clientsFirst}
@@ -245,7 +277,7 @@ func (p *push) planRound(clientsFirst bool) map[*node]map[string][]byte {
 	}
 	changes := map[*node]map[string][]byte{}
 	for _, n := range p.changeable() {
-		next := s.nextStep(n)
+		next := s.nextStep(n) // the files that n can safely have now, and why others are held back
 		if n.liftedConfig != nil {
 			next.files[configFile] = n.liftedConfig
 		}
@@ -266,6 +298,7 @@ func (n *node) filesToInstall(files map[string][]byte) map[string][]byte {
 	changed := map[string][]byte{}
 	for name, content := range files {
 		f := n.machine.files[name]
+		// Owner and mode are compared only for regular files, not for "special" ones such as symbolic links.
 		if f.checksum != setup.Checksum(content) || !f.special && (f.ownerID != n.machine.ownerID || f.mode != modeOf(name)) {
 			changed[name] = content
 		}
@@ -279,8 +312,10 @@ func (n *node) filesToInstall(files map[string][]byte) map[string][]byte {
 	return changed
 }
 
+// installAndAwait installs files, which may be empty, and waits up to p.Wait until the node uses its machine's files.
 func (p *push) installAndAwait(ctx context.Context, n *node, files map[string][]byte) {
 	if len(files) > 0 {
+		// Save the machine's own version of an overwritten file, unless an earlier round has already replaced it.
 		keep := slices.DeleteFunc(slices.Clone(n.overwritten), func(name string) bool { return slices.Contains(n.installed, name) })
 		if n.failure = n.install(files, keep); n.failure != nil {
 			return
@@ -293,7 +328,9 @@ func (p *push) installAndAwait(ctx context.Context, n *node, files map[string][]
 	})
 }
 
-// rememberIntermediate tells the directory about files that were never in a folder, so that the next push may replace them.
+// rememberIntermediate records the intermediate files of a round in the cluster directory's history. Those are files
+// that differ from the folder's, such as a bundle with both old and new CAs. Without the record, the next push would
+// take them for edits on the machine. until is the latest time at which the machine may write them.
 func (p *push) rememberIntermediate(changes map[*node]map[string][]byte, until time.Time) error {
 	for n, files := range changes {
 		for name, content := range files {
@@ -308,9 +345,10 @@ func (p *push) rememberIntermediate(changes map[*node]map[string][]byte, until t
 	return nil
 }
 
-// latestStatus is that of the member that has applied most of the log; nil: no member has answered.
+// latestStatus returns the status of the member that has applied the most entries, or nil if no member has answered.
 func (p *push) latestStatus() (latest *cluster.PeerStatus) {
 	for _, n := range p.reached() {
+		// A node is a member if it has a cluster, and has not been removed from it.
 		if s := n.status; s != nil && s.ClusterID != "" && !s.Removed && (latest == nil || s.Index > latest.Index) {
 			latest = s
 		}

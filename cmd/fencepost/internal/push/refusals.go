@@ -16,8 +16,18 @@ import (
 	"fencepost/httpapi/access"
 )
 
-// refusal says why no machine may be changed. One unexpected file stops all: if it came from a newer
-// copy of the directory, this copy's files are outdated for every node.
+// This file has the checks that keep a push from overwriting another node's files, or edits that were made on a
+// machine. They rely on the cluster directory's history (setup.Export.Origin), which has the checksum of each version
+// that a folder's file has had, and the time when that version was replaced.
+//
+// For a node n, n.Files[name] is a file in its folder. n.machine.files[name] describes that file on its machine, and
+// n.has(name) returns its content there, or nil. A file is "special" if it is a symbolic link, or not a regular file.
+
+// refusal returns an error if the push must not change any machine. One unexpected file stops the whole push: if the
+// file came from a newer copy of the cluster directory, this copy is outdated for every node.
+//
+// refusal also records the conflicts that --overwrite allows in n.overwritten. If ssh has reached the wrong machine for
+// a node, it sets n.failure. That stops the push only if the user has selected that node.
 func (p *push) refusal() error {
 	var reasons, overwritable []string
 	for _, n := range p.reached() {
@@ -31,7 +41,7 @@ func (p *push) refusal() error {
 		for _, name := range slices.Sorted(maps.Keys(n.Files)) {
 			why, flag := p.conflict(n, name), n.Name+"/"+name
 			switch {
-			case why == "":
+			case why == "": // no conflict
 			case n.machine.files[name].special:
 				reasons = append(reasons, fmt.Sprintf("%s: %s is a symbolic link or no regular file: replace it with a file", n.Name, path.Join(n.machine.directory, name)))
 			case slices.Contains(p.Overwrite, flag):
@@ -53,18 +63,23 @@ func (p *push) refusal() error {
 	return errors.New(text)
 }
 
-// wrongMachine says why a machine is not this node's. No flag overrides that.
+// wrongMachine returns an error if the machine that ssh has reached does not belong to this node. No flag overrides
+// that.
 func (p *push) wrongMachine(n *node) error {
-	theirs := certificatesIn(n.has("raft-ca.crt"))
+	machineCAs := certificatesIn(n.has("raft-ca.crt"))
 	_, known := p.export.Origin(n.Name, "raft-ca.crt", n.machine.files["raft-ca.crt"].checksum)
-	if !known && len(theirs) > 0 && len(without(theirs, certificatesIn(n.Files["raft-ca.crt"]))) == len(theirs) {
+	// The machine's Raft CAs are not in the history, and none of them is in the folder.
+	if !known && len(machineCAs) > 0 && len(without(machineCAs, certificatesIn(n.Files["raft-ca.crt"]))) == len(machineCAs) {
 		return fmt.Errorf("%s has none of this directory's CAs: it is a node of another cluster, or this directory is an outdated copy", n.Host)
 	}
+	// The machine's data directory, or its configuration, has the name of another node.
 	for _, name := range []string{n.machine.data.Name, parseConfig(n.has(configFile)).Name} {
 		if name != "" && name != n.Name {
 			return fmt.Errorf("%s has the data or the configuration of node %s: check the address, or remove that node's files there", n.Host, name)
 		}
 	}
+	// On a machine that has no node's files yet, the only clue is the IP address on which the node is to listen. The
+	// machine must have that address. Loopback and wildcard addresses are not checked.
 	listen, err := netip.ParseAddrPort(parseConfig(n.Files[configFile]).HTTPAddr)
 	ip, isNew := listen.Addr(), n.has("raft.crt") == nil
 	if isNew && err == nil && ip.IsGlobalUnicast() && n.machine.lacks(ip) {
@@ -73,19 +88,28 @@ func (p *push) wrongMachine(n *node) error {
 	return nil
 }
 
-// conflict says why a file on a machine must not be replaced; "": it may.
+// conflict returns the reason why a file on the machine must not be replaced, or "" if it may be. It may be replaced if
+// it is merely outdated: the folder once had this version, and the machine got it before the folder moved on to a newer
+// one.
 func (p *push) conflict(n *node, name string) string {
 	f, exists := n.machine.files[name]
+	// Nothing can be lost if the file is missing, equals the folder's, or is the package's unedited sample file.
 	if !exists || f.checksum == setup.Checksum(n.Files[name]) || isSample(f.checksum) && !f.special {
 		return ""
 	}
 	checksums := []string{f.checksum}
-	if name == configFile { // a push from another copy of the directory may have added join-only
+	// A push from another copy of the cluster directory may have added join-only. That is no conflict, so also
+	// compare the file as it was without that setting.
+	if name == configFile {
+		// The "formed mark" is the join-only line that a push adds, and a configuration with it is "protected".
 		unmarked := setup.WithoutFormedMark(f.content)
 		protected, _ := setup.WithJoinOnly(n.Files[name])
+		// The machine's file and the folder's differ only in join-only.
 		if f.checksum == setup.Checksum(protected) || slices.Equal(unmarked, setup.WithoutFormedMark(n.Files[name])) {
 			return ""
 		}
+		// The push that added join-only has left a note with the checksum and time that the file had before. Check
+		// whether that earlier file was merely outdated.
 		if before, ok := n.configBeforeProtection(); ok {
 			if replaced, known := p.export.Origin(n.Name, name, before.Checksum); known && !before.Written.After(replaced) {
 				return ""
@@ -96,7 +120,8 @@ func (p *push) conflict(n *node, name string) string {
 	why := "was changed on the machine, or is from another copy of this directory"
 	for _, checksum := range checksums {
 		if replaced, known := p.export.Origin(n.Name, name, checksum); known && !f.special {
-			// Removing a principal on the machine can give exactly the file from before it was added.
+			// A known checksum is not enough, because an edit can restore an earlier version exactly: for example,
+			// removing a principal that was added last. The time of the write reveals such an edit.
 			if !f.written.After(replaced) {
 				return ""
 			}
@@ -109,25 +134,26 @@ func (p *push) conflict(n *node, name string) string {
 	return why
 }
 
-// differingPrincipals says what overwriting a machine's permissions would do, without any secret.
-func differingPrincipals(theirs, ours *access.Policy) string {
-	if theirs == nil {
+// differingPrincipals describes, as a suffix for a message, what overwriting the machine's permissions with the
+// folder's would change. It reveals no secret.
+func differingPrincipals(onMachine, inFolder *access.Policy) string {
+	if onMachine == nil {
 		return "; it is not valid"
 	}
 	var effects []string
-	for name, principal := range ours.Principals {
-		if other := theirs.Principals[name]; other == nil {
+	for name, principal := range inFolder.Principals {
+		if other := onMachine.Principals[name]; other == nil {
 			effects = append(effects, "add "+name)
 		} else if !reflect.DeepEqual(other, principal) {
 			effects = append(effects, "change "+name)
 		}
 	}
-	for name := range theirs.Principals {
-		if ours.Principals[name] == nil {
+	for name := range onMachine.Principals {
+		if inFolder.Principals[name] == nil {
 			effects = append(effects, "remove "+name)
 		}
 	}
-	if !slices.Equal(theirs.NodeSecrets(), ours.NodeSecrets()) {
+	if !slices.Equal(onMachine.NodeSecrets(), inFolder.NodeSecrets()) {
 		effects = append(effects, "change the node secret")
 	}
 	if len(effects) == 0 {

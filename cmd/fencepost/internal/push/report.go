@@ -18,19 +18,22 @@ type Report struct {
 	Nodes  []NodeReport `json:"nodes"`
 }
 
-// A NodeReport is about one node.
+// A NodeReport is the result of a push for one node.
 type NodeReport struct {
 	Name string `json:"name"`
 	Host string `json:"host"`
 	// State is running, stopped, started, restarted, unreachable, failed, or unknown for a member without a folder.
 	State     string   `json:"state"`
 	Installed []string `json:"installed"`
-	// Done says that the machine has the whole folder, and that the node uses it if it runs.
+	// Done is true if the machine has all files of the folder, the node uses them if it runs, and no requested start
+	// or restart has failed.
 	Done         bool     `json:"done"`
 	NeedsRestart bool     `json:"needs_restart"`
-	Notes        []string `json:"notes"` // for people
+	Notes        []string `json:"notes"` // human-readable problems and advice
 }
 
+// report builds the report on the selected nodes. If the user has named no nodes, it also lists the members that have
+// no folder.
 func (p *push) report() *Report {
 	r := &Report{DryRun: p.DryRun}
 	for _, n := range p.where(func(n *node) bool { return n.selected }) {
@@ -52,8 +55,9 @@ func (p *push) reportOn(n *node) NodeReport {
 	switch {
 	case n.session == nil:
 		r.State = "unreachable"
-	case n.failure != nil:
+	case n.failure != nil: // an error has made the push abandon this node
 		r.State = "failed"
+	// n.action is "started" or "restarted" if the push has done that, or in a dry run would. Otherwise it is "".
 	case n.running || p.DryRun && n.action != "":
 		r.State = cmp.Or(n.action, "running")
 	default:
@@ -71,19 +75,25 @@ func (p *push) reportOn(n *node) NodeReport {
 		}
 	}
 	r.Notes = append(r.Notes, n.held...)
+	// The notes so far mean that the push is unfinished. Those that follow are only advice.
 	r.Done = len(r.Notes) == 0
 	if r.NeedsRestart = n.needsRestart() && n.action == ""; r.NeedsRestart {
 		r.Notes = append(r.Notes, "uses the changed settings of "+configFile+" only after a restart; --restart does that")
 	}
+	// n.unprotected explains why the machine or the folder lacks join-only.
 	if n.unprotected != "" {
 		r.Notes = append(r.Notes, n.unprotected)
 	}
+	// The node has data in a directory that its unit does not use.
 	if n.machine.otherDataDir != "" {
 		r.Notes = append(r.Notes, n.otherDataNote()+": see docs/operations/runbook.md#a-node-has-two-data-directories")
 	}
+	// No cluster exists now, and one is still to form: the user wants a new one, or there has never been one. So
+	// join-only is not on yet.
 	if !p.DryRun && !p.clusterExists() && (p.NewCluster || !p.hasFormed()) {
 		r.Notes = append(r.Notes, "has no cluster yet: push again once it has, so that empty nodes can't form another")
 	}
+	// --overwrite has allowed the push to replace these files, although they were edited on the machine.
 	for _, name := range n.overwritten {
 		if slices.Contains(n.installed, name) && !p.DryRun {
 			r.Notes = append(r.Notes, "its own "+name+" is saved in "+path.Join(n.machine.directory, ".replaced"))
@@ -92,7 +102,7 @@ func (p *push) reportOn(n *node) NodeReport {
 	return r
 }
 
-// Print writes the report for a person.
+// Print writes the report in human-readable form.
 func (r *Report) Print(w io.Writer) error {
 	rows := [][]string{{"NODE", "HOST", "STATE", "INSTALLED"}}
 	if r.DryRun {
@@ -111,7 +121,7 @@ func (r *Report) Print(w io.Writer) error {
 	switch {
 	case r.DryRun:
 		lines = append(lines, "This was a dry run: nothing was changed.")
-	case r.Err() != nil:
+	case r.Err() != nil: // no summary: the caller prints the error
 	case len(stopped) > 0:
 		lines = append(lines, "Stopped nodes use their files once they start, which --start does: "+strings.Join(stopped, ", "))
 	default:
@@ -124,7 +134,7 @@ func (r *Report) Print(w io.Writer) error {
 	return err
 }
 
-// Err names the nodes that are not done; nil: all are.
+// Err returns an error that names the nodes that are not done, or nil if all are done.
 func (r *Report) Err() error {
 	var names []string
 	for _, n := range r.Nodes {

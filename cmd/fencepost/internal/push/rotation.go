@@ -12,30 +12,38 @@ import (
 	"fencepost/cmd/fencepost/internal/setup"
 )
 
-// The folders may be several steps of a rotation ahead of the machines. This file decides how far
-// each node can go now without losing contact with any member. The push repeats that until no node
-// can go further.
+// A rotation of the CAs has three steps: all members trust the new CA, then they get certificates from it, and then
+// they drop the old CA. The node secret is rotated similarly: all members learn the new secret before any drops the
+// old one.
+//
+// The folders may be several such steps ahead of the machines, and installing them as they are could cut a node off
+// from the others. So this file decides which files each node can get now, and which old ones it must keep. The push
+// repeats that decision in each round, until no node can get anything more.
+//
+// For a node n, n.Files[name] is a file in its folder, and n.has(name) is that file on its machine, or nil. A "bundle"
+// is a node's file of trusted CAs, for one port.
 
-// A survey is what is known about all members at one time.
+// A survey is what the push knows about all members at the start of a round.
 type survey struct {
-	confirmed []*node  // they use the files on their machines, or are stopped and will
-	unknown   []string // the names of the other members
-	// clientsFirst is set if no machine has trusted the API's new CA before this push. Then the
-	// clients are not likely to either.
+	confirmed []*node  // the nodes that use the files on their machines, or are stopped and will use them
+	unknown   []string // the names of the other members, which may be using any files
+	// clientsFirst is set if no machine trusted the API's new CA before this push. The clients then probably don't
+	// trust it either, so the nodes keep their old API certificates until the next push.
 	clientsFirst bool
 }
 
-// A step is the files that a node can have now.
+// A step holds the files that a node can safely have after this round.
 type step struct {
-	files map[string][]byte
-	held  []string // why they are not those of its folder
+	files map[string][]byte // by name; a file that is absent here stays as it is on the machine
+	held  []string          // messages that explain why files differs from the node's folder
 }
 
-// lacking names the members of which something is not known to be true.
-func (s *survey) lacking(has func(*node) bool) []string {
+// lacking returns the sorted names of the members that are not known to meet a condition: the confirmed nodes that
+// fail it, and all unknown members.
+func (s *survey) lacking(condition func(*node) bool) []string {
 	names := slices.Clone(s.unknown)
 	for _, n := range s.confirmed {
-		if !has(n) {
+		if !condition(n) {
 			names = append(names, n.Name)
 		}
 	}
@@ -43,6 +51,7 @@ func (s *survey) lacking(has func(*node) bool) []string {
 	return names
 }
 
+// nextStep starts from all files of the node's folder, and holds back those that are not safe yet.
 func (s *survey) nextStep(n *node) step {
 	next := step{files: maps.Clone(n.Files)}
 	s.keepSecret(n, &next)
@@ -53,21 +62,26 @@ func (s *survey) nextStep(n *node) step {
 	return next
 }
 
+// hold adds a message that the node keeps something old (what) until the given members meet a condition (until).
 func (next *step) hold(what, until string, members []string) {
 	next.held = append(next.held, "keeps "+what+" until every member "+until+"; waiting for "+strings.Join(members, ", "))
 }
 
-// keepCertificate keeps a certificate and its key until all members trust the CA of the new one.
+// keepCertificate makes a node keep its old certificate and private key until all members trust the CA of the new
+// certificate. use is "api" or "raft".
 func (s *survey) keepCertificate(n *node, use string, next *step) {
 	cert := use + ".crt"
 	key := use + ".key"
 	bundle := use + "-ca.crt"
-	issuer := issuerOf(n.Files[cert], certificatesIn(n.Files[bundle]))
+	issuer := issuerOf(n.Files[cert], certificatesIn(n.Files[bundle])) // the CA that has signed the folder's certificate
 	oldKey, hasKey := n.machine.files[key]
+	// The machine has a certificate and a private key, and that key differs from the folder's.
 	hasOldPair := n.has(cert) != nil && hasKey && oldKey.checksum != setup.Checksum(n.Files[key])
+	// There is nothing to hold back if the machine has no old pair, or if issuer has also signed its certificate.
 	if !hasOldPair || issuerOf(n.has(cert), []*x509.Certificate{issuer}) != nil {
 		return
 	}
+	// These members are not known to trust issuer.
 	lacking := s.lacking(func(m *node) bool { return slices.ContainsFunc(certificatesIn(m.has(bundle)), issuer.Equal) })
 	switch {
 	case len(lacking) > 0:
@@ -75,58 +89,68 @@ func (s *survey) keepCertificate(n *node, use string, next *step) {
 	case use == "api" && s.clientsFirst:
 		next.held = append(next.held, "keeps its old API certificate, because the new CA has only just been installed: "+
 			"give all clients the nodes' api-ca.crt, which has both CAs, and push again")
-	default:
+	default: // the new certificate is safe
 		return
 	}
 	delete(next.files, cert)
 	delete(next.files, key)
 }
 
-// keepCAs keeps CAs in a node's bundle until no member has a certificate that needs them.
+// keepCAs keeps the old CAs in a node's bundle (its file of trusted CAs) until every member has a certificate from a
+// CA in the folder's bundle. Until then, the node gets a bundle with both the old and the new CAs.
 func (s *survey) keepCAs(n *node, use string, next *step) {
 	bundle := use + "-ca.crt"
-	has, wanted := certificatesIn(n.has(bundle)), certificatesIn(n.Files[bundle])
-	if len(without(has, wanted)) == 0 {
+	installed, wanted := certificatesIn(n.has(bundle)), certificatesIn(n.Files[bundle])
+	// The folder's bundle drops no CA that the machine trusts.
+	if len(without(installed, wanted)) == 0 {
 		return
 	}
+	// These members are not known to have a certificate from one of the wanted CAs.
 	lacking := s.lacking(func(m *node) bool { return issuerOf(m.has(use+".crt"), wanted) != nil })
 	if len(lacking) == 0 {
 		return
 	}
 	next.hold("the old CAs", "has certificates from the new ones", lacking)
 	both := slices.Clone(n.has(bundle))
-	for _, ca := range without(wanted, has) {
+	for _, ca := range without(wanted, installed) {
 		both = append(both, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw})...)
 	}
 	next.files[bundle] = both
 }
 
-// keepSecret keeps a node's secret until all members share one of the folder's. Changes of
-// principals, such as a revocation, never wait for that.
+// keepSecret makes a node keep its old node secret until one of the folder's secrets is on all members. The rest of
+// the permissions file is installed regardless, so that changes of principals, such as a revocation, never wait.
 func (s *survey) keepSecret(n *node, next *step) {
-	has, policy := secretsIn(n.has(permissionsFile)), parsePolicy(n.Files[permissionsFile])
+	// installed lists the node secrets on the machine, oldest first, and wanted those in the folder. policy starts as
+	// the folder's permissions, and is changed below into those to install.
+	installed, policy := secretsIn(n.has(permissionsFile)), parsePolicy(n.Files[permissionsFile])
 	wanted := policy.NodeSecrets()
 	lackingSecret := func(secret string) []string {
 		return s.lacking(func(m *node) bool { return slices.Contains(secretsIn(m.has(permissionsFile)), secret) })
 	}
+	// A secret is shared if all members have it, and withdrawn if the folder no longer has it.
 	shared := func(secret string) bool { return len(lackingSecret(secret)) == 0 }
 	withdrawn := func(secret string) bool { return !slices.Contains(wanted, secret) }
-	if !slices.ContainsFunc(has, withdrawn) || slices.ContainsFunc(wanted, shared) {
+	// The folder's file is safe if it withdraws none of the installed secrets, or if one of its secrets is shared.
+	if !slices.ContainsFunc(installed, withdrawn) || slices.ContainsFunc(wanted, shared) {
 		return
 	}
 	lacking := lackingSecret(policy.NodeSecret)
-	// A file has room for two secrets. The new one can take the place of one that no member needs.
-	if i := slices.IndexFunc(has, shared); i >= 0 || len(has) == 1 {
-		policy.OldNodeSecret = has[max(i, 0)]
+	// A permissions file holds at most two secrets, NodeSecret and OldNodeSecret. If an installed secret is shared, or
+	// only one is installed, keep that one next to the new secret. Otherwise two are installed and neither is shared.
+	// The node may then need both, so it keeps them and does not get the new one yet.
+	if i := slices.IndexFunc(installed, shared); i >= 0 || len(installed) == 1 {
+		policy.OldNodeSecret = installed[max(i, 0)] // i is -1 if the only installed secret is not shared
 	} else {
-		policy.OldNodeSecret, policy.NodeSecret = has[0], has[1]
+		policy.OldNodeSecret, policy.NodeSecret = installed[0], installed[1]
 	}
 	next.hold("the old node secret", "has the new one", lacking)
+	// If the machine has these very permissions already, leave its file alone.
 	if policy.Digest() == parsePolicy(n.has(permissionsFile)).Digest() {
 		delete(next.files, permissionsFile)
 		return
 	}
-	text, _ := yaml.Marshal(policy) // Digest has just done the same
+	text, _ := yaml.Marshal(policy) // can't fail: Digest has just marshalled the same policy
 	next.files[permissionsFile] = append([]byte(keptSecretHeading), text...)
 }
 

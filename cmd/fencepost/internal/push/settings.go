@@ -11,15 +11,22 @@ import (
 	"strings"
 )
 
-// A Check says why a node could not start with the folder in dir.
+// This file checks, before anything is installed, that each node could start with the settings in its folder. The
+// check runs on the operator's computer, on temporary copies of the files that the node would read.
+
+// A Check returns an error if a node could not start with the copy of its folder in dir. It calls locate for each
+// file that the settings name.
 type Check func(dir string, locate Locate) error
 
-// A Locate returns the path of a local copy of a file that a node would read after the push. name is
-// absolute, or relative to the node's folder. The copy does not exist if only the machine has the
-// file, and that is private or the machine is unreachable.
+// A Locate returns the path of a local copy of a file that a node would read after the push. name is absolute, or
+// relative to the node's folder. private is true for a private key.
+//
+// A file that is not in the folder is fetched from the machine. If the file is private, or the machine is
+// unreachable, it is not fetched, and the returned path does not exist.
 type Locate func(name string, private bool) (string, error)
 
-// checkSettings refuses what a running node would notice only at its next start.
+// checkSettings returns an error if a selected node has invalid settings. A running node would notice those only at
+// its next start.
 func (p *push) checkSettings() error {
 	if p.Check == nil {
 		return nil
@@ -36,7 +43,8 @@ func (p *push) checkSettings() error {
 	return fmt.Errorf("no machine was changed:\n  %s\nCorrect these files in %s", strings.Join(reasons, "\n  "), p.export.Path("nodes"))
 }
 
-// checkFolder works on a private copy, because a dry run has not brought the folder up to date.
+// checkFolder checks one node's settings. It writes n.Files to a temporary directory and checks them there, because
+// in a dry run the folder on disk has not been updated.
 func (p *push) checkFolder(n *node) error {
 	dir, err := os.MkdirTemp("", "fencepost-push-")
 	if err != nil {
@@ -54,13 +62,16 @@ func (p *push) checkFolder(n *node) error {
 	}
 	locate := func(name string, private bool) (string, error) { return n.locate(dir, name, private) }
 	if err := p.Check(dir, locate); err != nil {
+		// Remove the temporary directory from the paths in the message. Fetched files, which lie under machineRoot,
+		// then appear with their paths on the machine, and the folder's files with their bare names.
 		asOnMachine := strings.NewReplacer(filepath.Join(dir, machineRoot), "", dir+string(filepath.Separator), "")
 		return errors.New(asOnMachine.Replace(err.Error()))
 	}
-	config := parseConfig(n.Files[configFile])
+	config := parseConfig(n.Files[configFile]) // n.Files has the contents of the node's folder
 	if config.Name != n.Name {
 		return fmt.Errorf("%s has the name %q, but a node can't be renamed", configFile, config.Name)
 	}
+	// If probe-addr names a specific IP address, not a loopback or wildcard one, the machine must have that address.
 	probe, err := netip.ParseAddrPort(config.ProbeAddr)
 	if err == nil && probe.Addr().IsGlobalUnicast() && n.machine.lacks(probe.Addr()) {
 		return fmt.Errorf("%s: probe-addr: the machine doesn't have the address %s", configFile, probe.Addr())
@@ -68,21 +79,23 @@ func (p *push) checkFolder(n *node) error {
 	return nil
 }
 
-// machineRoot is where the copy of a folder has the files that only the machine has.
+// machineRoot is the subdirectory of the temporary directory for the files that are fetched from the machine.
 const machineRoot = ".machine"
 
-// locate is a Locate for the copy of the folder in dir.
+// locate implements Locate for the copy of the folder in dir.
 func (n *node) locate(dir, name string, private bool) (string, error) {
-	home := path.Join("/", n.machine.directory)
+	// nodeDir is where the folder is installed on the machine. If the machine was not reached, "/" stands in for it.
+	nodeDir := path.Join("/", n.machine.directory)
 	if !path.IsAbs(name) {
-		name = home + "/" + name
+		name = nodeDir + "/" + name
 	}
 	clean := path.Clean(name)
-	if _, inFolder := n.Files[path.Base(clean)]; inFolder && path.Dir(clean) == home {
+	// The push itself installs this file, so its copy is in dir already.
+	if _, inFolder := n.Files[path.Base(clean)]; inFolder && path.Dir(clean) == nodeDir {
 		return filepath.Join(dir, path.Base(clean)), nil
 	}
 	local := filepath.Join(dir, machineRoot, clean)
-	if n.failure != nil {
+	if n.failure != nil { // the machine can't be asked
 		return local, nil
 	}
 	content, err := n.readInput(name, private)
@@ -95,19 +108,22 @@ func (n *node) locate(dir, name string, private bool) (string, error) {
 	return local, os.WriteFile(local, content, 0o600)
 }
 
-// readInput reads a file on the machine, and fails if the node surely can't. It returns no private content.
+// readInput returns the content of a file on the machine. It fails if the file is missing, or the node's user
+// definitely can't read it. For a private file, it makes these checks, but fetches no content.
 func (n *node) readInput(name string, private bool) ([]byte, error) {
 	wanted := "content"
 	if private {
 		wanted = ""
 	}
+	// The shell function describe prints one line about the file, which begins with the label "input". It includes the
+	// content only if wanted is not empty.
 	lines, err := n.session.call(command("describe", "input", name, wanted))
 	if err != nil {
 		return nil, err
 	}
 	answer, exists := fields(lines)["input"]
-	f, err := parseFile(answer, 0)
-	if !exists || f.checksum == "none" {
+	f, err := parseFile(answer, 0)       // 0: no clock skew, because the file's time is not needed
+	if !exists || f.checksum == "none" { // "none": it is not a file, but for example a directory
 		return nil, fmt.Errorf("the file %s is neither in the node's folder nor on its machine", name)
 	}
 	if err == nil && f.isClosedTo(n.machine.ownerID) {
@@ -116,8 +132,9 @@ func (n *node) readInput(name string, private bool) ([]byte, error) {
 	return f.content, err
 }
 
-// isClosedTo says that a user can't read the file, whatever groups the unit gives it.
+// isClosedTo reports whether a user definitely can't read the file, whatever groups the unit gives that user.
 func (f file) isClosedTo(userID string) bool {
 	mode, err := strconv.ParseUint(f.mode, 8, 32)
+	// Neither the group nor others may read the file, and the user is neither its owner nor root.
 	return err == nil && mode&0o044 == 0 && userID != f.ownerID && userID != "0"
 }

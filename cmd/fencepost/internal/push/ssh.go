@@ -13,59 +13,73 @@ import (
 	"time"
 )
 
+// This file runs a root shell on a machine through the ssh program. The shell first receives the functions in
+// machine.sh on its stdin, and then calls of those functions. Output lines that begin with "@" are markers for this
+// file: @password (sudo needs a password), @ready (the root shell is starting) and @status (a call has finished).
+
 //go:embed machine.sh
 var machineScript string
 
 const (
-	// sessionLimit ends the shell on a machine, and so frees its lock, if the connection has silently died.
+	// sessionLimit is how long the shell on a machine may run. If the connection dies unnoticed, this timeout stops
+	// the shell, and so frees its lock.
 	sessionLimit = time.Hour
-	// callLimit is how long a machine may take for one step, such as restarting the node.
+	// callLimit is how long a machine may take for one call, such as restarting the node.
 	callLimit = 3 * time.Minute
-	// maxAnswer bounds what is read from a machine in one step.
+	// maxAnswer bounds the bytes that are read from a machine in one call.
 	maxAnswer = 64 << 20
 )
 
-// loginCommand is the only command line that ssh gets. It is the same for all machines, and has no
-// quotes or line breaks within its quotes, so that any login shell passes it on. It checks a sudo
-// password on its own first: sudo would take the lines that follow a wrong one as further attempts.
+// loginCommand returns the only command line that ssh runs. It starts a root shell: directly if the user is root,
+// else through sudo without a password, else through sudo with a password that it reads from stdin.
+//
+// The command is the same for all machines. Its single-quoted script contains no single quotes or line breaks, so
+// that any login shell passes it on unchanged. It tests the password with a separate sudo first, because after a
+// wrong password, sudo would take the following lines of stdin as further attempts.
 func loginCommand() string {
 	shell := fmt.Sprintf(`sh -c "exec timeout %d sh"`, int(sessionLimit.Seconds()))
 	return "sh -c '" + strings.Join([]string{
+		// End any unfinished line of the login scripts, so that the markers begin a line.
 		`echo`,
 		`if [ "$(id -u)" = 0 ]; then echo @ready; exec ` + shell + `; fi`,
 		`command -v sudo >/dev/null || { echo the machine has no sudo >&2; exit 1; }`,
+		// With -n, sudo fails instead of asking for a password.
 		`if sudo -n sh -c true; then echo @ready; exec sudo -n ` + shell + `; fi`,
 		`echo @password`,
 		`IFS= read -r p || exit 1`,
+		// With -k -S -p "", sudo ignores a cached login, and reads the password from stdin without a prompt.
 		`printf "%s\n" "$p" | sudo -k -S -p "" sh -c true || exit 1`,
 		`echo @ready`,
+		// sudo consumes the password, and cat passes the rest of stdin on to the root shell.
 		`{ printf "%s\n" "$p"; cat; } | sudo -k -S -p "" ` + shell,
 	}, "; ") + "'"
 }
 
-// SSH says how to reach the machines. All else comes from the user's own ssh configuration.
+// SSH holds the options for reaching the machines. Everything else comes from the user's own ssh configuration.
 type SSH struct {
-	User, Config   string // "": ssh's default
+	User, Config   string // the login name and ssh's configuration file; "" means ssh's default
 	ConnectTimeout time.Duration
-	Terminal       *Terminal // nil: nobody can answer questions
+	Terminal       *Terminal // nil if there is no terminal on which to prompt the user
 }
 
 // A session is a root shell on a machine.
 type session struct {
 	cmd    *exec.Cmd
-	stop   context.CancelFunc
+	stop   context.CancelFunc // kills ssh
 	in     io.WriteCloser
 	out    *bufio.Scanner
-	stderr firstBytes // of ssh; read it only after close
+	stderr firstBytes // ssh's stderr; read it only after close
 
-	wantsPassword bool
+	wantsPassword bool // the shell is not ready yet: call sendPassword first
 }
 
-// dial logs in. Unless it is interactive, ssh fails where it would ask a question.
+// dial logs in to host. Unless interactive is set, ssh fails instead of prompting the user.
 func (o SSH) dial(ctx context.Context, host string, interactive bool) (*session, error) {
+	// Use no pseudo-terminal, send keep-alives, and ignore port forwardings and remote commands in the user's ssh
+	// configuration.
 	args := []string{"-T", "-o", fmt.Sprint("ConnectTimeout=", int(o.ConnectTimeout.Seconds())), "-o", "ServerAliveInterval=15",
 		"-o", "ClearAllForwardings=yes", "-o", "RemoteCommand=none"}
-	limit := sessionLimit
+	limit := sessionLimit // how long the login may take; long, if the user has to answer prompts
 	if !interactive {
 		args = append(args, "-o", "BatchMode=yes")
 		limit = o.ConnectTimeout + time.Minute
@@ -88,9 +102,10 @@ func (o SSH) dial(ctx context.Context, host string, interactive bool) (*session,
 	return s, nil
 }
 
+// start starts ssh, with pipes to its stdin and stdout.
 func (s *session) start() (err error) {
 	s.cmd.Stderr = &s.stderr
-	s.cmd.WaitDelay = time.Second // a master process of ssh may keep the pipes open
+	s.cmd.WaitDelay = time.Second // with connection sharing, ssh's ControlMaster process may keep the pipes open
 	if s.in, err = s.cmd.StdinPipe(); err != nil {
 		return err
 	}
@@ -104,7 +119,8 @@ func (s *session) start() (err error) {
 	return s.cmd.Start()
 }
 
-// awaitShell skips what the login scripts print, until the shell is ready or sudo wants a password.
+// awaitShell skips the output of login scripts until the shell is ready or sudo wants a password. If the shell is
+// ready, awaitShell sends it machine.sh. It kills ssh if that takes longer than limit.
 func (s *session) awaitShell(limit time.Duration) error {
 	defer time.AfterFunc(limit, s.stop).Stop()
 	for s.out.Scan() {
@@ -124,6 +140,7 @@ func (s *session) awaitShell(limit time.Duration) error {
 	return s.failure()
 }
 
+// sendPassword sends the password for sudo, and waits until the shell is ready.
 func (s *session) sendPassword(password string) error {
 	if _, err := io.WriteString(s.in, password+"\n"); err != nil {
 		return s.failure()
@@ -131,7 +148,7 @@ func (s *session) sendPassword(password string) error {
 	return s.awaitShell(callLimit)
 }
 
-// command quotes each word for the shell.
+// command returns a shell command that consists of the given words, each quoted.
 func command(words ...string) string {
 	var quoted []string
 	for _, word := range words {
@@ -140,10 +157,12 @@ func command(words ...string) string {
 	return strings.Join(quoted, " ")
 }
 
-// call runs commands until one fails, and returns the lines that they print. The shell runs none of
-// them unless it has received all.
+// call runs commands until one fails, and returns the non-empty lines that they print. If one fails, the error holds
+// the last lines instead. The commands are sent as one group in braces, so the shell runs none of them unless it has
+// received all.
 func (s *session) call(commands ...string) ([]string, error) {
 	defer time.AfterFunc(callLimit, s.stop).Stop()
+	// The commands read from /dev/null, because the shell's stdin carries the later calls.
 	script := "{ " + strings.Join(commands, " &&\n") + "; } </dev/null 2>&1; printf '\\n@status %s\\n' $?\n"
 	if _, err := io.WriteString(s.in, script); err != nil {
 		return nil, s.failure()
@@ -164,21 +183,22 @@ func (s *session) call(commands ...string) ([]string, error) {
 	return nil, s.failure()
 }
 
-// close lets the shell clean up and release its lock. It can be repeated.
+// close closes the shell's stdin, so that it cleans up, frees its lock and exits. It kills ssh if that takes more than
+// 30 seconds. It may be called more than once.
 func (s *session) close() {
 	defer s.stop()
 	defer time.AfterFunc(30*time.Second, s.stop).Stop()
 	s.in.Close()
-	s.cmd.Wait() // the callers have their own evidence of success or failure
+	s.cmd.Wait() // the exit status is not needed: callers judge success by the shell's output
 }
 
-// failure closes a broken session, and returns what ssh or sudo has said about it.
+// failure closes a broken session, and returns an error with what ssh or sudo has printed to stderr.
 func (s *session) failure() error {
 	s.close()
 	return errors.New(oneLine(s.stderr.text.String(), "the ssh connection was lost, or timed out"))
 }
 
-// oneLine joins the last lines of a program's output.
+// oneLine joins the last three lines of a program's output. It returns ifEmpty if there are none.
 func oneLine(output, ifEmpty string) string {
 	lines := strings.FieldsFunc(output, func(r rune) bool { return r == '\n' || r == '\r' })
 	if len(lines) == 0 {

@@ -9,14 +9,27 @@ import (
 	"strings"
 )
 
-// needsRestart says that the node's process is older than its settings.
+// This file implements --start and --restart, through the systemd unit on each machine.
+//
+// p.reached() lists the nodes for which nothing has failed so far, and p.changeable() those of them that the user has
+// selected. Three fields of a node say what is wrong with it:
+//   - failure: the error after which the push has abandoned the node.
+//   - unitFailure: why it was not started or restarted, or is not ready afterwards.
+//   - unconfirmed: why it is not known to use the files on its machine, although it runs.
+
+// needsRestart reports whether the node's process was started before its settings last changed. A push that changes the
+// settings writes the ID of the node's listening socket into restartFile on the machine. A restart changes that ID, so
+// one is needed as long as the file still names the present socket.
 func (n *node) needsRestart() bool {
 	socket := n.machine.service.socket
-	identified := socket != "" || slices.Contains(n.installed, configFile) // without a socket, only this push knows
+	// If no socket is visible, as for a node in a container, the ID is empty and identifies no process. The file then
+	// counts only if this very push has installed the configuration.
+	identified := socket != "" || slices.Contains(n.installed, configFile)
 	return n.running && identified && string(n.has(restartFile)) == socket+"\n"
 }
 
-// startNodes starts the stopped nodes together, because none is ready before a majority runs.
+// startNodes starts the selected nodes that are stopped. It starts them concurrently, because no node becomes ready
+// before a majority runs.
 func (p *push) startNodes(ctx context.Context) {
 	if !p.Start {
 		return
@@ -26,20 +39,25 @@ func (p *push) startNodes(ctx context.Context) {
 		n.unitFailure = p.whyNotStart(n)
 	}
 	stopped = slices.DeleteFunc(stopped, func(n *node) bool { return n.unitFailure != nil })
-	formed := slices.ContainsFunc(p.reached(), (*node).hasData)
+	formed := slices.ContainsFunc(p.reached(), (*node).hasData) // some node has a cluster's data
+	// running is how many nodes will run after the start.
 	running := len(stopped) + len(p.where(func(n *node) bool { return n.running }))
+	// Wait for readiness only if it is possible: a new cluster needs all nodes, and an existing one needs a majority.
 	canBeReady := running == len(p.nodes) || formed && running > len(p.nodes)/2
+	// Run 'systemctl enable --now' on each machine.
 	inParallel(stopped, func(n *node) { p.control(ctx, n, "started", canBeReady, "enable", "--now") })
 }
 
+// whyNotStart returns an error if the push can't or must not start the node.
 func (p *push) whyNotStart(n *node) error {
+	// Both o and n have data, but of different clusters.
 	ofOtherCluster := func(o *node) bool {
 		return o.machine.data.ClusterID != "" && n.machine.data.ClusterID != "" && o.machine.data.ClusterID != n.machine.data.ClusterID
 	}
 	switch {
 	case !n.machine.service.hasUnit:
 		return fmt.Errorf("was not started: the machine has no fencepost.service for %s", n.machine.directory)
-	case p.wouldReplaceItself(n):
+	case p.wouldReplaceItself(n): // the member's data is in another directory than the unit's
 		return errors.New("was not started: its unit would start empty, and replace the member; move the data to the unit's directory")
 	case n.machine.data.Removed:
 		return errors.New("was not started: it has been removed from the cluster; to bring it back, empty its data directory")
@@ -49,8 +67,8 @@ func (p *push) whyNotStart(n *node) error {
 	return nil
 }
 
-// restartNodes restarts one node at a time. It goes on only while all others are ready, so a bad
-// setting takes down one node at most.
+// restartNodes restarts the selected nodes that need it, one at a time. It continues only while all other nodes are
+// ready, so a bad setting takes down one node at most.
 func (p *push) restartNodes(ctx context.Context) {
 	if !p.Restart {
 		return
@@ -64,6 +82,7 @@ func (p *push) restartNodes(ctx context.Context) {
 			n.unitFailure = fmt.Errorf("was not restarted: the machine has no fencepost.service for %s", n.machine.directory)
 			continue
 		case abortReason == nil:
+			// Wait for the other nodes first. If both checks fail, report the danger that checkRestartable has found.
 			notReady := p.awaitOthers(ctx, n)
 			abortReason = cmp.Or(p.checkRestartable(ctx), notReady)
 		}
@@ -71,21 +90,23 @@ func (p *push) restartNodes(ctx context.Context) {
 			n.unitFailure = fmt.Errorf("was not restarted: %w", abortReason)
 			continue
 		}
-		p.control(ctx, n, "restarted", true, "restart")
+		p.control(ctx, n, "restarted", true, "restart") // true: wait until the node is ready
 		if cmp.Or(n.failure, n.unitFailure) != nil {
 			abortReason = fmt.Errorf("%s is not ready after its restart", n.Name)
 		}
 	}
 }
 
-// checkRestartable returns an error if a node says that its files are gone: its memory may have the only copy of the data.
-// It also does if a node's cluster was replaced, which would serve again after the restart.
+// checkRestartable returns an error if a running node reports a problem that makes restarts dangerous. If the files
+// of its data directory were deleted, its memory may hold the only copy of the data. If its cluster was replaced by a
+// recovery, a restart would make the old cluster serve again.
 func (p *push) checkRestartable(ctx context.Context) error {
 	for _, n := range p.where(func(n *node) bool { return n.running }) {
 		status, _, err := n.askStatus(ctx)
 		if err != nil {
 			status = n.status // its last answer, if any
 		}
+		// ReplacedBy is the ID of the cluster that a recovery has put in place of this one.
 		if status != nil && (status.ReplacedBy != "" || strings.HasPrefix(status.Problem, "files of its data directory are gone")) {
 			return fmt.Errorf("%s reports that %s", n.Name, status.Problem)
 		}
@@ -93,7 +114,8 @@ func (p *push) checkRestartable(ctx context.Context) error {
 	return nil
 }
 
-// awaitOthers says which of the other nodes is not ready.
+// awaitOthers waits until all nodes except n are ready. It returns an error for the first one that is stopped or
+// unreachable, or does not become ready in time.
 func (p *push) awaitOthers(ctx context.Context, n *node) (err error) {
 	for _, other := range p.where(func(o *node) bool { return o != n }) {
 		if other.failure != nil || !other.running {
@@ -110,7 +132,9 @@ func (p *push) awaitOthers(ctx context.Context, n *node) (err error) {
 	return nil
 }
 
-// control runs systemctl for a node, and waits until the node uses its files.
+// control runs systemctl with args on the node's unit. It then waits until the node uses its files and, if awaitReady
+// is set, until it is ready. action is "started" or "restarted", for the report. The result is recorded in n.action
+// and n.unitFailure.
 func (p *push) control(ctx context.Context, n *node, action string, awaitReady bool, args ...string) {
 	if p.DryRun {
 		n.action = action
@@ -123,10 +147,13 @@ func (p *push) control(ctx context.Context, n *node, action string, awaitReady b
 	n.action = action
 	repeatUntil(ctx, p.Wait, func() bool {
 		n.observe(ctx)
+		// observe has updated n.running, n.unconfirmed and n.failure. Judge the node afresh, and return true to stop
+		// waiting.
 		n.unitFailure = nil
 		if n.failure == nil && !n.running {
 			n.unitFailure = fmt.Errorf("has exited after it was %s: see 'journalctl -u fencepost' on %s", action, n.Host)
-			// An empty node exits if its peers are slow to start, and systemd then tries again.
+			// Stop waiting if this node has data, or if no node has any. In the remaining case, an empty node is to
+			// join a cluster. It exits if its peers are slow to start, and systemd then restarts it, so keep waiting.
 			return n.hasData() || !slices.ContainsFunc(p.nodes, (*node).hasData)
 		}
 		if n.failure == nil && n.unconfirmed == nil && awaitReady {

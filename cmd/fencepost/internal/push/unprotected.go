@@ -8,16 +8,24 @@ import (
 	"fencepost/cmd/fencepost/internal/setup"
 )
 
-// unprotectedFile says what a machine's configuration was before a push added join-only to it.
-// Another copy of the directory may have replaced that version earlier. Without this note, it would
-// take the push for somebody who has changed the file back.
+// unprotectedFile is a note on a machine. It records the checksum and write time that the configuration had before a
+// push "protected" it by adding join-only.
+//
+// A push refuses to replace an old version of a file if the machine wrote it after the folder got a newer version,
+// because somebody must then have reverted the file by hand. With two copies of the cluster directory, A and B, that
+// check could go wrong:
+//   - The operator changes a node's configuration in A, but does not push it yet.
+//   - A push from B adds join-only to the old version on the machine, which gives the file a new write time.
+//   - A push from A finds the old version with a late write time, and would refuse.
+//
+// The note gives that last push the original write time.
 const unprotectedFile = ".push-join-only"
 
 // A formerConfig is the content of unprotectedFile.
 type formerConfig struct {
-	Checksum  string    `json:"checksum"`
-	Written   time.Time `json:"written"`
-	Protected string    `json:"protected"` // the checksum with join-only
+	Checksum  string    `json:"checksum"`  // the configuration's checksum before join-only was added
+	Written   time.Time `json:"written"`   // when that configuration was written
+	Protected string    `json:"protected"` // the checksum after join-only was added
 }
 
 // formerConfigNote returns the content of unprotectedFile to install along with config, the new configuration. A note
@@ -28,16 +36,19 @@ func (n *node) formerConfigNote(config []byte) []byte {
 	if err != nil || !bytes.Equal(config, protected) || bytes.Equal(config, old.content) {
 		return nil
 	}
-	note, _ := json.Marshal(formerConfig{Checksum: old.checksum, Written: old.written, Protected: setup.Checksum(config)}) // text and a time can be encoded
+	note, _ := json.Marshal(formerConfig{Checksum: old.checksum, Written: old.written, Protected: setup.Checksum(config)}) // can't fail
 	return note
 }
 
-// configBeforeProtection reads unprotectedFile. That counts only while nobody has touched the configuration since.
+// configBeforeProtection parses the machine's unprotectedFile. ok is false if there is no valid note, or if the
+// configuration has been modified since the note was written.
 func (n *node) configBeforeProtection() (before formerConfig, ok bool) {
 	note := n.machine.files[unprotectedFile]
 	config := n.machine.files[configFile]
+	// config.special means that the configuration is a symbolic link, or not a regular file.
 	if json.Unmarshal(note.content, &before) != nil || config.special {
 		return before, false
 	}
+	// The configuration is still the one that the note describes, and was not written again after the note.
 	return before, before.Protected == config.checksum && !config.written.After(note.written)
 }

@@ -1,8 +1,9 @@
-// Package raftmetrics serves what hashicorp/raft measures as Prometheus metrics.
+// Package raftmetrics exports the measurements of hashicorp/raft as Prometheus metrics. Raft reports them through the
+// library go-metrics, which passes them to a "sink".
 //
-// Raft takes about twenty samples for each entry. The Prometheus sink of go-metrics allocates for every
-// sample, and sorts them in batches, which takes an eighth of a write's time. This sink has the same
-// names and types, and only counts.
+// go-metrics has its own sink for Prometheus, but that is too slow. Raft takes about twenty samples for each entry, and
+// that sink allocates for every sample and sorts them in batches, which costs an eighth of a write's time. The Sink
+// here exports the same metric names and types, but only counts the samples in a histogram (quantiles.go).
 package raftmetrics
 
 import (
@@ -16,16 +17,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// A Sink is a sink of go-metrics, and a Prometheus collector. It is safe for concurrent use.
+// A Sink receives measurements from go-metrics, and is a Prometheus collector that exports them. It is safe for
+// concurrent use.
 //
-// It keeps every series for as long as it lives. Raft has a fixed set, and a few more for each member.
+// It never removes a series. That is affordable because Raft has a fixed set of series, plus a few for each member.
 type Sink struct {
 	prefix string
 
 	mu   sync.RWMutex
-	byID map[string]*series
+	byID map[string]*series // find builds the map key from a series' kind, name and labels
 }
 
+// A kind is a Prometheus metric type.
 type kind byte
 
 const (
@@ -34,14 +37,15 @@ const (
 	summary
 )
 
+// A series is one metric with one set of labels.
 type series struct {
 	kind kind
 	desc *prometheus.Desc
 
-	mu     sync.Mutex // guards what follows
-	value  float64    // of a summary: the sum of all samples
-	count  uint64
-	recent *recentSamples // only of a summary
+	mu     sync.Mutex     // guards the fields below
+	value  float64        // the current value or, for a summary, the sum of all samples
+	count  uint64         // the number of a summary's samples
+	recent *recentSamples // a histogram of the last few seconds, for the quantiles; nil unless this is a summary
 }
 
 // New returns a sink whose metrics' names begin with prefix.
@@ -49,6 +53,8 @@ func New(prefix string) *Sink {
 	return &Sink{prefix: prefix, byID: map[string]*series{}}
 }
 
+// SetGauge and the methods below, up to AddSampleWithLabels, implement go-metrics' interface for sinks. Their key holds
+// the parts of a metric's name, such as {"raft", "commitTime"}.
 func (s *Sink) SetGauge(key []string, value float32)    { s.SetGaugeWithLabels(key, value, nil) }
 func (s *Sink) IncrCounter(key []string, value float32) { s.IncrCounterWithLabels(key, value, nil) }
 func (s *Sink) AddSample(key []string, value float32)   { s.AddSampleWithLabels(key, value, nil) }
@@ -79,8 +85,10 @@ func (s *Sink) AddSampleWithLabels(key []string, value float32, labels []metrics
 	m.recent.add(value)
 }
 
-// find returns a series, which it makes at the first call. Later calls allocate nothing.
+// find returns the series with this kind, name and labels, and creates it on first use. key holds the parts of the
+// name. Later calls for the same series allocate nothing.
 func (s *Sink) find(k kind, key []string, labels []metrics.Label) *series {
+	// A buffer of constant size stays on the stack, and Go does not copy string(id) for a map lookup.
 	id := make([]byte, 0, 192)
 	id = append(id, byte(k))
 	for _, part := range key {
@@ -103,20 +111,22 @@ func (s *Sink) find(k kind, key []string, labels []metrics.Label) *series {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byID[string(id)] == nil {
+	if s.byID[string(id)] == nil { // another goroutine may have created it in the meantime
 		s.byID[string(id)] = s.newSeries(k, key, labels)
 	}
 	return s.byID[string(id)]
 }
 
+// toMetricName replaces characters that Prometheus does not allow in a metric's name.
 var toMetricName = strings.NewReplacer(" ", "_", ".", "_", "=", "_", "-", "_", "/", "_")
 
 func (s *Sink) newSeries(k kind, key []string, labels []metrics.Label) *series {
 	name := toMetricName.Replace(s.prefix + strings.Join(key, "_"))
-	constant := prometheus.Labels{}
+	constant := prometheus.Labels{} // the labels, whose values are fixed for this series
 	for _, label := range labels {
 		constant[label.Name] = strings.ToValidUTF8(label.Value, "?")
 	}
+	// The name also serves as the help text, and there are no variable labels (nil).
 	created := &series{kind: k, desc: prometheus.NewDesc(name, name, nil, constant)}
 	if k == summary {
 		created.recent = &recentSamples{began: time.Now()}
@@ -124,10 +134,10 @@ func (s *Sink) newSeries(k kind, key []string, labels []metrics.Label) *series {
 	return created
 }
 
-// Describe describes nothing, because the series appear as Raft measures them.
+// Describe sends no descriptions, because a series is not known until Raft first reports it.
 func (s *Sink) Describe(chan<- *prometheus.Desc) {}
 
-// Collect sends every series. Raft doesn't wait for a slow receiver.
+// Collect sends every series to out. It holds no lock while it sends, so a slow receiver can't block Raft.
 func (s *Sink) Collect(out chan<- prometheus.Metric) {
 	s.mu.RLock()
 	all := slices.Collect(maps.Values(s.byID))
@@ -142,6 +152,7 @@ func (s *Sink) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
+// metric returns the current value of the series, in the form that Prometheus collects.
 func (m *series) metric() (prometheus.Metric, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -1,4 +1,5 @@
-// Package reference makes the reference page of the commands. The server does not link it.
+// Package reference generates the reference page of the subcommands from their help texts and flags. Only 'make docs'
+// and tests use it: it is not linked into the fencepost program.
 package reference
 
 import (
@@ -14,17 +15,18 @@ import (
 	"fencepost/scripts/testkit/markdown"
 )
 
-// Path is where the page belongs, from the top of the repository.
+// Path is the page's file, relative to the top of the repository.
 const Path = "docs/reference/commands.md"
 
-// Page describes all commands below root, with their flags.
+// Page returns the page in Markdown. It describes all commands below root, with their flags.
 func Page(root *cobra.Command) string {
-	root.InitDefaultCompletionCmd()
-	p := markdown.New("Commands", "cmd/fencepost/internal/reference")
+	root.InitDefaultCompletionCmd()                                   // adds cobra's 'completion' command, so that it is listed too
+	p := markdown.New("Commands", "cmd/fencepost/internal/reference") // the second argument names the generator in the page's header
 	p.Text("Every flag can also come from [the environment or a file](../guide/options.md). See also the [global flags](#global-flags) and [exit codes](#exit-codes).")
 	commands := visibleCommands(root)
 	p.Table("command", "purpose")
 	for _, c := range commands {
+		// Link each command to its heading below.
 		p.Row(fmt.Sprintf("[`%s`](#%s)", c.CommandPath(), strings.ReplaceAll(c.CommandPath(), " ", "-")), c.Short)
 	}
 	p.Text("## Global flags")
@@ -33,6 +35,8 @@ func Page(root *cobra.Command) string {
 	p.Code("text", exit.Help)
 	for _, c := range commands {
 		p.Text("## " + c.CommandPath())
+		// help becomes a code block: the usage line, the long help, and examples. Without a long help, the short one
+		// is printed above the block.
 		help := c.UseLine()
 		if c.HasAvailableSubCommands() {
 			help = c.CommandPath() + " COMMAND"
@@ -51,19 +55,21 @@ func Page(root *cobra.Command) string {
 	return p.String()
 }
 
+// visibleCommands returns all commands below parent that the help shows, each followed by its own subcommands.
 func visibleCommands(parent *cobra.Command) (all []*cobra.Command) {
 	for _, c := range parent.Commands() {
 		if !c.IsAvailableCommand() {
 			continue
 		}
 		all = append(all, c)
-		if c.Name() != "completion" { // its subcommands are cobra's, one for each shell
+		if c.Name() != "completion" { // skip the subcommands that cobra generates, one for each shell
 			all = append(all, visibleCommands(c)...)
 		}
 	}
 	return all
 }
 
+// listFlags adds a table of flags to the page. For a number or a duration, the column "value" has the allowed range.
 func listFlags(p *markdown.Page, flags *pflag.FlagSet) {
 	if !flags.HasAvailableFlags() {
 		return
@@ -77,7 +83,8 @@ func listFlags(p *markdown.Page, flags *pflag.FlagSet) {
 		if f.Shorthand != "" {
 			name += ", `-" + f.Shorthand + "`"
 		}
-		value, usage := pflag.UnquoteUsage(f)
+		value, usage := pflag.UnquoteUsage(f) // value is the name of the flag's type, such as "string"
+		// options.Limited is the value of a flag that accepts only a range.
 		switch v := f.Value.(type) {
 		case *options.Limited[int]:
 			value = fmt.Sprint(v.Least, " to ", v.Most)
@@ -86,11 +93,13 @@ func listFlags(p *markdown.Page, flags *pflag.FlagSet) {
 		case *options.Limited[time.Duration]:
 			value = fmt.Sprint(v.Least, " to ", v.Most)
 		}
-		short := strings.NewReplacer("h0m0s", "h", "m0s", "m", "2147483647", "2^31-1", "9007199254740991", "2^53-1", "stringArray", "string, repeatable")
-		var preset string
+		// Shorten the column "value": 24h0m0s becomes 24h, and the two huge limits become powers of two.
+		abbreviate := strings.NewReplacer("h0m0s", "h", "m0s", "m", "2147483647", "2^31-1", "9007199254740991", "2^53-1", "stringArray", "string, repeatable")
+		var defaultValue string
+		// Show no default if it is empty, an empty list ("[]"), or false.
 		if d := strings.Trim(f.DefValue, "[]"); d != "" && d != "false" {
-			preset = "`" + d + "`"
+			defaultValue = "`" + d + "`"
 		}
-		p.Row(name, short.Replace(value), preset, usage)
+		p.Row(name, abbreviate.Replace(value), defaultValue, usage)
 	})
 }

@@ -11,21 +11,33 @@ import (
 	"fencepost/cmd/fencepost/internal/survey"
 )
 
-// Beyond these, a member can't stand in for one that restarts.
+// This file judges from the pods' answers whether a rollout is safe. A survey.Answer is one pod's status, or in Err the
+// reason why the pod did not answer. In the status, ID is the pod's member ID, Members has the IDs of all members that
+// it knows, and Index is that of the last entry that it has applied. isAbsent(Err) means that the pod does not exist. A
+// pod's ordinal is its number in the StatefulSet, from 0.
+
+// A member counts as down if it has not heard from the leader for more than maxSilenceMS, or is more than maxLag
+// entries behind. It could not keep up the quorum while another member restarts.
 const (
 	maxSilenceMS = 3000
 	maxLag       = 10_000
 )
 
+// repairAdvice ends an error about a broken cluster, which this very rollout may be meant to repair. --no-hooks is
+// Helm's flag.
 const repairAdvice = "If this change is the repair, skip the check with --no-hooks"
 
-// keepsQuorum judges the answers of all possible pods. Kubernetes deletes the pods from ordinal
-// replicas on. Then it replaces the others from the last to the first, and waits for each to be
-// ready. It does not look at the pods that it has yet to replace.
+// keepsQuorum returns an error if the rollout could cost the cluster its quorum. pods holds the answers of all possible
+// pods, by ordinal. replicas is the number of pods after the rollout.
+//
+// Kubernetes first deletes the pods with an ordinal of replicas or more. Then it replaces the others from the last to
+// the first, and waits for each to be ready. It does not check the pods that it has yet to replace, so it would stop
+// one member while another is down.
 func keepsQuorum(pods []survey.Answer, replicas int) error {
 	if nothingServes(pods) {
 		return nil
 	}
+	// Formed fails if no pod has answered that it belongs to a cluster.
 	if err := survey.Formed(pods); err != nil {
 		if !slices.ContainsFunc(pods, mayRejectSettings) {
 			return fmt.Errorf("the cluster is down, or can't be reached: %w. %s", err, repairAdvice)
@@ -46,6 +58,7 @@ func keepsQuorum(pods []survey.Answer, replicas int) error {
 			down = append(down, pod.URL)
 		}
 	}
+	// Compare the pods that are up with the members. down may also list new pods, which are not members yet.
 	allMembersUp := len(members) > 0 && replicas-len(down) == len(members)
 	// A failed upgrade leaves the last pod down. It is replaced first, so a rollback is safe.
 	onlyLastDown := slices.Equal(down, []string{pods[replicas-1].URL})
@@ -67,22 +80,28 @@ func keepsMembers(pods []survey.Answer, replicas int) error {
 	return nil
 }
 
+// newestOf returns the answer of the pod that has applied the most entries.
 func newestOf(pods []survey.Answer) survey.Answer {
 	return slices.MaxFunc(pods, func(a, b survey.Answer) int { return cmp.Compare(a.Index, b.Index) })
 }
 
-// mayRejectSettings reports whether the new TLS settings or permissions may be why a pod has not answered.
+// mayRejectSettings reports whether the new TLS settings or permissions, with which the hook asks, may be why a pod has
+// not answered. They are not the cause if the pod does not exist, or refuses connections.
 func mayRejectSettings(pod survey.Answer) bool {
 	return pod.Err != nil && !isAbsent(pod.Err) && !errors.Is(pod.Err, syscall.ECONNREFUSED)
 }
 
+// isUp reports whether a pod is a healthy member that has caught up with newest, the most up-to-date pod.
 func isUp(pod, newest survey.Answer) bool {
 	caughtUp := pod.Index > 0 && pod.Index+maxLag >= newest.Index
+	// A pod is Unfit if it should not lead, for example because its log can't grow or its certificate has expired.
 	return slices.Contains(newest.Members, pod.ID) && !pod.Removed && !pod.Unfit && caughtUp && pod.LastContactMS <= maxSilenceMS
 }
 
-// nothingServes reports whether no cluster has formed yet, or the only pod is down. Several pods
-// that refuse connections prove nothing: a network policy may do that.
+// nothingServes reports whether there is no service that a rollout could interrupt. That is so in two cases:
+//   - Only one pod exists, and it refuses connections, so it is down. For several pods, refused connections prove
+//     nothing, because a network policy may cause them.
+//   - Every pod that exists has answered, and none belongs to a cluster yet.
 func nothingServes(pods []survey.Answer) bool {
 	existing := slices.DeleteFunc(slices.Clone(pods), func(pod survey.Answer) bool { return isAbsent(pod.Err) })
 	if len(existing) == 1 && errors.Is(existing[0].Err, syscall.ECONNREFUSED) {

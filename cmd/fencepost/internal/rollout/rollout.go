@@ -1,5 +1,6 @@
-// Package rollout has the hooks of the Helm chart. They run with the image and the Secrets that the
-// nodes are about to get, and ask the nodes that run now.
+// Package rollout implements the hooks of the Helm chart. The main one refuses a rollout (Kubernetes replacing the
+// nodes' pods one by one) that could cost the cluster its quorum. The hooks run with the image and the Secrets that
+// the nodes are about to get, and query the nodes that are running now.
 package rollout
 
 import (
@@ -21,15 +22,15 @@ import (
 	"fencepost/httpapi/access"
 )
 
-// A Plan is what a StatefulSet is about to become.
+// A Plan describes the nodes' StatefulSet as it will be after the rollout.
 type Plan struct {
-	Pods     []string // the URLs of all pods that it can have, by ordinal
-	Replicas int      // from 1 to len(Pods)
-	AuthFile string
-	TLS      certs.Files
-	Timeout  time.Duration
-	Stable   time.Duration // how long no node may have restarted
-	Applied  bool          // it is a rollback to the pod template that runs, so it restarts no pod
+	Pods     []string      // the URLs of all pods that it can have, by ordinal
+	Replicas int           // from 1 to len(Pods)
+	AuthFile string        // the path of the permissions file that the nodes will get
+	TLS      certs.Files   // the TLS files that their APIs will get; zero without TLS
+	Timeout  time.Duration // how long to keep asking the nodes before the hook fails
+	Stable   time.Duration // Check requires that no node stops or starts for this long
+	Applied  bool          // the rollout goes back to the pod template that is in use already, so no pod restarts
 }
 
 // Check returns an error unless the cluster keeps its quorum while Kubernetes carries out the plan.
@@ -39,23 +40,28 @@ func (p Plan) Check(ctx context.Context) error {
 		return !isAbsent(err)
 	}
 	if !slices.ContainsFunc(p.Pods, exists) {
-		return nil // Argo CD also runs this hook before its first sync, when the Secrets may not exist
+		// No pod exists, so there is no quorum to lose. Return before reading the Secrets: the deployment tool Argo CD
+		// also runs this hook before its first installation, when the Secrets may not exist yet.
+		return nil
 	}
 	credentials, err := p.credentials()
 	if err != nil {
 		return err
 	}
+	// restarts watches for nodes that stop or start, which means that an earlier rollout is still in progress.
 	restarts := stability{needed: p.Stable}
+	// Await asks all pods for their status again and again, until this function returns nil or the time is up.
 	return credentials.Await(ctx, p.Pods, p.Stable+p.Timeout, func(pods []survey.Answer) error {
 		if p.Applied {
-			return keepsMembers(pods, p.Replicas) // it would still undo a 'kubectl scale'
+			// No pod restarts, but pods that 'kubectl scale' has added may be deleted. None of those may be a member.
+			return keepsMembers(pods, p.Replicas)
 		}
 		unstable := restarts.observe(pods, time.Now())
 		return cmp.Or(keepsQuorum(pods, p.Replicas), unstable)
 	})
 }
 
-// AwaitCluster waits until the pods have formed a cluster.
+// AwaitCluster waits until the pods have formed a cluster: at least one of them reports that it belongs to one.
 func (p Plan) AwaitCluster(ctx context.Context) error {
 	credentials, err := p.credentials()
 	if err != nil {
@@ -64,7 +70,8 @@ func (p Plan) AwaitCluster(ctx context.Context) error {
 	return credentials.Await(ctx, p.Pods[:p.Replicas], p.Timeout, survey.Formed)
 }
 
-// credentials opens the files as each of the planned nodes would.
+// credentials opens the permissions and TLS files as each planned node would, and returns credentials for querying
+// the running nodes.
 func (p Plan) credentials() (c survey.Credentials, err error) {
 	permissions, err := access.Open(p.AuthFile, hclog.NewNullLogger())
 	if err != nil {
@@ -74,6 +81,8 @@ func (p Plan) credentials() (c survey.Credentials, err error) {
 	if p.TLS == (certs.Files{}) {
 		return c, nil
 	}
+	// Opening the files checks that the certificate is valid for the pod's host name. The files are the same for all
+	// pods, so the last result serves for the queries.
 	for _, pod := range p.Pods[:p.Replicas] {
 		c.TLS, err = certs.Open(p.TLS, certs.Options{Use: "http", Host: hostOf(pod)})
 		if err != nil {
@@ -91,8 +100,8 @@ func hostOf(pod string) string {
 	return u.Hostname()
 }
 
-// isAbsent reports whether an error means that there is no such pod. The nodes' Service also
-// publishes pods that are not ready.
+// isAbsent reports whether err means that the pod does not exist: DNS does not know its name. That is proof, because
+// the nodes' Service publishes the name of every pod that exists, even if the pod is not ready.
 func isAbsent(err error) bool {
 	dns, ok := errors.AsType[*net.DNSError](err)
 	return ok && dns.IsNotFound

@@ -8,15 +8,17 @@ import (
 	"fencepost/cmd/fencepost/internal/survey"
 )
 
-// stability notices an earlier rollout that is still going on. All nodes are up between its steps,
-// but a new rollout would stop the last pod while the earlier one stops another.
+// stability detects an earlier rollout that is still in progress. A new rollout must wait for that, or each could stop
+// a pod at the same time. A single check could miss the earlier rollout, because all nodes are up between two of its
+// restarts. So stability watches the pods for a while.
 type stability struct {
-	needed time.Duration
-	boots  []string // of each pod's process; "" if it doesn't answer
-	since  time.Time
+	needed time.Duration // how long no node may stop or start
+	boots  []string      // each pod's boot ID, which changes at every start; "" if the pod doesn't answer
+	since  time.Time     // when boots last changed
 }
 
-// observe returns an error until no node has stopped or started for the needed time.
+// observe records the pods' latest answers. It returns nil if no node has stopped or started for s.needed, and
+// otherwise an error.
 func (s *stability) observe(pods []survey.Answer, now time.Time) error {
 	var boots []string
 	for _, pod := range pods {

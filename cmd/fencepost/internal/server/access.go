@@ -15,8 +15,11 @@ import (
 	"fencepost/httpapi/access"
 )
 
-// usePermissions has a server follow its file until ctx ends. Without a file it returns nil:
-// everybody may do everything, if that is allowed.
+// This file sets up a node's permissions and TLS.
+
+// usePermissions loads the permissions file into the node's settings, and reloads it on changes until ctx is done. If
+// no file is configured, it returns nil, which lets every client do everything. In that case it fails if mayBeOpen
+// finds that unsafe.
 func (c *Config) usePermissions(ctx context.Context) (*access.Source, error) {
 	cfg := &c.Node
 	if c.AuthFile == "" {
@@ -31,15 +34,17 @@ func (c *Config) usePermissions(ctx context.Context) (*access.Source, error) {
 		return nil, exit.UsageError(err)
 	}
 	go s.Run(ctx)
+	// The file also holds the node secret, with which nodes prove to each other that they are nodes: in requests to the
+	// API (SignRequest), and on Raft connections (RaftSecrets).
 	cfg.SignRequest = func(r *http.Request) { httpapi.SignNode(s, r) }
-	cfg.PermissionsRejected = s.Rejected
+	cfg.PermissionsRejected = s.Rejected // returns why the file on disk could not be reloaded, or nil
 	cfg.RaftSecrets = s
 	cfg.Permissions = cachedDigest(s)
 	return s, nil
 }
 
-// cachedDigest returns the digest of the permissions in use. Each client's poll of the members asks for it,
-// and computing it takes longer the more principals there are.
+// cachedDigest returns a function that returns the digest of the permissions in use. The function caches the digest,
+// because every client that polls the list of members needs it, and computing it is slow if there are many principals.
 func cachedDigest(s *access.Source) func() string {
 	type digested struct {
 		policy *access.Policy
@@ -49,7 +54,7 @@ func cachedDigest(s *access.Source) func() string {
 	return func() string {
 		policy := s.Policy()
 		known := last.Load()
-		if known == nil || known.policy != policy {
+		if known == nil || known.policy != policy { // a reload replaces the policy, so comparing pointers is enough
 			known = &digested{policy, policy.Digest()}
 			last.Store(known)
 		}
@@ -57,7 +62,8 @@ func cachedDigest(s *access.Source) func() string {
 	}
 }
 
-// reloaders has one for each kind of file that the node uses. Call it after useTLS.
+// reloaders returns a reloader for each kind of file that the node reloads on SIGHUP. A reloader pairs the kind's name
+// ("raft", "http" or "permissions") with the function that reloads it. Call reloaders after useTLS.
 func (c *Config) reloaders(permissions *access.Source) (all []reloader) {
 	if s := c.Node.RaftTLS; s != nil {
 		all = append(all, reloader{s.Use, s.Reload})
@@ -71,8 +77,10 @@ func (c *Config) reloaders(permissions *access.Source) (all []reloader) {
 	return all
 }
 
-// mayBeOpen refuses to serve other machines by accident where nobody has to authenticate.
+// mayBeOpen checks a node that has no permissions file. It returns an error if other machines could connect to the API
+// or Raft port without a client certificate, unless --insecure-no-auth allows that.
 func (c *Config) mayBeOpen() error {
+	// For each port, tls is the CA file against which it checks client certificates, and flag is the flag that sets it.
 	for _, port := range []struct{ address, tls, flag string }{{c.Node.HTTPAddr, c.HTTPTLS.ClientCA, "--tls-client-ca"}, {c.Node.RaftAddr, c.RaftTLS.CA, "--raft-tls-ca"}} {
 		if port.tls == "" && !c.InsecureNoAuth && !isLoopback(port.address) {
 			return exit.UsageError(fmt.Errorf("%s can be reached from other machines, and nobody would have to authenticate: "+
@@ -82,27 +90,29 @@ func (c *Config) mayBeOpen() error {
 	return nil
 }
 
-// isLoopback says whether only this machine can reach an address.
+// isLoopback reports whether only this machine can reach a host:port address. It also returns true for an empty or
+// malformed address.
 func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return err != nil || host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// useTLS opens the certificates of a node. What is half given or cannot be used refuses
-// the start.
+// useTLS loads the node's certificates into c.Node. It fails if the TLS flags are incomplete, or a file is unusable.
 func (c *Config) useTLS() (err error) {
 	cfg, api, raft, log := &c.Node, c.HTTPTLS, c.RaftTLS, c.Node.Logger
 	switch {
+	// Some of Raft's TLS flags are set, but not all.
 	case raft != (certs.Files{}) && (raft.Cert == "" || raft.Key == "" || raft.CA == ""):
 		return exit.UsageError(errors.New("--raft-tls-cert, --raft-tls-key and --raft-tls-ca go together: all three or none"))
 	case (api.Cert == "") != (api.Key == ""):
 		return exit.UsageError(errors.New("--tls-cert and --tls-key go together: one of them is missing"))
+	// The API has a CA flag, but no certificate.
 	case api.Cert == "" && api != (certs.Files{}):
 		return exit.UsageError(errors.New("--tls-ca (or FENCEPOST_TLS_CA) and --tls-client-ca are of an API that is served over TLS: --tls-cert and --tls-key are missing"))
 	}
 	if raft.Cert != "" {
-		raft.ClientCA = raft.CA
+		raft.ClientCA = raft.CA // on the Raft port, the clients are other nodes, so the same CAs verify them
 		cfg.RaftTLS, err = certs.Open(raft, certs.Options{Use: "raft", Host: certs.HostOf(cmp.Or(cfg.AdvertiseRaft, cfg.RaftAddr)), Logger: log.Named("tls")})
 		if err != nil {
 			return exit.UsageError(fmt.Errorf("TLS for Raft: %w", err))

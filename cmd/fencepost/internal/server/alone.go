@@ -5,11 +5,11 @@ import (
 	"net"
 )
 
-// DefaultName is the name of a single node that was given none.
+// DefaultName is the name of a single node that was started without --name.
 const DefaultName = "n1"
 
-// defaultAlone completes the settings of a node that has --expect 1 and no --peers. No other node
-// has to reach it, so it needs neither a name nor addresses to advertise.
+// defaultAlone fills in defaults if the node is alone: a cluster of one, started with --expect 1 and no --peers. No
+// other node has to reach it, so the user need not give it a name or addresses to advertise.
 func (c *Config) defaultAlone() {
 	node := &c.Node
 	if node.Expect != 1 || len(node.Peers) > 0 {
@@ -22,13 +22,13 @@ func (c *Config) defaultAlone() {
 	if c.HTTPTLS.Cert != "" {
 		scheme = "https://"
 	}
-	node.Peers = []string{scheme + c.AdvertiseHTTP}
+	node.Peers = []string{scheme + c.AdvertiseHTTP} // Peers lists all nodes of the cluster, including this one
 }
 
-// ownAddress returns where a process reaches its own listener.
+// ownAddress returns the address at which this process can connect to its own listen address.
 func ownAddress(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
-	if err == nil && isWildcard(host) {
+	if err == nil && isWildcard(host) { // it listens on all interfaces, as with ":7001" or "0.0.0.0:7001"
 		return net.JoinHostPort("127.0.0.1", port)
 	}
 	return listen

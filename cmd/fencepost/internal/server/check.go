@@ -14,26 +14,32 @@ import (
 	"fencepost/httpapi/access"
 )
 
-// Check says why Run would refuse these settings on any machine. It opens no port and no data directory.
-// A file that does not exist is no error, since the node's machine may have it.
+// Check validates a node's settings without starting the node. It returns an error for settings that Run would refuse
+// on every machine. It opens no port and no data directory. A missing file is not an error, because Check may run on a
+// different machine than the node.
 func Check(c Config) error {
-	c.defaultAlone()
+	c.defaultAlone() // a cluster of one node gets defaults for its name, addresses and peers
+	// Create a nameless, unfiltered logger only to validate the log level.
 	_, badLog := c.Log.newLogger(io.Discard, "", nil)
 	errs := []error{badLog, c.checkListeners(), checkProfileAddress(c.PprofAddr), c.checkPermissions()}
 	if c.MemoryLimit != "" {
 		_, err := parseBytes(c.MemoryLimit)
 		errs = append(errs, err)
 	}
+	// Complete c.Node as Run would, but with placeholders, so that it can be validated.
 	c.Node.Logger = hclog.NewNullLogger()
 	c.Node.Exit = func(string) {}
 	c.Node.HTTPAddr = cmp.Or(c.AdvertiseHTTP, c.Node.HTTPAddr)
-	errs = append(errs, unlessMissing(c.useTLS()))
+	errs = append(errs, unlessMissing(c.useTLS())) // useTLS loads the certificates into c.Node
 	if c.HTTPTLS.Cert != "" && c.Node.HTTPTLS == nil {
-		c.Node.HTTPTLS = new(certs.Source) // Validate asks only whether there is one
+		// The API is to use TLS, but its files could not be loaded. Validate only checks whether this field is nil, so
+		// an empty placeholder will do.
+		c.Node.HTTPTLS = new(certs.Source)
 	}
 	return errors.Join(append(errs, c.Node.Validate())...)
 }
 
+// unlessMissing returns err, or nil if err is about a missing file.
 func unlessMissing(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -43,13 +49,15 @@ func unlessMissing(err error) error {
 
 func (c *Config) checkPermissions() error {
 	if c.AuthFile == "" {
+		// Without permissions, mayBeOpen fails if other machines could connect unauthenticated, unless a flag allows
+		// it.
 		return c.mayBeOpen()
 	}
 	_, err := access.Load(c.AuthFile)
 	return unlessMissing(err)
 }
 
-// checkListeners finds what would fail only when the node listens.
+// checkListeners returns an error if a listen address is invalid, or two of them conflict.
 func (c *Config) checkListeners() error {
 	hostsByPort := map[int][]string{}
 	for _, address := range []string{c.Node.HTTPAddr, c.Node.RaftAddr, c.ProbeAddr, c.PprofAddr} {
@@ -62,6 +70,8 @@ func (c *Config) checkListeners() error {
 			return fmt.Errorf("can't listen on %s: %w", address, err)
 		}
 		for _, other := range hostsByPort[port] {
+			// Two listeners on one port conflict if they have the same host, or if either uses all interfaces. Port 0
+			// means any free port, and never conflicts.
 			if port != 0 && (host == other || isWildcard(host) || isWildcard(other)) {
 				return fmt.Errorf("can't listen on port %d twice", port)
 			}
@@ -71,4 +81,5 @@ func (c *Config) checkListeners() error {
 	return nil
 }
 
+// isWildcard reports whether listening on host means listening on all interfaces.
 func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }

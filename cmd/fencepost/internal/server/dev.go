@@ -24,31 +24,33 @@ import (
 	"fencepost/httpapi"
 )
 
+// This file implements 'fencepost dev', which runs all nodes of a cluster in one process.
+
 const (
-	// DevRaftPort is how far the Raft ports are above the HTTP ports.
+	// DevRaftPort is added to a dev node's HTTP port to get its Raft port.
 	DevRaftPort = 100
 
-	// TrialDiskBound is --disk-bound for dev and demo. Their nodes share one disk, so a
-	// node that exits when it is slow would help nobody.
+	// TrialDiskBound is the --disk-bound of 'fencepost dev' and 'fencepost demo': how long a write to the log may take
+	// before the node exits. It is very long because their nodes share one disk, so no other node could do better.
 	TrialDiskBound = time.Hour
 )
 
-// DevConfig is the settings of a cluster in one process.
+// DevConfig holds the settings of 'fencepost dev'.
 type DevConfig struct {
-	Nodes, WatchHistory int
-	Port                int    // for HTTP, of the first node; the others follow. 0: free ports
-	DataDir             string // "": a temporary one
+	Nodes, WatchHistory int    // how many nodes to run, and how many events each keeps for watches
+	Port                int    // the first node's HTTP port; the others follow it. 0 chooses free ports
+	DataDir             string // if empty, a temporary directory is used
 	Version             string
 	Log                 Log
-	JSON                bool // stdout gets one line with the endpoints, and no text for people
-	ExitWithParent      bool // the end of stdin stops the cluster
-	Control             bool // likewise, and stdin has requests for package control. It needs JSON and one node
+	JSON                bool // print one line of JSON with the endpoints, instead of the instructions
+	ExitWithParent      bool // stop the cluster when stdin is closed
+	Control             bool // like ExitWithParent, and also answer test fixtures' requests on stdin; needs JSON and one node
 }
 
-// RunDev is Run for such a cluster. It tells stdout how to use it. It has no files to reload, so
-// SIGHUP stops it.
+// RunDev runs the cluster of 'fencepost dev' until ctx is done, and prints how to use it to stdout. There are no
+// files to reload, so SIGHUP stops it.
 func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout io.Writer, writer *logwriter.Writer) error {
-	defer surviveBrokenPipes()() // or the data would stay behind
+	defer surviveBrokenPipes()() // SIGPIPE would kill the process before it deletes the temporary data
 	ctx, release := stopOnHangup(ctx)
 	defer release()
 	if c.DataDir == "" {
@@ -69,35 +71,42 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout io.Writer,
 	if err != nil {
 		return err
 	}
+	// The cluster stops in two steps, so that logging is off before the nodes begin to stop. First, interrupted is
+	// cancelled, by the caller's ctx or by the end of stdin. That turns off the log, and then cancels the new ctx
+	// below, on which the nodes run.
 	interrupted, interrupt := context.WithCancel(ctx)
 	defer interrupt()
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	context.AfterFunc(interrupted, func() {
-		log.SetLevel(hclog.Off) // nodes that stop together miss each other loudly
+		log.SetLevel(hclog.Off) // nodes that stop together would log errors about each other
 		stop()
 	})
-	raft := processMetrics(log)
-	input := newDevInput(c, stdin)
-	errs := make([]error, c.Nodes+1) // the last is that of the input
+	raft := processMetrics(log)      // the metrics of the Go runtime and the Raft library, which all nodes share
+	input := newDevInput(c, stdin)   // input.wrap lets control requests intercept the API's calls to the node
+	errs := make([]error, c.Nodes+1) // one for each node, and a last one for reading stdin
 	var wg sync.WaitGroup
 	for i, cfg := range nodes {
 		cfg.Logger = log.Named(cfg.Name)
 		wg.Go(func() {
+			// "": no separate port for health probes. CatchUp flushes the log if a broken node exits the process.
 			if errs[i] = serveNode(ctx, cfg.HTTPAddr, "", cfg, httpapi.Options{}, raft, writer.CatchUp, input.wrap); errs[i] != nil {
-				stop() // one node that cannot run ends them all, with the reason
+				stop() // if one node fails, stop all of them
 			}
 		})
 	}
 	announced := make(chan struct{})
 	if c.ExitWithParent || c.Control {
 		wg.Go(func() {
+			// read returns when stdin is closed. writerAfter holds back its answers to control requests until announced
+			// is closed, so that the endpoints are printed first.
 			errs[c.Nodes] = input.read(ctx, writerAfter{announced, stdout})
 			interrupt()
 		})
 	}
 	if AwaitReady(ctx, peers) {
-		// A reader that stalls must not keep the cluster from stopping.
+		// Interruptible prints in the background, and returns early if ctx is done. So a stalled reader of stdout can't
+		// keep the cluster from stopping.
 		_, _ = stream.Interruptible(ctx, func() (none struct{}, err error) {
 			c.announce(stdout, peers)
 			return none, nil
@@ -105,20 +114,23 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout io.Writer,
 	}
 	close(announced)
 	wg.Wait()
+	// last is for the final message. Its writes never block, and Flush waits only briefly for a stalled reader.
 	last := logwriter.New(stdout)
 	defer last.Flush()
-	return c.reportStop(last, cmp.Or(errs...)) // the other errors most likely say the same
+	return c.reportStop(last, cmp.Or(errs...)) // report only the first error: the others most likely have the same cause
 }
 
-// newLogger returns the logger of all nodes. It hides that they miss each other, unless more than errors is asked for.
+// newLogger returns the logger of all nodes. If only errors are logged, it hides Raft's harmless errors about a node
+// that it could not reach (missesNode).
 func (c DevConfig) newLogger(writer *logwriter.Writer) (hclog.Logger, error) {
 	if hclog.LevelFromString(c.Log.Level) < hclog.Error {
-		return c.Log.newLogger(writer, "dev", nil)
+		return c.Log.newLogger(writer, "dev", nil) // nil: hide nothing
 	}
 	return c.Log.newLogger(writer, "dev", missesNode)
 }
 
-// reportStop says that the cluster has stopped, or explains the error that stopped it.
+// reportStop prints that the cluster has stopped. If err is not nil, it returns err instead, with a hint if a port was
+// in use.
 func (c DevConfig) reportStop(stdout io.Writer, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("%w (perhaps of a cluster that 'make cluster' has started; 'scripts/cluster.sh stop' stops it)", err)
@@ -127,7 +139,7 @@ func (c DevConfig) reportStop(stdout io.Writer, err error) error {
 		return err
 	}
 	if !c.JSON {
-		fmt.Fprintln(stdout, "\nstopped") // behind the ^C of the terminal
+		fmt.Fprintln(stdout, "\nstopped") // the newline ends the line on which the terminal has echoed ^C
 	}
 	return nil
 }
@@ -164,7 +176,7 @@ func (c DevConfig) nodeConfigs() ([]cluster.Config, error) {
 	return nodes, nil
 }
 
-// announce says that the cluster is ready. It keeps running if nobody reads that.
+// announce prints that the cluster is ready. It ignores write errors, so the cluster keeps running if stdout is closed.
 func (c DevConfig) announce(stdout io.Writer, peers []string) {
 	if c.JSON {
 		_ = json.NewEncoder(stdout).Encode(map[string][]string{"endpoints": peers})
@@ -173,9 +185,9 @@ func (c DevConfig) announce(stdout io.Writer, peers []string) {
 	printDevHelp(stdout, peers, c.DataDir)
 }
 
-// missesNode says whether a message of Raft only reports a timeout, a closed connection or
-// an election. All nodes are in this process, so the cause is their start, their stop or a
-// busy machine, and Raft retries. Errors of the disk and the state machine have other messages.
+// missesNode reports whether a log message of Raft is only about a timeout, a closed connection or an election. All
+// nodes are in this process, so the cause is their start, their stop or a busy machine, and Raft retries. Errors of
+// the disk and the state machine have other messages.
 func missesNode(_ hclog.Level, message string, _ ...any) bool {
 	return slices.ContainsFunc([]string{
 		"failed to make request", "failed to heartbeat", "failed to appendEntries", "failed to pipeline", "failed to start pipeline",
@@ -185,7 +197,7 @@ func missesNode(_ hclog.Level, message string, _ ...any) bool {
 	})
 }
 
-// AwaitReady waits until all nodes serve, or ctx ends.
+// AwaitReady waits until all nodes are ready. It returns false if ctx is done first.
 func AwaitReady(ctx context.Context, urls []string) bool {
 	for _, url := range urls {
 		for !ready(ctx, url) {

@@ -10,10 +10,12 @@ import (
 	"fencepost/httpapi"
 )
 
-// devInput is the standard input of a dev cluster that ends with its parent.
+// devInput is the stdin of 'fencepost dev', for a cluster that should stop when its parent process closes that stdin.
+// With --control, stdin also carries requests from test fixtures. A control.Node answers those. It wraps the cluster's
+// only node, so that it can intercept the API's calls.
 type devInput struct {
 	stdin      io.Reader
-	controlled chan *control.Node // nil without --control
+	controlled chan *control.Node // passes the node from wrap to read; nil without --control
 }
 
 func newDevInput(c DevConfig, stdin io.Reader) devInput {
@@ -23,7 +25,8 @@ func newDevInput(c DevConfig, stdin io.Reader) devInput {
 	return devInput{stdin: stdin}
 }
 
-// wrap returns what the API of a node serves.
+// wrap returns the node that the API should serve. With --control, it wraps the node in a control.Node, and also sends
+// that to in.controlled.
 func (in devInput) wrap(node *cluster.Node) httpapi.Node {
 	if in.controlled == nil {
 		return node
@@ -33,11 +36,14 @@ func (in devInput) wrap(node *cluster.Node) httpapi.Node {
 	return controlled
 }
 
-// read returns when the input or ctx ends. Meanwhile it answers control requests, if there can be any.
+// read blocks until stdin is closed or ctx is done. With --control, it answers the requests from stdin on stdout.
+// Otherwise it discards the input.
 func (in devInput) read(ctx context.Context, stdout io.Writer) error {
+	// A read of stdin can't be cancelled. Interruptible runs this function in the background, and returns early if ctx
+	// is done. It expects a result, for which none is a placeholder.
 	_, err := stream.Interruptible(ctx, func() (none struct{}, err error) {
 		if in.controlled == nil {
-			_, _ = io.Copy(io.Discard, in.stdin) // an error ends the input, too
+			_, _ = io.Copy(io.Discard, in.stdin) // a read error counts as the end of stdin
 			return none, nil
 		}
 		select {
@@ -53,7 +59,8 @@ func (in devInput) read(ctx context.Context, stdout io.Writer) error {
 	return err
 }
 
-// writerAfter holds writes back until a channel is closed, so that no answer precedes the endpoints.
+// writerAfter blocks writes until the channel open is closed. RunDev uses it so that the endpoints are printed before
+// any answer to a control request.
 type writerAfter struct {
 	open <-chan struct{}
 	to   io.Writer

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	_ "net/http/pprof" // into http.DefaultServeMux, which serves nothing else
+	_ "net/http/pprof" // registers its handlers in http.DefaultServeMux, which only serveProfiles serves
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,15 +16,19 @@ import (
 	"fencepost/cmd/fencepost/internal/raftmetrics"
 )
 
-// processMetrics are what is measured once for a process: Go's and the kernel's view of it,
-// under their usual names, and what Raft measures, which goes to a global sink. That must go
-// through the compat packages: only those reach the libraries whichever build tags are set.
+// processMetrics returns the metrics that exist once per process: those of the Go runtime, those that the kernel keeps
+// about the process, and those of the Raft library.
+//
+// Raft reports through the library go-metrics, which passes all measurements to one global receiver, its "sink". There
+// are two variants of go-metrics, and a build tag chooses the one that Raft uses. So the sink is set through the
+// package compat, which follows the same tag.
 func processMetrics(log hclog.Logger) prometheus.Gatherer {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	sink := raftmetrics.New("fencepost_")
 	registry.MustRegister(sink)
-	config := metrics.DefaultConfig("") // with a service name, it would copy the key of every sample
+	// The service name is empty, because go-metrics would otherwise copy the name of every sample to prefix it.
+	config := metrics.DefaultConfig("")
 	config.EnableHostname = false
 	config.EnableRuntimeMetrics = false
 	if _, err := metrics.NewGlobal(config, sink); err != nil {
@@ -33,8 +37,8 @@ func processMetrics(log hclog.Logger) prometheus.Gatherer {
 	return registry
 }
 
-// serveProfiles lets 'go tool pprof' look into the process, from this machine only: profiles show
-// what others do.
+// serveProfiles serves Go's profiles for 'go tool pprof'. It accepts only a loopback address, because profiles reveal
+// what other clients do.
 func serveProfiles(address string) (stop func(), err error) {
 	if err := checkProfileAddress(address); err != nil {
 		return nil, err
@@ -43,6 +47,7 @@ func serveProfiles(address string) (stop func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for profiles: %w", err)
 	}
+	// Without a Handler, the server uses http.DefaultServeMux, which has the profiles.
 	s := &http.Server{ReadHeaderTimeout: 10 * time.Second}
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()

@@ -9,7 +9,9 @@ import (
 	"fencepost/cluster/certs"
 )
 
-// measuredTLS returns the API's TLS configuration, and registers the metric of its handshakes.
+// measuredTLS returns the API's TLS configuration, and registers a histogram of how long handshakes wait. Handshakes
+// are expensive, so a node starts them one after another. Package certs makes each wait for its turn inside the
+// callback GetConfigForClient, so measuredTLS times that callback.
 func measuredTLS(source *certs.Source, registry prometheus.Registerer) *tls.Config {
 	waits := promauto.With(registry).NewHistogram(prometheus.HistogramOpts{
 		Name:    "fencepost_tls_handshake_wait_seconds",

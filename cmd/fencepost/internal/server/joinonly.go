@@ -14,9 +14,11 @@ import (
 // joinPatience is how long an empty node with --join-only looks for a cluster before it exits.
 const joinPatience = 5 * time.Second
 
-// checkJoinOnly keeps an empty node from starting unless a peer has a cluster. That is enough to
-// prevent a new one: forming it takes an answer from every peer, and the last node to lose its data
-// never gives one.
+// checkJoinOnly implements --join-only: a node without data may start only if one of its peers belongs to a cluster.
+//
+// This check at startup is enough to prevent a new cluster, because forming one needs an answer from every peer.
+// Suppose that the nodes lose their data one after another. The earlier ones may pass the check, while some peer still
+// has its data. But the last one finds no peer with a cluster, and exits without ever answering the others.
 func (c *Config) checkJoinOnly(ctx context.Context) error {
 	if !c.JoinOnly {
 		return nil
@@ -25,9 +27,11 @@ func (c *Config) checkJoinOnly(ctx context.Context) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if id.ClusterID != "" {
+	if id.ClusterID != "" { // the node has data
 		return nil
 	}
+	// Ask the peers for their status, with this node's certificate and signature, until one of them reports a cluster
+	// (survey.Formed) or joinPatience has passed.
 	credentials := survey.Credentials{TLS: c.Node.HTTPTLS, Sign: c.Node.SignRequest}
 	err = credentials.Await(ctx, c.Node.Peers, joinPatience, survey.Formed)
 	if err != nil && ctx.Err() == nil {

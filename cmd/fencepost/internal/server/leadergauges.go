@@ -9,7 +9,7 @@ import (
 	"fencepost/cluster"
 )
 
-// leaderGauges are those that hashicorp/raft updates only while it leads.
+// leaderGauges lists the gauges that hashicorp/raft updates only while the node is the leader.
 var leaderGauges = []string{
 	"fencepost_raft_peers",
 	"fencepost_raft_commitNumLogs",
@@ -17,7 +17,8 @@ var leaderGauges = []string{
 	"fencepost_raft_leader_oldestLogAge",
 }
 
-// withoutStaleGauges leaves out leaderGauges while a node doesn't lead. They would keep their last values.
+// withoutStaleGauges returns a gatherer that omits leaderGauges while the node is not the leader. Otherwise a former
+// leader would keep reporting their last values.
 func withoutStaleGauges(all prometheus.Gatherer, node *cluster.Node) prometheus.Gatherer {
 	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		families, err := all.Gather()

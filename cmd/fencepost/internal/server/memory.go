@@ -15,9 +15,9 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
-// limitMemory makes the garbage collector work harder when the process comes near a limit:
-// GOMEMLIMIT if the user has set it, else that of --memory-limit, else 90 % of what the
-// control group may use.
+// limitMemory sets Go's soft memory limit, near which the garbage collector works harder. flag is the value of
+// --memory-limit, and cgroup is the control group's limit in bytes, or 0. The limit is GOMEMLIMIT if that is set, or
+// else flag, or else 90 % of cgroup.
 func limitMemory(flag string, cgroup int64) error {
 	limit := cgroup / 10 * 9
 	if flag != "" {
@@ -26,38 +26,40 @@ func limitMemory(flag string, cgroup int64) error {
 			return exit.UsageError(err)
 		}
 	}
-	if limit > 0 && os.Getenv("GOMEMLIMIT") == "" { // which Go has read
+	if limit > 0 && os.Getenv("GOMEMLIMIT") == "" { // Go applies GOMEMLIMIT itself
 		debug.SetMemoryLimit(limit)
 	}
 	return nil
 }
 
-// parseBytes reads --memory-limit. It refuses a small number without a unit, which was meant as MiB or GiB.
+// parseBytes parses the value of --memory-limit. It refuses a number below 1 MiB without a unit, because the user
+// probably meant MiB or GiB.
 func parseBytes(s string) (int64, error) {
 	n, err := options.ParseSize(s)
 	hasUnit := strings.ContainsFunc(s, unicode.IsLetter)
+	// Refuse a size that is malformed, zero or absurdly large, and a small one without a unit.
 	if err != nil || n < 1 || n > math.MaxInt64/2 || n < 1<<20 && !hasUnit {
 		return 0, errors.New("--memory-limit must be a size such as 512MiB or 2GiB")
 	}
 	return int64(n), nil
 }
 
-// cgroupLimit is the lowest memory limit of the process's control group (version 2) and
-// those above it; 0: there is none.
+// cgroupLimit returns the lowest memory limit of the process's control group and its ancestors, or 0 if there is none.
+// It considers only version 2 of control groups.
 func cgroupLimit() int64 {
-	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err != nil { // the library would read version 1, too
+	// This file exists only in version 2. Without the check, the library memlimit would also read version 1.
+	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err != nil {
 		return 0
 	}
 	limit, _ := memlimit.FromCgroup() // 0 if there is none, or it can't be read
 	return int64(limit)
 }
 
-// memoryUse is how much memory live data takes, and how much it may take: three quarters of the
-// limit, or 0 if there is none. The rest is for garbage: with less room, the collector would take
-// all the time.
+// memoryUse returns the size of the live heap, and how large it may grow: three quarters of the memory limit. Both
+// are 0 without a limit. The last quarter is left for garbage, or the collector would run constantly.
 func memoryUse() (used, limit uint64) {
-	most := debug.SetMemoryLimit(-1) // only asks
-	if most == math.MaxInt64 {
+	most := debug.SetMemoryLimit(-1) // a negative argument only reads the limit
+	if most == math.MaxInt64 {       // Go's value for no limit
 		return 0, 0
 	}
 	alive := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}

@@ -5,8 +5,9 @@ import (
 	"net"
 )
 
-// ReserveAddress has the kernel choose a port, and leaves a closed connection on it. For as long
-// as that is in TIME_WAIT, the kernel gives the port only to a listener that names it.
+// ReserveAddress returns a loopback address with a free port, for a listener that starts later. To reserve the port,
+// it leaves a closed connection on it. While that connection is in TIME_WAIT, the kernel gives the port only to a
+// listener that asks for it by number.
 func ReserveAddress() (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -22,10 +23,11 @@ func ReserveAddress() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return l.Addr().String(), accepted.Close() // the end that closes first keeps the port
+	return l.Addr().String(), accepted.Close() // close this end first, so that it is the one in TIME_WAIT
 }
 
-// devAddresses returns the addresses of a dev cluster's nodes, from firstPort on. 0 stands for free ports.
+// devAddresses returns a loopback address for each node of a dev cluster, with consecutive ports from firstPort. If
+// firstPort is 0, it chooses free ports.
 func devAddresses(nodes, firstPort int) ([]string, error) {
 	addresses := make([]string, nodes)
 	for i := range addresses {

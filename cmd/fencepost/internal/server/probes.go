@@ -11,8 +11,10 @@ import (
 
 const probeTimeout = 10 * time.Second
 
-// serveProbes serves /livez and /readyz over plain HTTP, for probes that can't present a client
-// certificate. A port of their own lets the API keep refusing strangers in the handshake.
+// serveProbes serves /livez and /readyz over plain HTTP, for health probes that can't present a client certificate.
+// With this separate port, the API's port can still require a certificate in the TLS handshake. If address is empty,
+// serveProbes does nothing.
+// api is the API's HTTP server, whose limits and error log the probes share.
 func serveProbes(address string, node *cluster.Node, api *http.Server) (stop func(), err error) {
 	if address == "" {
 		return func() {}, nil
@@ -26,7 +28,7 @@ func serveProbes(address string, node *cluster.Node, api *http.Server) (stop fun
 	routes.Handle("GET /readyz", probe(node.Ready))
 	s := &http.Server{
 		Handler: routes, ReadTimeout: probeTimeout, WriteTimeout: probeTimeout, MaxHeaderBytes: api.MaxHeaderBytes, ErrorLog: api.ErrorLog,
-		ConnState: api.ConnState, // one limit for the connections of both ports
+		ConnState: api.ConnState, // this hook counts connections, so these count toward the API's connection limit
 	}
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
@@ -36,7 +38,8 @@ func serveProbes(address string, node *cluster.Node, api *http.Server) (stop fun
 	}, nil
 }
 
-// probe gives no reason for a failure, because anybody may ask.
+// probe returns a handler that answers 503 if check fails. It gives no reason, because the port needs no
+// authentication.
 func probe(check func() error) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if check() != nil {

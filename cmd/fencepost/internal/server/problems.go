@@ -15,25 +15,26 @@ import (
 )
 
 const (
-	// memberCheckInterval is how often a node asks the members for their problems. A scrape does not
-	// ask them, because it would wait for each one that is down.
+	// memberCheckInterval is how often a node asks the members for their problems. That happens in the background,
+	// because a scrape of the metrics would otherwise wait for every member that is down.
 	memberCheckInterval = 10 * time.Second
-	// tokenNotice is as long as the status names an auth token before and after its expiry.
+	// tokenNotice is how long an auth token is reported as expiring: for this long before its expiry, and for as long
+	// after it. 'cluster status' uses the same period.
 	tokenNotice = 7 * 24 * time.Hour
 )
 
-// problemMetrics lets alerts see problems that 'cluster status' names. Every principal may read
-// metrics, so these only say yes or no, and have no digest, principal or date.
+// problemMetrics is a Prometheus collector for the problems that 'fencepost cluster status' reports, so that alerts can
+// fire on them. Every principal may read metrics, so each metric is only 0 or 1, and reveals no details.
 type problemMetrics struct {
-	permissions  *access.Source  // may be nil
-	certificates []*certs.Source // each may be nil
-	members      atomic.Pointer[[]cluster.Member]
+	permissions  *access.Source                   // nil without a permissions file
+	certificates []*certs.Source                  // for the API and for Raft; nil for a port without TLS
+	members      atomic.Pointer[[]cluster.Member] // the latest result of checkMembers
 }
 
-// watchProblems keeps a node's problemMetrics up to date until stop is called.
+// watchProblems returns a gatherer of the node's problemMetrics, and keeps them up to date until stop is called.
 func watchProblems(node *cluster.Node, cfg cluster.Config, permissions *access.Source) (_ prometheus.Gatherer, stop func()) {
 	m := &problemMetrics{permissions: permissions, certificates: []*certs.Source{cfg.HTTPTLS, cfg.RaftTLS}}
-	m.members.Store(&[]cluster.Member{{Name: cfg.Name}})
+	m.members.Store(&[]cluster.Member{{Name: cfg.Name}}) // until the first check, the node knows only itself
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(m)
 
@@ -46,6 +47,7 @@ func watchProblems(node *cluster.Node, cfg cluster.Config, permissions *access.S
 	}
 }
 
+// checkMembers updates m.members periodically until ctx is done. After a failure, the previous list stays.
 func (m *problemMetrics) checkMembers(ctx context.Context, node *cluster.Node) {
 	ticks := time.Tick(memberCheckInterval)
 	for {
@@ -60,7 +62,7 @@ func (m *problemMetrics) checkMembers(ctx context.Context, node *cluster.Node) {
 	}
 }
 
-// Describe names no metric, since the members change.
+// Describe sends no descriptions, because the set of metrics changes with the members.
 func (*problemMetrics) Describe(chan<- *prometheus.Desc) {}
 
 func (m *problemMetrics) Collect(ch chan<- prometheus.Metric) {
@@ -74,7 +76,7 @@ func (m *problemMetrics) Collect(ch chan<- prometheus.Metric) {
 	members := *m.members.Load()
 	send("fencepost_permissions_differ", "1 while the members that answer this node use different permissions.", permissionsDiffer(members), nil)
 
-	hasProblem := map[string]bool{} // a member and its replacement share a name
+	hasProblem := map[string]bool{} // by name, because a member and its replacement share a name, and so one metric
 	for _, member := range members {
 		hasProblem[member.Name] = hasProblem[member.Name] || member.Problem != ""
 	}
@@ -83,6 +85,7 @@ func (m *problemMetrics) Collect(ch chan<- prometheus.Metric) {
 			problem, prometheus.Labels{"member": name})
 	}
 
+	// Endings returns a warning for each certificate or CA that is not valid, or expires soon.
 	ending := slices.ContainsFunc(m.certificates, func(s *certs.Source) bool { return s != nil && len(s.Endings()) > 0 })
 	send("fencepost_certificate_problem", "1 while a certificate of this node, or a CA that it trusts, is not valid or expires soon.", ending, nil)
 
@@ -90,9 +93,13 @@ func (m *problemMetrics) Collect(ch chan<- prometheus.Metric) {
 	send("fencepost_auth_token_expiring", "1 from a week before some auth token expires until a week after.", expiring, nil)
 }
 
+// permissionsDiffer reports whether the members that have answered use different permissions.
 func permissionsDiffer(members []cluster.Member) bool {
 	digests := map[string]bool{}
 	for _, member := range members {
+		// Condition (the member's report on its limits and files) and Permissions (a digest of its permissions) are
+		// empty for a member that has not answered. If one has answered with an empty digest, it has no permissions
+		// file.
 		if answered := member.Condition != nil || member.Permissions != ""; answered {
 			digests[member.Permissions] = true
 		}
@@ -100,6 +107,7 @@ func permissionsDiffer(members []cluster.Member) bool {
 	return len(digests) > 1
 }
 
+// hasExpiringToken reports whether a principal's auth token expires within tokenNotice before or after now.
 func hasExpiringToken(policy *access.Policy, now time.Time) bool {
 	for _, principal := range policy.Principals {
 		if expires := principal.TokenExpires; !expires.IsZero() && expires.Sub(now).Abs() <= tokenNotice {

@@ -25,58 +25,60 @@ import (
 	"fencepost/httpapi"
 )
 
-// drainBound is how long a stopping node waits for the answers that are on
-// their way out.
+// drainBound is how long a stopping node waits for HTTP requests in flight to finish.
 const drainBound = 5 * time.Second
 
-// exitBroken is the exit status of a node that must not go on: a disk that
-// hangs or fails, an entry that it cannot apply.
+// exitBroken is the exit status of a node that can't continue safely, because its disk hangs or fails, or it can't
+// apply an entry.
 const exitBroken = 70
 
-// Config is the settings of one node.
+// Config holds the settings of 'fencepost server'. Most fields are the values of flags.
 type Config struct {
-	Node             cluster.Config // HTTPAddr is where it listens
+	Node             cluster.Config // its HTTPAddr is the listen address; AdvertiseHTTP, if set, is what others use
 	Limits           httpapi.Limits
 	AdvertiseHTTP    string
 	HTTPTLS, RaftTLS certs.Files
 	AuthFile         string
-	InsecureNoAuth   bool
+	InsecureNoAuth   bool   // allow other machines to connect without authentication
 	MemoryLimit      string // such as 512MiB
-	JoinOnly         bool
-	ProbeAddr        string
-	PprofAddr        string
+	JoinOnly         bool   // a node without data may join a cluster, but not form a new one
+	ProbeAddr        string // where to serve /livez and /readyz over plain HTTP; "" for nowhere
+	PprofAddr        string // where to serve Go's profiles; "" for nowhere
 	Log              Log
-	Hangups          <-chan os.Signal // see CatchSignals
+	Hangups          <-chan os.Signal // receives SIGHUP, which makes the node reload its files; see CatchSignals
 }
 
-// Log says what is logged, and how.
+// Log holds the values of --log-level and --log-json.
 type Log struct {
 	Level string
 	JSON  bool
 }
 
-// Run runs a node until ctx ends, and logs to writer. It sets up the whole process: its
-// garbage collector and its metrics. A node that must not go on exits the process.
+// Run runs a node until ctx is done, and logs to writer. It also changes process-wide state: the memory limit, and the
+// global sink for Raft's metrics. If the node can't continue safely, it exits the process with exitBroken.
 func Run(ctx context.Context, c Config, writer *logwriter.Writer) error {
-	c.defaultAlone()
+	c.defaultAlone() // a cluster of one node gets defaults for its name, addresses and peers
 	if err := limitMemory(c.MemoryLimit, cgroupLimit()); err != nil {
 		return err
 	}
 	writer.SetJSON(c.Log.JSON)
-	log, err := c.Log.newLogger(writer, c.Node.Name, nil)
+	log, err := c.Log.newLogger(writer, c.Node.Name, nil) // nil: drop no messages
 	if err != nil {
 		return err
 	}
+	// memoryUse reports the live heap as of the last garbage collection, so the node runs one to get a fresh figure.
 	c.Node.Logger, c.Node.MemoryUse, c.Node.MeasureMemory = log, memoryUse, runtime.GC
-	permissions, err := c.usePermissions(ctx)
+	permissions, err := c.usePermissions(ctx) // nil if there is no permissions file
 	if err != nil {
 		return err
 	}
+	// From here on, c.Node.HTTPAddr is the address that others use, as package cluster expects.
 	listen := c.Node.HTTPAddr
 	c.Node.HTTPAddr = cmp.Or(c.AdvertiseHTTP, listen)
 	if err := c.useTLS(); err != nil {
 		return err
 	}
+	// With --join-only, a node without data starts only if a peer has a cluster. That check may wait for the peers.
 	if err := c.checkJoinOnly(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -91,8 +93,11 @@ func Run(ctx context.Context, c Config, writer *logwriter.Writer) error {
 	return serveNode(ctx, listen, c.ProbeAddr, c.Node, httpapi.Options{Limits: c.Limits, Access: permissions}, processMetrics(log), writer.CatchUp, unwrapped)
 }
 
+// unwrapped returns the node as it is. Pass it to serveNode as wrap if no calls need to be intercepted.
 func unwrapped(node *cluster.Node) httpapi.Node { return node }
 
+// newLogger returns a logger with these settings. exclude may be nil; otherwise the logger drops the messages for which
+// exclude returns true.
 func (o Log) newLogger(to io.Writer, name string, exclude func(hclog.Level, string, ...any) bool) (hclog.Logger, error) {
 	l := hclog.LevelFromString(o.Level)
 	if l == hclog.NoLevel {
@@ -101,12 +106,15 @@ func (o Log) newLogger(to io.Writer, name string, exclude func(hclog.Level, stri
 	return hclog.New(&hclog.LoggerOptions{Name: name, Level: l, JSONFormat: o.JSON, Output: to, Exclude: exclude}), nil
 }
 
-// serveNode runs one node until ctx ends. Its API serves what wrap returns.
+// serveNode runs one node and its HTTP API until ctx is done. raftMetrics has the metrics of the whole process,
+// including the Raft library's. flushLog is called before a broken node exits the process. The API calls the node
+// through the result of wrap, which lets 'fencepost dev --control' intercept those calls for tests.
 func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer, flushLog func(), wrap func(*cluster.Node) httpapi.Node) error {
+	// Wait until the listen address resolves to this machine. That fails only if ctx is done.
 	if !cluster.AwaitHTTPAddr(ctx, cfg.Logger, listen) {
 		return nil
 	}
-	// The API listens first: a node that looks for its cluster must answer.
+	// Listen before opening the node, because a node that is looking for its cluster must be able to answer its peers.
 	l, err := net.Listen("tcp", listen)
 	if err != nil {
 		return fmt.Errorf("listen for HTTP: %w", err)
@@ -126,6 +134,8 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 		}
 		return err
 	}
+	// problems exports what 'cluster status' warns of as metrics. withoutStaleGauges hides the Raft gauges that only a
+	// leader updates, while this node is not the leader.
 	problems, stopWatching := watchProblems(node, cfg, opts.Access)
 	defer stopWatching()
 	opts.Gatherer = prometheus.Gatherers{node.Metrics(), withoutStaleGauges(raftMetrics, node), problems}
@@ -146,7 +156,7 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 	}
 	log.Info("stopping: handing over what can be handed over")
 	stopWatching()
-	err = node.Close() // new requests are refused from here on, and told so
+	err = node.Close() // hands over leadership; from here on, new requests are answered with a refusal
 	drain, cancel := context.WithTimeout(context.Background(), drainBound)
 	defer cancel()
 	if drainErr := server.Shutdown(drain); drainErr != nil {
@@ -156,17 +166,21 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 	return err
 }
 
-// serverOf is the API of a node, and what serves it.
+// serverOf returns the HTTP server and handler of a node's API, and the listener to serve, which is l, wrapped in TLS
+// if that is configured. served is what the API calls: node itself, or a wrapper around it.
 func serverOf(l net.Listener, node *cluster.Node, served httpapi.Node, cfg cluster.Config, opts httpapi.Options) (*http.Server, *httpapi.Handler, net.Listener) {
 	opts.Logger, opts.Version, opts.TLS, opts.Address = cfg.Logger.Named("http"), cfg.Version, cfg.HTTPTLS, cfg.HTTPAddr
-	opts.Peers = node
+	opts.Peers = node // knows the other nodes, through which the API can forward if it is cut off from the leader
 	tlsMetrics := prometheus.NewRegistry()
 	opts.Gatherer = prometheus.Gatherers{opts.Gatherer, tlsMetrics}
 	handler := httpapi.New(served, opts)
 	server := httpapi.NewServer(handler)
 	if cfg.HTTPTLS != nil {
+		// measuredTLS is the API's TLS configuration, plus a metric of how long handshakes wait.
 		l = tls.NewListener(l, measuredTLS(cfg.HTTPTLS, tlsMetrics))
 		server.ErrorLog = cfg.HTTPTLS.ErrorLog(server.ErrorLog)
+		// The server's own ConnState hook counts connections. Add the hook Idle, which closes an idle connection if its
+		// client certificate is no longer accepted.
 		count := server.ConnState
 		server.ConnState = func(c net.Conn, s http.ConnState) { count(c, s); cfg.HTTPTLS.Idle(c, s) }
 	}

@@ -9,9 +9,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// CatchSignals keeps SIGHUP and SIGPIPE from killing the process, until stop is called. Call it before
-// anything slow: a SIGHUP waits in hangups until the node can act on it. SIGPIPE comes when the
-// reader of the log has gone. Go ignores SIGUSR1 and SIGUSR2 by itself.
+// CatchSignals keeps SIGHUP and SIGPIPE from killing the process, until stop is called.
+//   - SIGHUP asks the node to reload its files. It is buffered in hangups until the node can do that. So call
+//     CatchSignals early in the start, before anything slow.
+//   - SIGPIPE arrives when the reader of the log has closed its pipe, and is discarded.
+//
+// SIGUSR1 and SIGUSR2 need no handling, because Go ignores them already.
 func CatchSignals() (hangups <-chan os.Signal, stop func()) {
 	hup, pipe := make(chan os.Signal, 1), make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
@@ -22,7 +25,8 @@ func CatchSignals() (hangups <-chan os.Signal, stop func()) {
 	}
 }
 
-// stopOnHangup ends ctx when the terminal is closed, unless the process runs under nohup.
+// stopOnHangup returns a context that is cancelled by SIGHUP, which arrives when the terminal is closed. If SIGHUP is
+// ignored, as under nohup, it stays ignored.
 func stopOnHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 	if signal.Ignored(syscall.SIGHUP) {
 		return context.WithCancel(ctx)
@@ -30,21 +34,22 @@ func stopOnHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, syscall.SIGHUP)
 }
 
-// surviveBrokenPipes makes a write to stdout or stderr fail when its reader has gone, instead of
-// killing the process, until stop is called.
+// surviveBrokenPipes catches SIGPIPE until stop is called. If the reader of stdout or stderr has closed its pipe, a
+// write then fails instead of killing the process.
 func surviveBrokenPipes() (stop func()) {
 	pipe := make(chan os.Signal, 1)
 	signal.Notify(pipe, syscall.SIGPIPE)
 	return func() { signal.Stop(pipe) }
 }
 
-// A reloader reads a node's files of one use again.
+// A reloader reloads one kind of a node's files: the permissions, or the TLS files of one port.
 type reloader struct {
-	use    string // as in the metric fencepost_file_rejected
+	use    string // "permissions", "http" or "raft", as in the metric fencepost_file_rejected
 	reload func() error
 }
 
-// reloadOnHangup reloads at each SIGHUP, until ctx ends. Nobody waits for it, since reading a file can hang.
+// reloadOnHangup runs all reloaders at each SIGHUP, until ctx is done. It runs in a goroutine of its own. A stopping
+// server does not wait for that goroutine, because reading a file can hang.
 func reloadOnHangup(ctx context.Context, hangups <-chan os.Signal, log hclog.Logger, reloaders []reloader) {
 	for {
 		select {

@@ -16,28 +16,38 @@ import (
 	"fencepost/internal/keyfile"
 )
 
+// This file creates the CAs, and the nodes' private keys and certificates. Its functions read from the disk, but only
+// plan their writes (see changes.go). Each node has two sets of TLS files, one for each of its ports. A "use" names
+// the port, "api" or "raft", and is also the base name of those files.
+//
+// CAs are numbered from 1, and each number has one CA for each port. p.Trusted lists the numbers of the trusted CAs,
+// and p.Issuer is the number of those that sign the nodes' certificates. p.addedCA is the number of the CAs that this
+// subcommand creates, or 0.
+
 const (
 	caFolder = "ca"
-	// CAValidFor is how long a CA lasts. No certificate lasts longer than its CA.
+	// CAValidFor is how long a CA is valid. No certificate is valid for longer than its CA.
 	CAValidFor = 3650 * 24 * time.Hour
 	// backdate makes a certificate valid on machines whose clocks are behind.
 	backdate = 24 * time.Hour
 )
 
-// trust is the CAs of one port. The ports have separate ones, so that no certificate for the API
-// ever opens Raft.
+// A trust holds the CAs of one port. The two ports have separate CAs, so that a certificate for the API never gives
+// access to Raft.
 type trust struct {
-	use    string // api or raft
-	bundle []byte // the certificates of all trusted CAs
-	issuer *x509.Certificate
-	key    crypto.Signer // of the issuer; nil: not read yet. Most commands do without it.
+	use    string            // "api" or "raft"
+	bundle []byte            // the certificates of all trusted CAs, as PEM
+	issuer *x509.Certificate // the CA that signs new certificates
+	key    crypto.Signer     // the issuer's private key; nil until it is needed, which most subcommands never do
 }
 
 func (t *trust) bundleFile() string { return t.use + "-ca.crt" }
 
-// caFile is the name of a CA's files, without .key or .crt.
+// caFile returns the path of a CA's files, without the extension .key or .crt.
 func caFile(use string, number int) string { return fmt.Sprintf("%s/%s-%d", caFolder, use, number) }
 
+// loadTrust reads the trusted CAs of one port. If this subcommand adds a CA, loadTrust creates it. Any other missing
+// CA is an error.
 func (p *plan) loadTrust(use string) (*trust, error) {
 	t := &trust{use: use}
 	for _, number := range p.Trusted {
@@ -53,6 +63,7 @@ func (p *plan) loadTrust(use string) (*trust, error) {
 			if key, err = p.keyOrNew(file + ".key"); err != nil {
 				return nil, err
 			}
+			// Create a self-signed CA, which may sign certificates, but no further CAs.
 			template := p.template(fmt.Sprintf("fencepost %s CA %d %s", use, number, rand.Text()[:8]), CAValidFor)
 			template.IsCA, template.MaxPathLenZero, template.KeyUsage = true, true, x509.KeyUsageCertSign
 			if cert, err = p.sign(file+".crt", template, key, template, key); err != nil {
@@ -67,6 +78,8 @@ func (p *plan) loadTrust(use string) (*trust, error) {
 	return t, nil
 }
 
+// retireDroppedCAs retires the files of the CAs that were dropped last, if those files still exist. Their number is one
+// below the lowest trusted number.
 func (p *plan) retireDroppedCAs() {
 	for _, use := range []string{"api", "raft"} {
 		if dropped := slices.Min(p.Trusted) - 1; dropped > 0 {
@@ -76,7 +89,9 @@ func (p *plan) retireDroppedCAs() {
 	}
 }
 
-// certify gives a node the trusted CAs, a key and a certificate, and says when that expires.
+// certify makes sure that a node's folder has the trusted CAs, a private key and a certificate for one port. It
+// issues a certificate only if the present one is missing or no longer fits, or if a renewal was requested. It
+// returns the time at which the certificate expires.
 func (p *plan) certify(n Node, t *trust) (time.Time, error) {
 	file := path.Join(n.folder(), t.use)
 	cert, err := p.readCertificate(file + ".crt")
@@ -87,11 +102,13 @@ func (p *plan) certify(n Node, t *trust) (time.Time, error) {
 		return time.Time{}, err
 	}
 	var key crypto.Signer
+	// The node has a certificate, but another CA than the issuing one has signed it.
 	if cert != nil && cert.CheckSignatureFrom(t.issuer) != nil {
 		if !p.issuedByTrustedCA(cert, t.use) {
 			return time.Time{}, fmt.Errorf("%s.crt is not from a trusted CA in %s: repeat 'fencepost init ca use' if that was interrupted, or else move the file and its key away", p.path(file), p.path(caFolder))
 		}
-		// Certificates are public, so a new CA would not shut out whoever has an old key.
+		// The certificate is from a CA that is being replaced, so replace the private key, too. Certificates are
+		// public: someone who has stolen the old key could otherwise use it with the new certificate.
 		p.retire(file + ".key")
 		p.retire(file + ".crt")
 		key, err = p.newKey(file + ".key")
@@ -101,7 +118,7 @@ func (p *plan) certify(n Node, t *trust) (time.Time, error) {
 	// Issue a certificate if a renewal was requested, there is none, it is for another private key, or it lacks the
 	// right host names.
 	if err == nil && (p.renew || cert == nil || !keyMatches(cert, key) || !p.hasRightNames(cert, n)) {
-		p.warnOfLostNames(cert, n)
+		p.warnOfLostNames(cert, n) // names that the old certificate covers, and the new one will not
 		cert, err = p.issue(file+".crt", n, key, t)
 	}
 	if err != nil {
@@ -118,6 +135,7 @@ func (p *plan) issuedByTrustedCA(cert *x509.Certificate, use string) bool {
 	})
 }
 
+// issue creates a certificate for a node's private key, signed by the issuing CA, and plans to write it to file.
 func (p *plan) issue(file string, n Node, key crypto.Signer, t *trust) (_ *x509.Certificate, err error) {
 	ca := caFile(t.use, p.Issuer)
 	if t.key == nil {
@@ -135,7 +153,7 @@ func (p *plan) issue(file string, n Node, key crypto.Signer, t *trust) (_ *x509.
 	}
 	template := p.template(n.Name, p.validFor)
 	template.KeyUsage, template.ExtKeyUsage = x509.KeyUsageDigitalSignature, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
-	setNames(template, p.namesFor(n))
+	setNames(template, p.namesFor(n)) // the node's host, and the extra names
 	if template.NotAfter.After(t.issuer.NotAfter) {
 		template.NotAfter = t.issuer.NotAfter
 		p.warn("the certificates expire with their CA, on %s: replace it before, see 'fencepost init ca --help'", day(t.issuer.NotAfter))
@@ -143,10 +161,12 @@ func (p *plan) issue(file string, n Node, key crypto.Signer, t *trust) (_ *x509.
 	return p.sign(file, template, key, t.issuer, t.key)
 }
 
+// template returns the fields that the certificates of CAs and of nodes have in common.
 func (p *plan) template(name string, validFor time.Duration) *x509.Certificate {
 	return &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: p.now.Add(-backdate), NotAfter: p.now.Add(validFor), BasicConstraintsValid: true}
 }
 
+// sign creates a certificate for key from template, signs it with caKey, and plans to write it to file.
 func (p *plan) sign(file string, template *x509.Certificate, key crypto.Signer, ca *x509.Certificate, caKey crypto.Signer) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, ca, key.Public(), caKey)
 	if err != nil {
@@ -168,6 +188,7 @@ func keyMatches(cert *x509.Certificate, key crypto.Signer) bool {
 	return ok && public.Equal(cert.PublicKey)
 }
 
+// keyOrNew returns the private key in file, or a new one if the file does not exist.
 func (p *plan) keyOrNew(file string) (crypto.Signer, error) {
 	if key, err := p.readKey(file); key != nil || err != nil {
 		return key, err
@@ -175,6 +196,7 @@ func (p *plan) keyOrNew(file string) (crypto.Signer, error) {
 	return p.newKey(file)
 }
 
+// newKey generates a private key, and plans to write it to file.
 func (p *plan) newKey(file string) (crypto.Signer, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -203,6 +225,7 @@ func (p *plan) readCertificate(file string) (*x509.Certificate, error) {
 	return readPEM(p, file, x509.ParseCertificate)
 }
 
+// readPEM parses the first PEM block of a file. It returns the zero value, and no error, if the file does not exist.
 func readPEM[T any](p *plan, file string, parse func([]byte) (T, error)) (v T, err error) {
 	text, err := p.read(file)
 	if text == nil {

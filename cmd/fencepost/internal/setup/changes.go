@@ -15,6 +15,7 @@ import (
 )
 
 const (
+	// The modes of new files and folders.
 	secretFile    = 0o600
 	publicFile    = 0o644
 	privateFolder = 0o700
@@ -22,7 +23,9 @@ const (
 	retiredFolder = "retired"
 )
 
-// changes are steps that each change one file atomically. Names are relative to dir, with slashes.
+// changes collects the changes that a subcommand will make in the cluster directory. The methods write, writeSecret
+// and retire only add a step to the list, and nothing changes on disk until apply runs the steps. Each step changes
+// one file atomically. File names are relative to dir, and separated by slashes.
 type changes struct {
 	dir        string
 	now        time.Time
@@ -30,15 +33,17 @@ type changes struct {
 	retireInto string // the subfolder of retiredFolder for the files that this subcommand retires; chosen at first use
 }
 
+// A step is the planned change of one file.
 type step struct {
 	name    string
-	content []byte // nil: the file is moved away
+	content []byte // the new content, or nil if the step retires the file
 	do      func() error
 }
 
 func (c *changes) path(name string) string { return filepath.Join(c.dir, filepath.FromSlash(name)) }
 
-// read returns nil, and no error, if the file does not exist.
+// read returns a file's content on disk, regardless of planned steps. It returns nil, and no error, if the file does
+// not exist. For an empty file, the result is empty but not nil.
 func (c *changes) read(name string) ([]byte, error) {
 	text, err := os.ReadFile(c.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -49,7 +54,7 @@ func (c *changes) read(name string) ([]byte, error) {
 	return append([]byte{}, text...), nil
 }
 
-// write plans to replace a file, unless it has this content.
+// write plans to create or replace a file, unless the file already has this content.
 func (c *changes) write(name string, text []byte, mode fs.FileMode) error {
 	old, err := c.read(name)
 	if err == nil && !bytes.Equal(old, text) {
@@ -58,7 +63,7 @@ func (c *changes) write(name string, text []byte, mode fs.FileMode) error {
 	return err
 }
 
-// writeSecret plans a file that must never be overwritten.
+// writeSecret plans to create a secret file. The step fails if the file exists, so no secret is ever overwritten.
 func (c *changes) writeSecret(name string, text []byte) {
 	c.steps = append(c.steps, step{name, text, func() error {
 		if _, err := os.Lstat(c.path(name)); !errors.Is(err, fs.ErrNotExist) {
@@ -91,6 +96,7 @@ func (c *changes) retire(name string) {
 	}})
 }
 
+// wasRetired reports whether an earlier subcommand has retired a file of this name.
 func (c *changes) wasRetired(name string) bool {
 	return len(c.glob(path.Join(retiredFolder, "*", name))) > 0
 }
@@ -100,8 +106,10 @@ func (c *changes) glob(pattern string) []string {
 	return names
 }
 
+// apply runs the planned steps in order, and stops at the first error.
 func (c *changes) apply() error {
-	// A killed command leaves its temporary file, which must not travel with a folder.
+	// A subcommand that was killed leaves a temporary file behind, named FILE.RANDOM.partial. Delete such files from
+	// the nodes' and the admin's folders, so that they are not copied to another machine with their folder.
 	for _, name := range append(c.glob(nodesFolder+"/*/*.*.partial"), c.glob(adminFolder+"/*.*.partial")...) {
 		os.Remove(c.path(name))
 	}
@@ -113,10 +121,13 @@ func (c *changes) apply() error {
 	return nil
 }
 
+// replace creates or replaces a file atomically and durably. Unless mode is secretFile, a file that exists keeps its
+// access rights.
 func replace(file string, text []byte, mode fs.FileMode) error {
 	if err := makeFolder(filepath.Dir(file)); err != nil {
 		return err
 	}
+	// f is a temporary file. Commit renames it to file, and Discard deletes it unless it was committed.
 	f, err := datadir.NewReplacement(file)
 	if err != nil {
 		return err
@@ -126,7 +137,7 @@ func replace(file string, text []byte, mode fs.FileMode) error {
 		return err
 	}
 	if mode != secretFile {
-		if err := f.KeepAccess(); err != nil {
+		if err := f.KeepAccess(); err != nil { // copies the old file's access rights, if there is one
 			return err
 		}
 	}
@@ -136,8 +147,9 @@ func replace(file string, text []byte, mode fs.FileMode) error {
 	return f.Commit()
 }
 
-// makeFolder is os.MkdirAll that survives a power failure.
+// makeFolder is like os.MkdirAll, but syncs each parent, so that the new folders survive a power failure.
 func makeFolder(dir string) error {
+	// Stop if dir exists (err is then nil), can't be examined, or is the root.
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || dir == filepath.Dir(dir) {
 		return err
 	}
@@ -148,5 +160,5 @@ func makeFolder(dir string) error {
 	return os.Mkdir(dir, privateFolder)
 }
 
-// syncFolder ignores errors: some file systems can't sync a directory.
+// syncFolder flushes a folder's entries to disk. It ignores errors, because some file systems can't sync a directory.
 func syncFolder(dir string) { datadir.SyncPath(dir) }

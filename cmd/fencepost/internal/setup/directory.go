@@ -1,4 +1,5 @@
-// Package setup writes the files of a secure cluster, for 'fencepost init':
+// Package setup writes the files of a secure cluster, for 'fencepost init'. They are all in one directory on the
+// operator's machine, the cluster directory:
 //
 //	cluster.yaml   the nodes, and which CAs are in use
 //	auth.yaml      the permissions
@@ -8,8 +9,13 @@
 //	admin/         an admin's client configuration
 //	retired/       keys and folders that are no longer in use
 //
-// Every command changes cluster.yaml, and then makes the other files agree with it. So any
-// command finishes an interrupted one. All is checked and prepared before the first write.
+// A node's folder is nodes/NAME. It is copied to the node's machine by hand, or by a push ('fencepost init push',
+// package push). To retire a file means to move it to retired/. The state is the content of cluster.yaml. Extra names
+// are host names or IP addresses that every node's certificates cover, in addition to the node's own host.
+//
+// Every subcommand changes the state, and then makes the other files agree with it. So any subcommand finishes the
+// work of an interrupted one. A subcommand first checks everything and lists its changes in a plan (plan.go), and
+// only then writes.
 package setup
 
 import (
@@ -31,41 +37,47 @@ import (
 )
 
 const (
-	// DefaultPath is the directory if none is named, and the working directory is not one.
+	// DefaultPath is the cluster directory if the user names none, and the working directory belongs to none.
 	DefaultPath = "fencepost-cluster"
 
 	stateFile    = "cluster.yaml"
 	stateHeading = "# Written by 'fencepost init'. Change it with the commands in 'fencepost init --help'.\n"
 )
 
-// A Directory has the files of one cluster.
+// A Directory is a cluster directory, together with the options that all subcommands of 'fencepost init' share. Most
+// of its exported methods implement one subcommand each.
 type Directory struct {
-	Path     string         // "": the one that the working directory belongs to, or else DefaultPath
-	ValidFor time.Duration  // of the nodes' certificates
-	Config   string         // the command's configuration file, which may be that of a cluster's admin
-	Program  *cobra.Command // its flags say which settings are files or addresses
+	Path     string         // if empty, the cluster directory is found from the working directory, or is DefaultPath
+	ValidFor time.Duration  // how long new node certificates are valid
+	Config   string         // the path of the user's configuration file, which may be in a cluster's admin folder
+	Program  *cobra.Command // the root command, whose flags show which settings are file names or listen addresses
 
-	AddNames, RemoveNames []string // extra names of all certificates
+	AddNames, RemoveNames []string // extra names to add to, or remove from, all certificates
 }
 
-// state is what stateFile says.
+// state is the content of stateFile. CAs are numbered from 1, and each number stands for a pair of CAs: one for the
+// API and one for Raft.
 type state struct {
 	Nodes   []Node `yaml:"nodes"`
-	Trusted []int  `yaml:"trusted_cas,flow"` // their numbers, ascending; two while one replaces the other
-	Issuer  int    `yaml:"issuing_ca"`
-	// HandedOut has the checksums that a copy of the permissions may have if nobody has edited it.
+	Trusted []int  `yaml:"trusted_cas,flow"` // ascending CA numbers; two while a CA is being replaced
+	Issuer  int    `yaml:"issuing_ca"`       // the number of the CAs that sign node certificates
+	// HandedOut lists the checksums of the versions of auth.yaml that init has copied into the nodes' folders, and that
+	// may still be there. A copy with another checksum was edited by hand.
 	HandedOut []string `yaml:"permissions_sha256"`
-	// ExtraNames are in all certificates. Versions up to 0.2.0 would drop them, and refuse the file if it has any.
+	// ExtraNames lists the extra names. Versions up to 0.2.0 don't know this field, and refuse a file that has it. That
+	// is wanted, because they would issue certificates without the names. If the list is empty, the field is omitted,
+	// so those versions can read the file.
 	ExtraNames []string `yaml:"extra_names,omitempty,flow"`
 }
 
-// Create sets up a new cluster. For one that exists it only completes and updates the folders,
-// and the nodes may be left out.
+// Create sets up a new cluster with the nodes in args, each as [NAME=]HOST[:PORT[:RAFT-PORT]]. If the cluster exists,
+// Create only completes and updates the folders, and args may be empty.
 func (d Directory) Create(args []string) (*Report, error) {
 	if len(args) == 0 {
+		// Leave the state as it is, and only make the files agree with it.
 		return d.update(func(*plan) error { return nil })
 	}
-	nodes, err := parseNodes(args, nil)
+	nodes, err := parseNodes(args, nil) // nil: there are no nodes yet
 	if err == nil {
 		err = checkNodes(nodes)
 	}
@@ -81,7 +93,7 @@ func (d Directory) Create(args []string) (*Report, error) {
 	return d.run(func(p *plan) error { return p.create(nodes) })
 }
 
-// Add adds nodes. It is no error if they are there already.
+// Add adds nodes. Adding a node that is already listed is not an error.
 func (d Directory) Add(args []string) (*Report, error) {
 	return d.update(func(p *plan) error { return p.add(args) })
 }
@@ -91,26 +103,26 @@ func (d Directory) Move(args []string) (*Report, error) {
 	return d.update(func(p *plan) error { return p.move(args) })
 }
 
-// Remove retires the folders of nodes.
+// Remove removes nodes from the state, and retires their folders. Each argument may be a list of names.
 func (d Directory) Remove(names []string) (*Report, error) {
 	return d.update(func(p *plan) error { return p.remove(words(names)) })
 }
 
-// Renew issues new certificates for the keys that all nodes have.
+// Renew issues new certificates for all nodes. The nodes keep their private keys.
 func (d Directory) Renew() (*Report, error) {
 	return d.update(func(p *plan) error { p.renew = true; return nil })
 }
 
-// NewCA makes new CAs, and has all trust them beside the old ones.
+// NewCA is step 1 of replacing the CAs. It creates new CAs, which are trusted in addition to the old ones.
 func (d Directory) NewCA() (*Report, error) { return d.update((*plan).newCA) }
 
-// UseCA gives all nodes new keys, and certificates from the new CAs.
+// UseCA is step 2. It gives all nodes new private keys, and certificates from the new CAs.
 func (d Directory) UseCA() (*Report, error) { return d.update((*plan).useCA) }
 
-// DropCA ends the trust in the old CAs.
+// DropCA is step 3. It removes the old CAs from the trusted ones.
 func (d Directory) DropCA() (*Report, error) { return d.update((*plan).dropCA) }
 
-// update is run for a cluster that exists.
+// update is like run, but fails if the directory has no cluster yet.
 func (d Directory) update(change func(*plan) error) (*Report, error) {
 	if err := d.mustExist(); err != nil {
 		return nil, err
@@ -125,16 +137,21 @@ func (d Directory) mustExist() error {
 	return nil
 }
 
-// configure gives a plan the settings that all commands have.
+// configure applies the shared options to a plan. It also warns if the user may mean another cluster than the one in
+// p.dir, the directory that was found.
 func (d Directory) configure(p *plan) error {
 	p.validFor = d.ValidFor
 	p.program = d.Program
+	// Warn if the user has named no directory, the cluster is not new (p.first), and the user's configuration file lies
+	// in the admin folder of another cluster directory.
 	if other := clusterOf(d.Config); d.Path == "" && !p.first && other != "" && !sameFile(other, p.dir) {
 		p.warn("this command works on %s, but your configuration file is of the cluster in %s", p.dir, other)
 	}
 	return p.changeExtraNames(d.AddNames, d.RemoveNames)
 }
 
+// run carries out a subcommand. It locks the directory, lets change modify the state, plans the changes of files that
+// follow from the new state, and applies them.
 func (d Directory) run(change func(*plan) error) (*Report, error) {
 	p, unlock, err := open(d.path())
 	if err != nil {
@@ -153,7 +170,7 @@ func (d Directory) run(change func(*plan) error) (*Report, error) {
 	return p.finishReport(), nil
 }
 
-// open waits for other commands in the directory, and begins a plan from its state.
+// open locks the directory, waiting for other subcommands to finish, and returns a new plan with the saved state.
 func open(dir string) (p *plan, unlock func() error, err error) {
 	lock, err := os.Open(dir)
 	if err != nil {
@@ -173,12 +190,14 @@ func open(dir string) (p *plan, unlock func() error, err error) {
 	return p, lock.Close, nil
 }
 
+// loadState reads and validates stateFile into p.state, which a plan embeds. If the file does not exist, it sets
+// p.first, which means that the cluster is new.
 func (p *plan) loadState() error {
-	text, err := p.read(stateFile)
+	text, err := p.read(stateFile) // nil if the file does not exist
 	if p.first = text == nil; p.first {
 		return err
 	}
-	p.warnOfInvisible(stateFile, text)
+	p.warnOfInvisible(stateFile, text) // invisible characters can change what the YAML means
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
 	if err = d.Decode(&p.state); err == nil {
@@ -193,14 +212,16 @@ func (p *plan) loadState() error {
 	return nil
 }
 
+// saveState plans to write the state, as it is now, to stateFile.
 func (p *plan) saveState() error {
 	text, err := encode(p.state)
 	if err != nil {
 		return err
 	}
-	return p.write(stateFile, append([]byte(stateHeading), text...), publicFile)
+	return p.write(stateFile, append([]byte(stateHeading), text...), publicFile) // publicFile is the mode 0644
 }
 
+// encode returns v as YAML.
 func encode(v any) ([]byte, error) {
 	var text bytes.Buffer
 	e := yaml.NewEncoder(&text)

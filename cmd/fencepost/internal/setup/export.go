@@ -11,28 +11,34 @@ import (
 	"time"
 )
 
+// This file is how package push reads the nodes' folders, and reads and updates their history. The history
+// (history.json) has the checksum of each version that a folder's file has had, and the time when a newer version
+// replaced it in the folder. With it, a push tells an outdated file on a machine from one that was edited there.
+
 // Limits of one node's folder.
 const (
 	maxFiles     = 64
 	maxFileBytes = 16 << 20
 )
 
-// A Folder is the files of one node, by their names.
+// A Folder holds the contents of the files in one node's folder, by file name.
 type Folder struct {
 	Node
 	Files map[string][]byte
 }
 
-// An Export is the folders as a push installs them. Other commands in the directory wait until it is closed.
+// An Export holds the nodes' folders for a push to install. It keeps the cluster directory locked, so other
+// subcommands wait until it is closed.
 type Export struct {
 	Folders  []Folder
 	Warnings []string
 
-	plan   *plan
+	plan   *plan // has the state, the history, and the planned writes (steps)
 	unlock func() error
 }
 
-// Export brings the folders up to date, as any command does, and reads them. A dry run writes nothing.
+// Export brings the folders up to date, as any subcommand does, and reads them. A dry run writes nothing, but still
+// returns the up-to-date contents.
 func (d Directory) Export(dryRun bool) (*Export, error) {
 	if err := d.mustExist(); err != nil {
 		return nil, err
@@ -42,6 +48,7 @@ func (d Directory) Export(dryRun bool) (*Export, error) {
 		return nil, err
 	}
 	e := &Export{plan: p, unlock: unlock}
+	// configure applies the command-line options to p. read plans the writes, and apply carries them out.
 	err = errors.Join(d.configure(p), e.read())
 	if err == nil && !dryRun {
 		err = p.apply()
@@ -53,12 +60,16 @@ func (d Directory) Export(dryRun bool) (*Export, error) {
 	return e, nil
 }
 
+// read plans the update of the folders, and fills e.Folders with the contents that they will have afterwards.
 func (e *Export) read() error {
 	p := e.plan
+	// Leave the state as it is, and plan only the writes that make the files agree with it.
 	if err := p.prepare(func(*plan) error { return nil }); err != nil {
 		return err
 	}
-	if len(p.steps) == 0 { // the operator may have edited a file
+	// prepare updates the history only if it has planned a write. Otherwise update it here, because the operator may
+	// have edited a file in a folder by hand.
+	if len(p.steps) == 0 {
 		if err := p.recordHistory(); err != nil {
 			return err
 		}
@@ -69,7 +80,9 @@ func (e *Export) read() error {
 			return err
 		}
 		if token, exists := files[backupTokenFile]; exists && len(token) == 0 {
-			// The shell empties the file before a repeated 'auth add' fails. The machine may still have the token.
+			// This file has the auth token for the node's backups, and is made by redirecting the output of 'auth add'.
+			// If that command is repeated, the shell empties the file, and then the command fails. The machine may
+			// still have the valid auth token, so don't overwrite it with an empty file.
 			p.warn("%s is empty, so it is left out: delete it, or fill it with 'fencepost auth rotate'", p.path(path.Join(n.folder(), backupTokenFile)))
 			delete(files, backupTokenFile)
 		}
@@ -79,30 +92,31 @@ func (e *Export) read() error {
 	return nil
 }
 
-// Close lets other commands use the directory.
+// Close unlocks the cluster directory.
 func (e *Export) Close() error { return e.unlock() }
 
-// Path is where a file of the directory is.
+// Path returns the full path of a file in the cluster directory.
 func (e *Export) Path(name string) string { return e.plan.path(name) }
 
-// Origin says whether a node's file has ever had the content with this checksum, and when that
-// was replaced. The time is zero for the current content.
+// Origin reports whether a file in a node's folder has ever had the content with this checksum, and returns when a
+// newer version replaced that content. The time is zero for the current content.
 func (e *Export) Origin(node, file, checksum string) (replaced time.Time, known bool) {
 	replaced, known = e.plan.history.Nodes[node][file][checksum]
 	return replaced, known
 }
 
-// Remember adds a content to the history of a node's file, as one that may be installed until
-// that time. It is for the intermediate steps of a rotation.
+// Remember adds content to the history of a node's file, with until as the time of its replacement. While CAs or the
+// node secret are being replaced, a push installs intermediate files that were never in the folder. Later pushes
+// recognize such a file as their own if it was written to the machine no later than until.
 func (e *Export) Remember(node, file string, content []byte, until time.Time) error {
-	e.plan.history.of(node, file)[Checksum(content)] = until.UTC()
+	e.plan.history.of(node, file)[Checksum(content)] = until.UTC() // of returns the file's versions, as a map
 	return e.saveHistory()
 }
 
-// Cluster is the id that a push has last seen the nodes have; "": none has seen any.
+// Cluster returns the cluster ID that a push last saw on the nodes, or "" if no push has seen one.
 func (e *Export) Cluster() string { return e.plan.history.Cluster }
 
-// SetCluster saves that id.
+// SetCluster saves the cluster ID that a push has seen on the nodes.
 func (e *Export) SetCluster(id string) error {
 	e.plan.history.Cluster = id
 	return e.saveHistory()
@@ -112,8 +126,8 @@ func (e *Export) saveHistory() error {
 	return replace(e.Path(historyFile), e.plan.history.encode(), secretFile)
 }
 
-// readFolder leaves out folders, such as a data directory, and hidden and temporary files. With an
-// error, it returns the files that it could read.
+// readFolder reads the files in a node's folder. It skips subfolders, such as a data directory, and hidden and
+// temporary files. Even if it returns an error, it also returns the files that it could read.
 func (p *plan) readFolder(n Node) (map[string][]byte, error) {
 	files := map[string][]byte{}
 	entries, errs := os.ReadDir(p.path(n.folder()))
@@ -128,7 +142,7 @@ func (p *plan) readFolder(n Node) (map[string][]byte, error) {
 		file := p.path(path.Join(n.folder(), name))
 		info, err := os.Stat(file)
 		switch {
-		case err != nil, !info.Mode().IsRegular():
+		case err != nil, !info.Mode().IsRegular(): // skip it; any error is collected below
 		case info.Size() > maxFileBytes || len(files) == maxFiles:
 			err = fmt.Errorf("%s does not fit: a node's folder may have %d files of %d MiB each", file, maxFiles, maxFileBytes>>20)
 		default:
@@ -147,6 +161,7 @@ func (p *plan) readFolder(n Node) (map[string][]byte, error) {
 func (p *plan) filesAfterSteps(n Node, before map[string][]byte) map[string][]byte {
 	files := maps.Clone(before)
 	for _, s := range p.steps {
+		// A step without content retires a file, and is ignored here.
 		if path.Dir(s.name) == n.folder() && s.content != nil {
 			files[path.Base(s.name)] = s.content
 		}

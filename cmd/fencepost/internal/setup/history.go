@@ -16,16 +16,18 @@ const (
 	maxVersions = 100
 )
 
-// history is what historyFile says. With it, a push tells a file that is merely outdated from one
-// that somebody has changed on the machine, also if the folder was copied by hand.
+// history is the content of historyFile: the checksums of the present and past versions of the files in the nodes'
+// folders. A push uses it to distinguish a file on a machine that is merely outdated from one that somebody has
+// edited there. That also works if the folder was copied to the machine by hand.
 type history struct {
-	// Cluster is the id that a push has last seen the nodes have; "": none has seen any.
+	// Cluster is the cluster ID that a push last saw on the nodes, or "" if no push has seen one.
 	Cluster string `json:"cluster,omitempty"`
-	// Nodes has the versions of each file in each node's folder.
+	// Nodes maps a node's name, and then a file name, to the versions of that file.
 	Nodes map[string]map[string]versions `json:"nodes"`
 }
 
-// versions maps the checksum of each content to when it was replaced. That is zero for the current one.
+// versions maps the checksum of each version of a file to the time when that version was replaced. The time is zero
+// for the current version.
 type versions map[string]time.Time
 
 // Checksum identifies the content of a file. It is what sha256sum prints.
@@ -43,10 +45,11 @@ func (p *plan) loadHistory() error {
 }
 
 func (h *history) encode() []byte {
-	text, _ := json.MarshalIndent(h, "", "  ") // maps of text and times always can be encoded
+	text, _ := json.MarshalIndent(h, "", "  ") // can't fail for maps of strings and times
 	return append(text, '\n')
 }
 
+// of returns the versions of a node's file. It adds an empty entry if there is none, so the caller can write to it.
 func (h *history) of(node, file string) versions {
 	if h.Nodes == nil {
 		h.Nodes = map[string]map[string]versions{}
@@ -60,28 +63,32 @@ func (h *history) of(node, file string) versions {
 	return h.Nodes[node][file]
 }
 
-// setCurrent makes a content the current one, and forgets the oldest beyond maxVersions.
+// setCurrent records content as the current version, and marks the previous version as replaced at now. It deletes
+// the oldest versions, so that at most maxVersions remain.
 func (v versions) setCurrent(content []byte, now time.Time) {
 	current := Checksum(content)
-	delete(v, current)
+	delete(v, current) // it is added again at the end, so the loops below see only the other versions
 	for sum, replaced := range v {
 		if replaced.IsZero() {
 			v[sum] = now.UTC()
 		}
 	}
 	byAge := slices.SortedFunc(maps.Keys(v), func(a, b string) int { return v[a].Compare(v[b]) })
+	// Keep the newest maxVersions-1 of them, which leaves room for the current version.
 	for _, sum := range byAge[:max(0, len(byAge)-maxVersions+1)] {
 		delete(v, sum)
 	}
 	v[current] = time.Time{}
 }
 
-// recordHistory notes what the folders have before and after the planned steps. It becomes the
-// first step, so that an interruption loses no version.
+// recordHistory adds to the history what the nodes' folders contain now, and what they will contain after the planned
+// steps. It inserts the write of historyFile before all other steps, so that an interruption can't leave a version in
+// a folder that the history lacks.
 func (p *plan) recordHistory() error {
 	if err := p.loadHistory(); err != nil {
 		return err
 	}
+	// Forget the nodes that are no longer in the state.
 	maps.DeleteFunc(p.history.Nodes, func(name string, _ map[string]versions) bool { return indexOf(p.Nodes, name) < 0 })
 	for _, n := range p.Nodes {
 		before, _ := p.readFolder(n) // a stray file that can't be read concerns only a push, which reports it
@@ -91,6 +98,7 @@ func (p *plan) recordHistory() error {
 			}
 		}
 	}
+	// p.write only appends a step to p.steps. So set the other steps aside, and append them again afterwards.
 	later := p.steps
 	p.steps = nil
 	err := p.write(historyFile, p.history.encode(), secretFile)

@@ -12,22 +12,29 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
+// This file edits the setting join-only in a node's configuration. With that setting, a node without data may join a
+// cluster, but never form a new one, which would issue old fencing tokens again. A push turns it on once the cluster
+// has formed.
+
 const (
 	joinOnlyKey = "join-only"
-	// formedMark is the line that a push adds to a node's configuration. Pushes recognize it by its text, so never reword it.
+	// formedMark is the line that a push adds to a node's configuration. Pushes recognize the line by its exact text,
+	// so never reword it.
 	formedMark = joinOnlyKey + ": true # the cluster has formed, so empty nodes must not form another"
 )
 
 // HasFormedMark reports whether a push has added join-only to a node's configuration.
 func HasFormedMark(config []byte) bool { return len(WithoutFormedMark(config)) < len(config) }
 
-// WithoutFormedMark returns a configuration as it was before a push added join-only.
+// WithoutFormedMark returns a configuration as it was before a push added join-only: it removes the indented line
+// formedMark.
 func WithoutFormedMark(config []byte) []byte {
 	return regexp.MustCompile(`(?m)^ +`+formedMark+`\r?\n`).ReplaceAll(config, nil)
 }
 
-// WithJoinOnly returns a node's configuration with join-only on. Where it can, it adds one line and
-// keeps all other bytes, so that another copy of the directory still recognizes the file.
+// WithJoinOnly returns a node's configuration with join-only turned on. If possible, it only inserts the line
+// formedMark, and keeps all other bytes. That matters if operators have several copies of the cluster directory. A push
+// from another copy can remove the line again, and find the checksum of the result among the file's known versions.
 func WithJoinOnly(config []byte) ([]byte, error) {
 	config = WithoutFormedMark(config)
 	doc, server, err := serverSection(config)
@@ -37,6 +44,8 @@ func WithJoinOnly(config []byte) ([]byte, error) {
 	if isJoinOnly(config) {
 		return config, nil
 	}
+	// Insert the line above the first setting of the section, with the same indentation. The YAML parser counts lines
+	// and columns from 1.
 	first := server.Content[0]
 	lines := bytes.SplitAfter(config, []byte("\n"))
 	line := strings.Repeat(" ", first.Column-1) + formedMark + "\n"
@@ -44,22 +53,25 @@ func WithJoinOnly(config []byte) ([]byte, error) {
 	if marked := bytes.Join(lines, nil); isJoinOnly(marked) {
 		return marked, nil
 	}
-	server.set(joinOnlyKey, true) // it was false, or the section is in braces
+	// Inserting a line has not worked: the file sets join-only to false, or the section is written in braces.
+	server.set(joinOnlyKey, true)
 	return encode(doc)
 }
 
-// WithoutJoinOnly returns a node's configuration without join-only, whoever has set it.
+// WithoutJoinOnly returns a node's configuration without join-only, whether a push or the operator has set it.
 func WithoutJoinOnly(config []byte) ([]byte, error) {
 	config = WithoutFormedMark(config)
 	doc, server, err := serverSection(config)
 	if err != nil {
 		return nil, err
 	}
-	value := slices.Index(server.Content, server.get(joinOnlyKey))
-	if value < 0 {
+	// A YAML mapping's Content holds names and values alternately. get returns a setting's value, which is not in
+	// Content if the setting is absent.
+	valueIndex := slices.Index(server.Content, server.get(joinOnlyKey))
+	if valueIndex < 0 {
 		return config, nil
 	}
-	server.Content = slices.Delete(server.Content, value-1, value+1)
+	server.Content = slices.Delete(server.Content, valueIndex-1, valueIndex+1) // both the name and the value
 	return encode(doc)
 }
 
@@ -72,6 +84,7 @@ func isJoinOnly(config []byte) bool {
 	return yaml.Unmarshal(config, &top) == nil && top.Server.JoinOnly
 }
 
+// serverSection parses a configuration, and returns the whole document and its section 'server'.
 func serverSection(config []byte) (*yaml.Node, *settings, error) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(config, &doc); err != nil {
@@ -86,7 +99,8 @@ func serverSection(config []byte) (*yaml.Node, *settings, error) {
 	return nil, nil, errors.New("it has no section 'server'")
 }
 
-// SaveConfig replaces the configuration file in a node's folder.
+// SaveConfig replaces the configuration file in a node's folder, for a push. It first records the new version's
+// checksum in history.json, so that later pushes recognize that version on the machine.
 func (e *Export) SaveConfig(n Node, config []byte) error {
 	e.plan.history.of(n.Name, configFile).setCurrent(config, time.Now())
 	if err := e.saveHistory(); err != nil {

@@ -11,7 +11,10 @@ import (
 	"fencepost/cmd/fencepost/internal/display"
 )
 
-// isCluster says whether init has set up a directory. Others may have a file of the same name.
+// This file finds the cluster directory that the user means, if they have not named one with --dir.
+
+// isCluster reports whether dir is a cluster directory. Other programs may also have a file named cluster.yaml
+// (stateFile), so it checks that the file has our field issuing_ca.
 func isCluster(dir string) bool {
 	text, _ := os.ReadFile(filepath.Join(dir, stateFile))
 	return bytes.Contains(text, []byte("\nissuing_ca:"))
@@ -26,6 +29,7 @@ func nearbyCluster() string {
 			return absolute(dir)
 		}
 	}
+	// Walk up from the working directory to the root.
 	for dir := absolute("."); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		ownFolder := slices.Contains([]string{nodesFolder, adminFolder, caFolder, retiredFolder}, filepath.Base(dir))
 		if ownFolder && isCluster(filepath.Dir(dir)) {
@@ -35,7 +39,7 @@ func nearbyCluster() string {
 	return ""
 }
 
-// clusterOf finds the cluster whose admin folder has this configuration file. "": there is none.
+// clusterOf returns the cluster directory whose admin folder contains the file config, or "" if there is none.
 func clusterOf(config string) string {
 	admin := filepath.Dir(absolute(config))
 	if config == "" || filepath.Base(admin) != adminFolder || !isCluster(filepath.Dir(admin)) {
@@ -44,9 +48,11 @@ func clusterOf(config string) string {
 	return filepath.Dir(admin)
 }
 
-// absolute makes a path that still works in another directory, since commands print it.
+// absolute returns an absolute form of path. Subcommands print paths, and those should work from any directory.
 func absolute(path string) string {
-	if slices.Contains(strings.Split(filepath.ToSlash(path), "/"), "..") { // Abs would cancel ".." against a symbolic link
+	// filepath.Abs would simplify "link/.." to ".", which is wrong if link is a symbolic link.
+	// So if path has a ".." element, prefix the working directory without simplifying, and resolve the links.
+	if slices.Contains(strings.Split(filepath.ToSlash(path), "/"), "..") {
 		if working, err := os.Getwd(); err == nil && !filepath.IsAbs(path) {
 			path = working + string(filepath.Separator) + path
 		}
@@ -61,6 +67,7 @@ func absolute(path string) string {
 	return path
 }
 
+// path returns the absolute path of the cluster directory, which may not exist yet. d.Path is the value of --dir.
 func (d Directory) path() string {
 	if d.Path != "" {
 		return absolute(d.Path)
@@ -71,16 +78,22 @@ func (d Directory) path() string {
 	return absolute(DefaultPath)
 }
 
-// noCluster is the error of a command that needs a cluster, and has found none.
+// noCluster returns the error for a subcommand that needs an existing cluster directory, and has found none.
 func (d Directory) noCluster() error {
-	if dir := clusterOf(d.Config); dir != "" {
+	if dir := clusterOf(d.Config); dir != "" { // d.Config is the path of the user's configuration file
 		return fmt.Errorf("%s has no cluster: for the cluster of your configuration file, add --dir %s", d.path(), display.Quoted(dir))
 	}
 	return fmt.Errorf("%s has no cluster: name its directory with --dir, or create one with 'fencepost init NAME=ADDRESS...'", d.path())
 }
 
-// DefaultPermissions is the file that 'fencepost auth' uses without --auth-file. In the wrong
-// directory, it would otherwise make a second file, which no node uses. config is --config.
+// DefaultPermissions returns the permissions file that 'fencepost auth' uses without --auth-file. config is the value
+// of --config. The first of these cases applies:
+//   - The working directory has an auth.yaml: that file.
+//   - There is a nearby cluster directory: its auth.yaml.
+//   - config belongs to a cluster directory elsewhere: an error that names that directory's file.
+//   - Otherwise: a new auth.yaml in the working directory.
+//
+// The second and third cases keep a user in the wrong directory from creating a second file, which no node uses.
 func DefaultPermissions(config string) (string, error) {
 	if _, err := os.Lstat(permissionsFile); err == nil {
 		return permissionsFile, nil
@@ -95,7 +108,8 @@ func DefaultPermissions(config string) (string, error) {
 	return permissionsFile, nil
 }
 
-// initCommand is a command line for the cluster in dir, which works in the working directory.
+// initCommand returns a 'fencepost init' command line to suggest to the user. It adds --dir unless the subcommand
+// would find dir from the working directory anyway.
 func initCommand(dir, args string) string {
 	command := strings.TrimSpace("fencepost init " + args)
 	if dir == nearbyCluster() {

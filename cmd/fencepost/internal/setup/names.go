@@ -11,31 +11,35 @@ import (
 	"fencepost/cmd/fencepost/internal/exit"
 )
 
+// This file handles the names for which certificates are valid. A node's certificates cover its own host, and the
+// cluster's extra names (--extra-name), which are the same for all nodes.
+
 // maxExtraNames keeps a certificate within what TLS libraries accept.
 const maxExtraNames = 32
 
-// parseExtraName reads a host name, a wildcard such as *.example.com, or an IP address.
+// parseExtraName validates and normalizes a host name, a wildcard such as *.example.com, or an IP address.
 func parseExtraName(text string) (string, error) {
 	host, wildcard := strings.CutPrefix(text, "*.")
 	if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
 		host = host[1 : len(host)-1]
 	}
-	_, notIP := netip.ParseAddr(host)
-	if notIP != nil && strings.ContainsAny(host, ":/") {
+	_, ipErr := netip.ParseAddr(host) // nil if host is an IP address
+	if ipErr != nil && strings.ContainsAny(host, ":/") {
 		return "", fmt.Errorf("extra name %q: give only a host name or an IP address, without a port or https://", text)
 	}
-	host, err := parseHost(host)
+	host, err := parseHost(host) // validates it, and returns its canonical form
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("extra name %q: %w", text, err)
 	case !wildcard:
 		return host, nil
-	case notIP == nil || !strings.Contains(host, "."):
+	case ipErr == nil || !strings.Contains(host, "."): // such as *.10.0.0.1 or *.com
 		return "", fmt.Errorf("extra name %q: a wildcard needs a domain of at least two parts, as in *.example.com", text)
 	}
 	return "*." + host, nil
 }
 
+// parseExtraNames parses a list of extra names, and drops duplicates.
 func parseExtraNames(texts []string) ([]string, error) {
 	var names []string
 	for _, text := range texts {
@@ -53,7 +57,8 @@ func parseExtraNames(texts []string) ([]string, error) {
 	return names, nil
 }
 
-// changeExtraNames adds and removes names. Neither is an error if it was done before.
+// changeExtraNames adds extra names to the state and removes others. Adding a name that is present, or removing one
+// that is absent, is not an error, so the subcommand can be repeated.
 func (p *plan) changeExtraNames(add, remove []string) error {
 	removed, err := parseExtraNames(remove)
 	if err != nil {
@@ -74,11 +79,11 @@ func (p *plan) changeExtraNames(add, remove []string) error {
 			return exit.UsageError(fmt.Errorf("the extra name %s is both added and removed", name))
 		}
 	}
-	p.removedNames = removed
+	p.removedNames = removed // for hasRightNames and warnOfLostNames
 	return nil
 }
 
-// namesFor lists what a node's certificates must be valid for.
+// namesFor returns the names for which a node's certificates must be valid.
 func (p *plan) namesFor(n Node) []string {
 	if slices.Contains(p.ExtraNames, n.Host) {
 		return p.ExtraNames
@@ -86,17 +91,19 @@ func (p *plan) namesFor(n Node) []string {
 	return append([]string{n.Host}, p.ExtraNames...)
 }
 
-// hasRightNames says whether a certificate has all the node's names, and none that is being removed.
+// hasRightNames reports whether cert covers the node's host and all extra names, and no name that is being removed.
 func (p *plan) hasRightNames(cert *x509.Certificate, n Node) bool {
-	has := namesIn(cert)
-	missing := func(name string) bool { return !slices.Contains(has, name) }
-	removed := func(name string) bool { return name != n.Host && slices.Contains(has, name) }
-	return cert.VerifyHostname(n.Host) == nil && !slices.ContainsFunc(p.ExtraNames, missing) && !slices.ContainsFunc(p.removedNames, removed)
+	certNames := namesIn(cert)
+	missing := func(name string) bool { return !slices.Contains(certNames, name) }
+	// The node's own host stays in its certificate, even if it is removed as an extra name.
+	stillPresent := func(name string) bool { return name != n.Host && slices.Contains(certNames, name) }
+	return cert.VerifyHostname(n.Host) == nil && !slices.ContainsFunc(p.ExtraNames, missing) && !slices.ContainsFunc(p.removedNames, stillPresent)
 }
 
-// warnOfLostNames is for a certificate with names that the state does not list, as after the state was rebuilt.
+// warnOfLostNames warns of each name that a node's old certificate has and its new one will lack, although the user did
+// not ask to remove it. Names get lost in that way if cluster.yaml was lost, and was rebuilt without the extra names.
 func (p *plan) warnOfLostNames(old *x509.Certificate, n Node) {
-	if old == nil || old.VerifyHostname(n.Host) != nil { // the node is new, or moves
+	if old == nil || old.VerifyHostname(n.Host) != nil { // the node is new, or is moving to another host
 		return
 	}
 	for _, name := range namesIn(old) {

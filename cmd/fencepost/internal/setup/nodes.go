@@ -12,26 +12,29 @@ import (
 	"unicode"
 )
 
+// This file parses and validates nodes as the user writes them on the command line, and as cluster.yaml stores them:
+// [NAME=]HOST[:PORT[:RAFT-PORT]].
+
 const (
 	defaultPort    = 7001
 	raftPortOffset = 100 // the default Raft port is the API port plus this
-	maxNodes       = 15  // room for replacing all nodes of any sensible cluster at once
+	maxNodes       = 15  // enough to add a replacement for every node of any sensible cluster before the old ones go
 )
 
-// A Node is a name, and where others reach it.
+// A Node is a node's name, and the addresses at which others reach it.
 type Node struct {
 	Name           string
 	Host           string // a host name in lower case, or an IP address without brackets
 	Port, RaftPort int
 }
 
-// API is the host:port of the node's API.
+// API returns the host:port of the node's API.
 func (n Node) API() string { return net.JoinHostPort(n.Host, strconv.Itoa(n.Port)) }
 
-// Raft is the host:port of the node's Raft port.
+// Raft returns the host:port of the node's Raft port.
 func (n Node) Raft() string { return net.JoinHostPort(n.Host, strconv.Itoa(n.RaftPort)) }
 
-// String is the node as parseNode reads it.
+// String returns the node in the syntax that parseNode reads.
 func (n Node) String() string { return fmt.Sprintf("%s=%s:%d", n.Name, n.API(), n.RaftPort) }
 
 func (n Node) MarshalText() ([]byte, error) { return []byte(n.String()), nil }
@@ -41,7 +44,7 @@ func (n *Node) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// ip is not valid if the host is a name.
+// ip returns the node's IP address, or the invalid zero address if its host is a name.
 func (n Node) ip() netip.Addr {
 	ip, _ := netip.ParseAddr(n.Host)
 	return ip
@@ -51,15 +54,16 @@ func (n Node) isLoopback() bool {
 	return n.ip().IsLoopback() || n.Host == "localhost" || strings.HasSuffix(n.Host, ".localhost")
 }
 
-// words splits arguments at commas, semicolons and white space, so that a list may be one argument.
+// words splits arguments at commas, semicolons and white space, so that one argument may hold a whole list. It drops
+// byte order marks, and the spaces around "=".
 func words(args []string) []string {
 	text := strings.ReplaceAll(strings.Join(args, "\n"), "\ufeff", "")
 	all := strings.FieldsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || r == ',' || r == ';' })
 	return strings.Fields(regexp.MustCompile(` ?= ?`).ReplaceAllString(strings.Join(all, " "), "="))
 }
 
-// parseNodes reads NAME=ADDRESS or ADDRESS from each word. A node without a name gets that of
-// the known node with its address, or a new one.
+// parseNodes parses each word of args as NAME=ADDRESS or ADDRESS. A node without a name gets one from nameFor. known
+// are the nodes that the cluster already has.
 func parseNodes(args []string, known []Node) ([]Node, error) {
 	var nodes []Node
 	// A bare word such as "db1" could be a host, or a node's name whose address was forgotten. Bare words count as
@@ -90,15 +94,21 @@ func parseNodes(args []string, known []Node) ([]Node, error) {
 	return nodes, nil
 }
 
+// nameFor chooses a name for a node that was given without one. It prefers the name of another node with the same API
+// address, then the first label of the host name, and last "n" with the next number.
 func nameFor(n Node, others []Node) string {
 	if i := slices.IndexFunc(others, func(o Node) bool { return o.Name != "" && o.API() == n.API() }); i >= 0 {
 		return others[i].Name
 	}
+	// Use "db1" for db1.example.com, if the host is neither an IP address nor localhost, and "db1" is a valid name that
+	// no other node has.
 	if label, _, _ := strings.Cut(n.Host, "."); !n.ip().IsValid() && !n.isLoopback() && checkName(label) == nil && indexOf(others, label) < 0 {
 		return label
 	}
-	highest := 0 // not the first gap: a removed node's name would come back
+	// Continue after the highest number. Filling a gap would reuse the name of a removed node.
+	highest := 0
 	for _, o := range others {
+		// Read the number of a name such as n7. The limit of 30 bits keeps highest+1 within any int.
 		if number, err := strconv.ParseUint(strings.TrimPrefix(strings.ToLower(o.Name), "n"), 10, 30); err == nil {
 			highest = max(highest, int(number))
 		}
@@ -106,7 +116,8 @@ func nameFor(n Node, others []Node) string {
 	return fmt.Sprint("n", highest+1)
 }
 
-// indexOf ignores case, as the file systems of macOS do.
+// indexOf returns the index of the node with this name, or -1. It ignores case, because names become folder names,
+// and the file systems of macOS ignore case.
 func indexOf(nodes []Node, name string) int {
 	return slices.IndexFunc(nodes, func(n Node) bool { return strings.EqualFold(n.Name, name) })
 }
@@ -139,14 +150,19 @@ func parseNode(word string) (n Node, err error) {
 	return n, err
 }
 
+// splitAddress splits HOST[:PORT[:RAFT-PORT]] into the host and the ports. An IPv6 address needs brackets if ports
+// follow it.
 func splitAddress(address string) (host string, ports []string, err error) {
 	if strings.ContainsAny(address, "/@=") {
 		return "", nil, errors.New("an address is a host with optional ports, such as 10.0.0.1 or db1.example.com:7001")
 	}
+	// The host is in brackets: m[1] is the host, and m[2] is the rest, such as ":7001:7101".
 	if m := regexp.MustCompile(`^\[([^\]]*)\](:.*)?$`).FindStringSubmatch(address); m != nil {
 		return m[1], strings.Split(m[2], ":")[1:], nil
 	}
 	_, ipErr := netip.ParseAddr(address) // nil if the whole address is an IP address, without ports
+	// Refuse an address such as fd00::1:7001, which is a valid IPv6 address both with and without its last part.
+	// Here m[2] is a last part of four or five digits, which looks like a port, and m[1] is what precedes it.
 	if m := regexp.MustCompile(`^(.*:.*):([1-9]\d{3,4})$`).FindStringSubmatch(address); m != nil {
 		if _, err := netip.ParseAddr(m[1]); err == nil && ipErr == nil {
 			return "", nil, fmt.Errorf("%s could be a port or part of the address: write [%s]:%[1]s or [%[3]s]", m[2], m[1], address)
@@ -156,14 +172,17 @@ func splitAddress(address string) (host string, ports []string, err error) {
 	switch {
 	case ipErr == nil:
 		return address, nil, nil
-	case len(parts) > 3 || strings.Contains(address, "::") || strings.ContainsAny(address, "[]"):
+	case len(parts) > 3 || strings.Contains(address, "::") || strings.ContainsAny(address, "[]"): // probably IPv6 without proper brackets
 		return "", nil, errors.New("write HOST, HOST:PORT or HOST:PORT:RAFT-PORT, with an IPv6 address in brackets: [fd00::1]:7001")
 	}
 	return parts[0], parts[1:], nil
 }
 
+// parseHost validates an IP address or a host name, and returns its canonical form.
 func parseHost(host string) (string, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
+		// Refuse an address with a zone (fe80::1%eth0), and a link-local IPv6 address. Unmap turns ::ffff:10.0.0.1 into
+		// 10.0.0.1.
 		if ip.Zone() != "" || ip.Unmap().Is6() && ip.IsLinkLocalUnicast() {
 			return "", errors.New("a link-local address or a zone means something else on each machine: use another address")
 		}
@@ -173,11 +192,11 @@ func parseHost(host string) (string, error) {
 		return ip.String(), nil
 	}
 	name := strings.TrimSuffix(host, ".")
-	const label = `\w([\w-]{0,61}\w)?`
+	const label = `\w([\w-]{0,61}\w)?` // one part of a host name: up to 63 characters, with no hyphen at either end
 	switch {
 	case name == "":
 		return "", errors.New("the host is missing")
-	case regexp.MustCompile(`(^|\.)\d+$|:`).MatchString(name):
+	case regexp.MustCompile(`(^|\.)\d+$|:`).MatchString(name): // its last part is a number, or it has a colon
 		return "", fmt.Errorf("%s is not a valid IP address: write one like 10.0.0.1, without leading zeros, or like fd00::1", host)
 	case len(name) > 253 || !regexp.MustCompile(`^`+label+`(\.`+label+`)*$`).MatchString(name):
 		return "", fmt.Errorf("%q is not a host name: it may have ASCII letters, digits and hyphens, with dots between its parts", host)
@@ -185,6 +204,7 @@ func parseHost(host string) (string, error) {
 	return strings.ToLower(name), nil
 }
 
+// parsePorts parses up to two ports, and fills in the defaults for those that are missing.
 func parsePorts(ports []string) (api, raft int, err error) {
 	var numbers []int
 	for _, text := range ports {
@@ -207,7 +227,7 @@ func parsePorts(ports []string) (api, raft int, err error) {
 	return numbers[0], numbers[0] + raftPortOffset, nil
 }
 
-// checkNodes says why these nodes can't be a cluster.
+// checkNodes returns an error if these nodes can't form a cluster.
 func checkNodes(nodes []Node) error {
 	if len(nodes) == 0 || len(nodes) > maxNodes {
 		return fmt.Errorf("a cluster needs 1 to %d nodes, and this one would have %d", maxNodes, len(nodes))
@@ -226,6 +246,7 @@ func checkNodes(nodes []Node) error {
 			}
 			nameByAddress[address] = n.Name
 		}
+		// Refuse a node on a loopback address if another node has an IP address that is not one.
 		if n.isLoopback() && slices.ContainsFunc(nodes, func(o Node) bool { return o.ip().IsValid() && !o.isLoopback() }) {
 			return fmt.Errorf("other machines can't reach %s at the loopback address %s: give its address in the network", n.Name, n.Host)
 		}

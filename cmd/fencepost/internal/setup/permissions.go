@@ -15,6 +15,14 @@ import (
 	"fencepost/httpapi/access"
 )
 
+// This file manages the permissions file, auth.yaml. The original is at the top of the cluster directory, and each
+// node's folder has a copy. Only the original may be edited. A copy that differs from it is either outdated, and is
+// replaced, or was edited, which is an error. To tell them apart, the state lists the checksums of the versions that
+// were copied into the folders, in p.HandedOut.
+//
+// p.read returns nil for a missing file. p.write, p.writeSecret and p.saveState only plan their writes, and p.apply
+// carries them out.
+
 const (
 	permissionsFile    = "auth.yaml"
 	permissionsHeading = "# The original of this file lies beside the cluster.yaml of 'fencepost init'. Change it there:\n" +
@@ -24,22 +32,23 @@ const (
 	tokenFile = adminFolder + "/token"
 )
 
-// loadPermissions returns the text of the original, and notes that it is being handed out.
+// loadPermissions returns the content of the original, which it creates for a new cluster. It fails if a copy was
+// edited. It sets p.HandedOut to the checksum of the original, followed by those of the outdated copies.
 func (p *plan) loadPermissions() ([]byte, error) {
 	text, err := p.read(permissionsFile)
 	switch {
 	case err != nil:
-	case p.first:
+	case p.first: // the cluster is new
 		text, err = p.firstPermissions(text)
 	case text == nil:
 		err = fmt.Errorf("%s is missing: put it back; each node has a copy", p.path(permissionsFile))
 	default:
-		_, err = access.Load(p.path(permissionsFile))
+		_, err = access.Load(p.path(permissionsFile)) // only to validate the file
 	}
 	if err != nil {
 		return nil, err
 	}
-	p.warnOfInvisible(permissionsFile, text)
+	p.warnOfInvisible(permissionsFile, text) // invisible characters can change what the YAML means
 	sums := []string{access.Hash(string(text))}
 	for _, n := range p.Nodes {
 		file := path.Join(n.folder(), permissionsFile)
@@ -47,6 +56,7 @@ func (p *plan) loadPermissions() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		// The copy exists, and differs from the original and from the outdated copies found so far.
 		if sum := access.Hash(string(copied)); copied != nil && !slices.Contains(sums, sum) {
 			if !slices.Contains(p.HandedOut, sum) {
 				return nil, fmt.Errorf("%s was edited, but it is only a copy: make the change in %s, delete the copy, and run 'fencepost init'", p.path(file), p.path(permissionsFile))
@@ -58,8 +68,9 @@ func (p *plan) loadPermissions() ([]byte, error) {
 	return text, nil
 }
 
-// firstPermissions makes the admin's token, and permissions that know it. An interrupted run may
-// have left either.
+// firstPermissions creates the admin's auth token for a new cluster, and a permissions file that gives the admin all
+// rights. An interrupted run may have left the auth token, or both the auth token and the file. What it has left is
+// reused. existing is the content of the permissions file, or nil if there is none.
 func (p *plan) firstPermissions(existing []byte) ([]byte, error) {
 	saved, err := p.read(tokenFile)
 	if err != nil {
@@ -68,18 +79,18 @@ func (p *plan) firstPermissions(existing []byte) ([]byte, error) {
 	token := strings.TrimSpace(string(saved))
 	if existing != nil {
 		policy, err := access.Load(p.path(permissionsFile))
-		if err == nil && policy.ByToken(token) == "" {
+		if err == nil && policy.ByToken(token) == "" { // no principal has this auth token
 			err = fmt.Errorf("%s exists, and does not know the token in %s: put an admin's token there, or choose another --dir", p.path(permissionsFile), p.path(tokenFile))
 		}
 		return existing, err
 	}
 	if saved == nil {
-		token = "fp_" + rand.Text()
+		token = "fp_" + rand.Text() // generated auth tokens begin with fp_
 		p.writeSecret(tokenFile, []byte(token+"\n"))
 	} else if !strings.HasPrefix(token, "fp_") {
 		return nil, fmt.Errorf("%s exists, and has no token: move it away, or choose another --dir", p.path(tokenFile))
 	}
-	policy, all := access.New(), []string{""}
+	policy, all := access.New(), []string{""} // the empty prefix matches every name
 	policy.Principals[adminName] = &access.Principal{TokenHash: access.Hash(token), Admin: true, Read: all, Acquire: all, Write: all, Watch: all}
 	text, err := encode(policy)
 	text = append([]byte(permissionsHeading), text...)
@@ -87,7 +98,10 @@ func (p *plan) firstPermissions(existing []byte) ([]byte, error) {
 	return text, err
 }
 
-// saveStateAndPermissions records both old and new checksums while it replaces the copies.
+// saveStateAndPermissions plans to save the state, and to copy the original permissions into each node's folder.
+//
+// If there are outdated copies, the state is saved twice. Before the copies are replaced, it lists both the old and
+// the new checksums, so that no copy looks edited after an interruption. Afterwards it lists only the new checksum.
 func (p *plan) saveStateAndPermissions() error {
 	text, err := p.loadPermissions()
 	if err != nil {
@@ -97,22 +111,23 @@ func (p *plan) saveStateAndPermissions() error {
 	for _, n := range p.Nodes {
 		err = errors.Join(err, p.write(path.Join(n.folder(), permissionsFile), text, secretFile))
 	}
-	if len(p.HandedOut) == 1 {
+	if len(p.HandedOut) == 1 { // only the original's checksum, so no copy is outdated
 		return err
 	}
 	p.HandedOut = p.HandedOut[:1]
 	return errors.Join(err, p.saveState())
 }
 
-// PermissionsChanged is called after a permissions file was edited. If that is the original of a
-// cluster, it updates the copies in the nodes' folders, and says how to install them.
-// An error says why the change may not reach all nodes.
+// PermissionsChanged is called after a permissions file was edited. If the file is the original in a cluster
+// directory, it updates the copies in the nodes' folders, and returns a message that tells the user how to install
+// them. An error means that the change may not reach all nodes.
 func PermissionsChanged(file string) (next string, err error) {
 	if file, err = filepath.EvalSymlinks(file); err != nil {
 		return "", err
 	}
 	dir := filepath.Dir(absolute(file))
 	if filepath.Base(file) != permissionsFile || !isCluster(dir) {
+		// The file is not the original. If it begins with the heading that init writes, it is a node's copy.
 		if text, _ := os.ReadFile(file); bytes.HasPrefix(text, []byte(permissionsHeading)) {
 			return "", fmt.Errorf("%s is a copy from 'fencepost init': change the original too, or the next copy undoes this", file)
 		}
@@ -134,7 +149,7 @@ func updatePermissionCopies(dir string) error {
 	if err := p.saveStateAndPermissions(); err != nil {
 		return err
 	}
-	if err := p.recordHistory(); err != nil {
+	if err := p.recordHistory(); err != nil { // so that a push recognizes the new copies by their checksums
 		return err
 	}
 	return p.apply()

@@ -14,24 +14,31 @@ import (
 	"fencepost/cmd/fencepost/internal/exit"
 )
 
-// A plan is the state that a command wants, and the changes of files that lead there.
+// A plan holds the state that a subcommand wants, and the changes of files that lead to that state. Each subcommand
+// first modifies the state, most with a method in this file, such as add or newCA. Then prepare derives the changes.
+//
+// CAs are numbered from 1, and each number stands for a pair: one CA for the API, and one for Raft.
 type plan struct {
 	state
 	changes
-	report  Report
-	history history
-	program *cobra.Command
+	report  Report         // what the subcommand prints; report.Next is its advice on what to do next
+	history history        // the content of history.json
+	program *cobra.Command // the root command, whose flags show which settings are file names or listen addresses
 
-	validFor time.Duration
-	first    bool // there is no stateFile yet
-	renew    bool // also certificates that are in order are issued anew
-	addedCA  int  // the number of the CAs that this command makes; 0: none
+	validFor time.Duration // how long new node certificates are valid
+	first    bool          // the cluster is new: there is no stateFile yet
+	renew    bool          // issue all node certificates again, even those that are still good
+	addedCA  int           // the number of the CAs that this subcommand creates, or 0 if it creates none
 
-	removedNames []string // extra names that this command takes out of the certificates
+	removedNames []string // the extra names that this subcommand removes from the certificates
 }
 
-// prepare lists the changes. What can't be derived from other files comes before the state that
-// refers to it. So if such a file is missing later, it is lost, and is never silently made anew.
+// prepare calls change to modify the state, and then plans all steps that make the files agree with the new state. A
+// step is the change of one file.
+//
+// The order of the steps matters. Files that can't be derived from others, such as the CAs, are written before the
+// state that refers to them. So an interruption never leaves a state that refers to a missing file. If such a file is
+// missing, it must have been lost, and that is reported instead of silently creating a new one.
 func (p *plan) prepare(change func(*plan) error) error {
 	if err := change(p); err != nil {
 		return err
@@ -39,6 +46,7 @@ func (p *plan) prepare(change func(*plan) error) error {
 	if err := checkNodes(p.Nodes); err != nil {
 		return exit.UsageError(err)
 	}
+	// Load each port's trusted CAs, and create those that this subcommand adds.
 	api, err := p.loadTrust("api")
 	if err != nil {
 		return err
@@ -60,6 +68,7 @@ func (p *plan) prepare(change func(*plan) error) error {
 		p.reportNode(n, slices.MinFunc([]time.Time{apiExpiry, raftExpiry}, time.Time.Compare))
 	}
 	p.retireDroppedCAs()
+	// The admin's folder gets the API's CA certificates, and a client configuration.
 	err = errors.Join(p.write(path.Join(adminFolder, api.bundleFile()), api.bundle, publicFile), p.configureAdmin())
 	if err != nil || len(p.steps) == 0 {
 		return err
@@ -67,6 +76,7 @@ func (p *plan) prepare(change func(*plan) error) error {
 	return p.recordHistory()
 }
 
+// create sets the state of a new cluster. If the cluster exists, create only checks that it has these nodes.
 func (p *plan) create(nodes []Node) error {
 	if !p.first {
 		for _, n := range nodes {
@@ -76,6 +86,7 @@ func (p *plan) create(nodes []Node) error {
 		}
 		return nil
 	}
+	// CA number 1 is created now. It is the only trusted one, and issues the certificates.
 	p.Nodes, p.Trusted, p.Issuer, p.addedCA = nodes, []int{1}, 1, 1
 	if len(nodes) != 3 && len(nodes) != 5 {
 		p.warn("a cluster should have 3 or 5 nodes, and this one has %d: it survives %d failures", len(nodes), (len(nodes)-1)/2)
@@ -98,6 +109,7 @@ func (p *plan) mustNotExist(name string) error {
 	return fmt.Errorf("%s exists, but no %s lists it: move it away, or choose another --dir", p.path(name), stateFile)
 }
 
+// add adds the nodes in args to the state. A node that is already there, with the same addresses, is skipped.
 func (p *plan) add(args []string) error {
 	nodes, err := parseNodes(args, p.Nodes)
 	if err != nil {
@@ -118,6 +130,7 @@ func (p *plan) add(args []string) error {
 	return nil
 }
 
+// move gives nodes of the state the new addresses in args.
 func (p *plan) move(args []string) error {
 	nodes, err := parseNodes(args, p.Nodes)
 	if err == nil {
@@ -131,7 +144,7 @@ func (p *plan) move(args []string) error {
 		if i < 0 {
 			return fmt.Errorf("%s has no node %q: write NAME=ADDRESS, with the name that the node has", p.path(stateFile), n.Name)
 		}
-		n.Name = p.Nodes[i].Name
+		n.Name = p.Nodes[i].Name // indexOf ignores case, so keep the name's original spelling
 		p.Nodes[i] = n
 	}
 	p.report.Next = "Stop the nodes that move. Each needs its data directory, and that must never be started twice.\n" +
@@ -139,6 +152,8 @@ func (p *plan) move(args []string) error {
 	return nil
 }
 
+// remove removes nodes from the state, and retires their folders. A node that was removed earlier is not an error, so
+// the subcommand can be repeated.
 func (p *plan) remove(names []string) error {
 	if len(names) == 0 {
 		return exit.UsageError(errors.New("NAME is empty"))
@@ -148,6 +163,7 @@ func (p *plan) remove(names []string) error {
 			p.retire(p.Nodes[i].folder())
 			p.Nodes = slices.Delete(p.Nodes, i, i+1)
 		} else if checkName(name) != nil || !p.wasRetired(path.Join(nodesFolder, name, configFile)) {
+			// The name is not in the state, and retired/ has no folder of such a node either.
 			return fmt.Errorf("%s has no node %q", p.path(stateFile), name)
 		}
 	}
@@ -155,16 +171,20 @@ func (p *plan) remove(names []string) error {
 	return nil
 }
 
+// newCA is step 1 of replacing the CAs: it adds new CAs to the trusted ones. Repeating it before step 2 changes
+// nothing.
 func (p *plan) newCA() error {
 	if len(p.Trusted) == 1 {
 		p.addedCA = p.Issuer + 1
 		p.Trusted = append(p.Trusted, p.addedCA)
 	} else if p.Issuer == slices.Max(p.Trusted) {
+		// Two CAs are trusted, and the newer one issues the certificates, so step 2 has been done.
 		return errors.New("the CA is being replaced already: finish with 'fencepost init ca drop' first")
 	}
 	return nil
 }
 
+// useCA is step 2: it makes the new CAs the issuers of the nodes' certificates.
 func (p *plan) useCA() error {
 	if len(p.Trusted) == 1 {
 		return errors.New("there is no new CA: run 'fencepost init ca new' first")
@@ -173,6 +193,7 @@ func (p *plan) useCA() error {
 	return nil
 }
 
+// dropCA is step 3: it stops trusting the old CAs.
 func (p *plan) dropCA() error {
 	if p.Issuer != slices.Max(p.Trusted) {
 		return errors.New("the nodes' certificates are still from the old CA: run 'fencepost init ca use' first")

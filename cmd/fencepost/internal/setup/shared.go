@@ -12,25 +12,34 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
-// An inheritance gives a node's new configuration file what the other nodes' files have in common.
+// When a node is added, its configuration files should have the settings that the operator has given all other nodes.
+// This file copies those shared settings into the template from which a new file is created.
+//
+// The type settings wraps a YAML mapping, whose Content holds names and values alternately. Its method get returns an
+// empty YAML node for a setting that is absent. "Key" here means the name of a setting.
+
+// An inheritance holds what is needed to copy the shared settings into one new configuration file.
 type inheritance struct {
-	*plan
-	file    string
-	folders []string // of the other nodes that have such a file
+	*plan            // reads files, and collects the planned writes (steps) and the warnings
+	file    string   // the new file
+	folders []string // the folders of the other nodes that have a file of the same name
 }
 
-// withSharedSettings returns the first content of a configuration file. It warns of each setting
-// of another node that it does not carry over.
+// withSharedSettings returns the initial content of a configuration file: template, plus the settings on which all
+// other nodes agree. It warns of each setting of another node that it does not copy. The admin's file inherits
+// nothing.
 func (p *plan) withSharedSettings(file, template string) ([]byte, error) {
 	in := inheritance{plan: p, file: file}
-	var others []settings
+	var others []settings // the top-level mappings of the other nodes' files
 	for _, n := range p.Nodes {
 		text, err := p.read(path.Join(n.folder(), path.Base(file)))
 		if err != nil {
 			return nil, err
 		}
 		var doc yaml.Node
-		if yaml.Unmarshal(text, &doc) == nil && len(doc.Content) > 0 { // a damaged file fails in its own turn
+		// Skip a missing file, such as the new node's own. Skip a damaged one, too: that is reported when its own
+		// node's configuration is updated.
+		if yaml.Unmarshal(text, &doc) == nil && len(doc.Content) > 0 {
 			others = append(others, settings{Node: withoutAliases(doc.Content[0], maxSettingsDepth)})
 			in.folders = append(in.folders, n.folder())
 		}
@@ -48,9 +57,11 @@ func (p *plan) withSharedSettings(file, template string) ([]byte, error) {
 	return encode(&doc)
 }
 
-// maxSettingsDepth is more than any valid file has. It ends an alias that refers to itself.
+// maxSettingsDepth is deeper than any valid file is nested. It stops the recursion for an alias that refers to
+// itself.
 const maxSettingsDepth = 6
 
+// withoutAliases returns a copy of n, down to the given depth, in which each YAML alias is replaced by its value.
 func withoutAliases(n *yaml.Node, depth int) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -62,7 +73,8 @@ func withoutAliases(n *yaml.Node, depth int) *yaml.Node {
 	return plain
 }
 
-// merge carries one section over.
+// merge copies the shared settings into own, which is a section of the new file. others holds the same section from
+// each other node's file.
 func (in inheritance) merge(own *settings, others []settings) (err error) {
 	for _, key := range inheritableKeys(others) {
 		var values []settings
@@ -71,22 +83,23 @@ func (in inheritance) merge(own *settings, others []settings) (err error) {
 		}
 		first := values[0].Node
 		switch {
-		case own.get(key).Kind == yaml.MappingNode:
+		case own.get(key).Kind == yaml.MappingNode: // a subsection, such as 'server'
 			err = errors.Join(err, in.merge(&settings{Node: own.get(key)}, values))
 		case slices.ContainsFunc(values, func(v settings) bool { return !sameValue(v.Node, first) }):
 			in.warn("the other nodes differ in %s, so it is not carried over: check %s", key, in.path(in.file))
-		case sameValue(own.get(key), first):
+		case sameValue(own.get(key), first): // all nodes agree, and the template has this value already
 		case in.has(key, options.ListenAddress) && isMachineSpecific(first.Value):
 			in.warn("each node needs its own %s, so it is not carried over: check %s", key, in.path(in.file))
 		default:
 			own.set(key, first)
-			err = errors.Join(err, in.copyFile(key, first.Value))
+			err = errors.Join(err, in.copyFile(key, first.Value)) // does nothing unless the setting names a file
 		}
 	}
 	return err
 }
 
-// inheritableKeys lists the keys of all sections in their order, without those that init sets.
+// inheritableKeys returns the names of the settings in all sections, in order of first appearance. It omits the
+// settings that init manages itself.
 func inheritableKeys(sections []settings) (keys []string) {
 	managed := []string{"name", "http-addr", "raft-addr", "advertise-http", "advertise-raft", "peers", "expect", "endpoints"}
 	for _, s := range sections {
@@ -99,12 +112,12 @@ func inheritableKeys(sections []settings) (keys []string) {
 	return keys
 }
 
-// sameValue ignores quotes and comments, as the flags do.
+// sameValue reports whether two YAML values are equal. Like the server's flags, it ignores quoting and comments.
 func sameValue(a, b *yaml.Node) bool {
 	return a.Kind == b.Kind && a.Value == b.Value && slices.EqualFunc(a.Content, b.Content, sameValue)
 }
 
-// has reports whether the flag of a setting has a trait.
+// has reports whether the command-line flag behind a setting has a trait, such as naming a file.
 func (in inheritance) has(key string, t options.Trait) bool {
 	return in.program != nil && options.AnyHas(in.program, key, t)
 }
@@ -116,14 +129,17 @@ func isMachineSpecific(value string) bool {
 	return host != "" && !n.isLoopback() && !n.ip().IsUnspecified()
 }
 
-// copyFile gives the new folder the CA file that a setting names, if all others have the same.
-// Keys, certificates and tokens say who a node is, so they are left to the operator.
+// copyFile handles an inherited setting (key) whose value (name) may be a file that the new node's folder lacks. It
+// copies a CA file, if the file lies directly in the other nodes' folders and is the same in all of them. For any
+// other file it only warns: private keys, certificates and auth tokens identify a node, so the operator must provide
+// them.
 func (in inheritance) copyFile(key, name string) error {
 	if !in.has(key, options.File) {
 		return nil
 	}
 	target := path.Join(path.Dir(in.file), name)
 	present, err := in.read(target)
+	// There is nothing to do if the new folder has the file already, or a planned step will write it.
 	if err != nil || present != nil || slices.ContainsFunc(in.steps, func(s step) bool { return s.name == target }) {
 		return err
 	}
@@ -136,6 +152,8 @@ func (in inheritance) copyFile(key, name string) error {
 		contents = append(contents, content)
 	}
 	contents = slices.CompactFunc(contents, bytes.Equal)
+	// Copy the file if it holds CA certificates, its name has no directory, and all other folders have it with the same
+	// content.
 	if in.has(key, options.CA) && path.Base(name) == path.Clean(name) && len(contents) == 1 && contents[0] != nil {
 		return in.write(target, contents[0], publicFile)
 	}

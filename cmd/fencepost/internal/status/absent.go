@@ -9,9 +9,13 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// absentHints has a line for each node that is silent for no known reason. It may be running. Removing one takes a leader.
+// absentHints returns a line of advice for each member that does not answer, although it may still be running. It skips
+// a member that a line in s.Problems is already about.
+//
+// If the cluster has no leader, there are no hints. They suggest removing the member, and a removal needs a leader.
 func absentHints(s *wire.Cluster) (lines []string) {
 	for _, n := range s.Nodes {
+		// A problem that is about one node begins with that node's name.
 		explained := slices.ContainsFunc(s.Problems, func(problem string) bool {
 			return strings.HasPrefix(problem, n.Name+" ") || strings.HasPrefix(problem, n.Name+":")
 		})

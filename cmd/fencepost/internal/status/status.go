@@ -12,17 +12,23 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Print begins with the sentence that a person on call looks for.
+// Print writes the output of 'fencepost cluster status': a summary of the health, warnings, and tables of the nodes
+// and the limits.
 func Print(w io.Writer, s *wire.Cluster) error {
 	text, _ := Health(s)
 	fmt.Fprintln(w, text)
+	// absentHints has advice about members that don't answer. Printable makes the nodes' texts safe for a terminal.
 	for _, line := range slices.Concat(statusWarnings(s), absentHints(s)) {
 		fmt.Fprintln(w, display.Printable(line))
 	}
-	if len(s.Nodes) == 0 || s.ReplacedBy != "" { // its index of 0 would suggest that it has no data
+	// Print no details if the answering node has no cluster yet, or if a recovery has replaced its cluster with a new
+	// one. Such a replaced node reports the index 0, which would suggest that it has no data.
+	if len(s.Nodes) == 0 || s.ReplacedBy != "" {
 		return nil
 	}
 	fmt.Fprintf(w, "cluster %s, leader %s, term %d, index %d, floor %d\n\n", s.ClusterID, cmp.Or(s.Leader, "none"), s.Term, s.Index, s.Floor)
+	// The cluster forgets a deleted key's watermark only once the floor has passed it. FloorLease is a lease whose old
+	// token keeps the floor from rising.
 	if f := s.FloorLease; f != nil {
 		fmt.Fprintf(w, "lease %q, held since token %d, keeps %d watermarks of deleted keys: they take up room until it is released\n\n", f.Name, f.Token, f.Watermarks)
 	}
@@ -37,6 +43,8 @@ func Print(w io.Writer, s *wire.Cluster) error {
 	}
 	for _, n := range s.Nodes {
 		behind, contact := "-", "-"
+		// An AppliedIndex of 0 means unknown. s.Index is that of the answering node, and a node that is ahead of it
+		// counts as 0 entries behind.
 		if n.AppliedIndex > 0 {
 			behind = entriesBehind(max(s.Index, n.AppliedIndex) - n.AppliedIndex)
 		}
@@ -55,7 +63,8 @@ func Print(w io.Writer, s *wire.Cluster) error {
 	return printLimits(w, s)
 }
 
-// ReplacedNotice goes before the status of a cluster, if an endpoint belongs to the one that it has replaced.
+// ReplacedNotice returns a warning to print before a cluster's status. It is for the case that a recovery has made a
+// new cluster, but one of the user's endpoints is still a node of the former cluster. old is that node's status.
 func ReplacedNotice(old *wire.Cluster) string {
 	notice := replacedHeading(old) + "\n"
 	for _, problem := range old.Problems {
@@ -64,7 +73,7 @@ func ReplacedNotice(old *wire.Cluster) string {
 	return notice + "\nThe new cluster:\n"
 }
 
-// ReplacedProblems is ReplacedNotice for JSON.
+// ReplacedProblems returns the same warning as ReplacedNotice, as a list of problems for the JSON output.
 func ReplacedProblems(old *wire.Cluster) []string {
 	return append([]string{replacedHeading(old)}, old.Problems...)
 }
@@ -73,7 +82,7 @@ func replacedHeading(old *wire.Cluster) string {
 	return "REPLACED: some endpoints are nodes of the old cluster " + old.ClusterID
 }
 
-// AddProblems appends those that a status doesn't have yet.
+// AddProblems appends problems to s.Problems, and skips duplicates.
 func AddProblems(s *wire.Cluster, problems []string) {
 	for _, problem := range problems {
 		if !slices.Contains(s.Problems, problem) {
@@ -88,8 +97,8 @@ func Serves(s *wire.Cluster) bool {
 	return quorum && s.Leader != ""
 }
 
-// otherPermissions names the nodes whose permissions are not the leader's. An old file on one node
-// lets in whoever has an old token.
+// otherPermissions names the nodes whose permissions differ from the leader's. That matters because a node with an
+// outdated file still accepts revoked auth tokens.
 func otherPermissions(s *wire.Cluster) string {
 	var names []string
 	i := slices.IndexFunc(s.Nodes, func(n wire.Node) bool { return n.Leader })
@@ -101,7 +110,8 @@ func otherPermissions(s *wire.Cluster) string {
 	return strings.Join(names, ", ")
 }
 
-// entriesBehind knows that a restore moves the index by more than nodes are ever behind.
+// entriesBehind describes a lag of n entries. Restoring a backup makes the index jump by more than any real lag, so a
+// huge n means that the node has not applied the restore yet.
 func entriesBehind(n uint64) string {
 	if n >= 1<<30 {
 		return "before a restore"
@@ -126,7 +136,8 @@ func nodeState(n wire.Node) string {
 // responds reports whether the status has any sign of life from the node.
 func responds(n wire.Node) bool { return n.Healthy || n.AppliedIndex > 0 || n.LastContactMS > 0 }
 
-// Health says how many more nodes may fail, and whether there is a majority.
+// Health returns a summary of the cluster's health, including how many more voters may fail, and reports whether a
+// majority of the voters is healthy.
 func Health(s *wire.Cluster) (text string, quorum bool) {
 	if s.ReplacedBy != "" {
 		return fmt.Sprintf("REPLACED: this node of cluster %s has stopped serving", s.ClusterID), false
@@ -138,7 +149,7 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 		return "STARTING: this node has no cluster yet; look again in a moment", false
 	}
 	var voters, up, responding int // all voters, the healthy ones, and those with any sign of life
-	var down []string
+	var down []string              // the unhealthy members, including non-voters
 	for _, n := range s.Nodes {
 		if n.Role == wire.RoleVoter {
 			voters++
@@ -153,7 +164,7 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 			down = append(down, n.Name)
 		}
 	}
-	spare := up - (voters/2 + 1)
+	spare := up - (voters/2 + 1) // how many healthy voters there are beyond a majority
 	quorum = voters > 0 && spare >= 0
 	text = fmt.Sprintf("OK: %d of %d voters are up", up, voters)
 	switch {
@@ -179,17 +190,20 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 	return text, quorum
 }
 
-// needsAttention says that a cluster is not OK even if all its nodes are up.
+// needsAttention reports whether a cluster is not OK even if all its nodes are up: it has a problem, a file that a node
+// could not reload, or a full limit.
 func needsAttention(s *wire.Cluster) bool {
 	return len(s.Problems) > 0 || len(s.RejectedFiles) > 0 || slices.ContainsFunc(s.Limits, func(l wire.Limit) bool { return l.Full })
 }
 
-// statusWarnings has a line for each problem, for each rejected file, for each limit that is full or nearly so, and for each note.
+// statusWarnings returns a line for each problem, for each file that a node could not reload, for each limit that is
+// full or nearly so, and for each note.
 func statusWarnings(s *wire.Cluster) (lines []string) {
 	for _, problem := range s.Problems {
 		lines = append(lines, "PROBLEM: "+problem+".")
 	}
 	for _, f := range s.RejectedFiles {
+		// f.Use is the kind of file. This maps it to the flags that name such files, and to the consequence.
 		files := map[string]string{
 			"permissions": "--auth-file, so revoked tokens may still work",
 			"http":        "--tls-cert, --tls-key, --tls-ca or --tls-client-ca, and keeps the old ones",
@@ -202,14 +216,14 @@ func statusWarnings(s *wire.Cluster) (lines []string) {
 		switch {
 		case l.Full:
 			state = "FULL"
-		case usedPercent(l) < 80:
+		case usedPercent(l) < 80: // a limit gets a warning this early only to leave room for large Terraform states
 			state = "FILLING UP"
 		}
 		by := ""
-		if l.By != "" {
+		if l.By != "" { // the limit applies to each lease, principal or client, and By is the one shown
 			by = fmt.Sprintf(" by %q", l.By)
 		}
-		if l.Remedy != "" {
+		if l.Remedy != "" { // the server gives advice only for a limit that deserves a warning
 			lines = append(lines, fmt.Sprintf("%s: %s on %s: %s of %s used%s. %s.", state, limitLabel(l), l.Node, amount(l.Used, l.Unit), amount(l.Max, l.Unit), by, l.Remedy))
 		}
 	}
@@ -219,12 +233,13 @@ func statusWarnings(s *wire.Cluster) (lines []string) {
 	return lines
 }
 
-// fullestLimits has each limit once, for the node where it is fullest.
+// fullestLimits returns each limit once, as reported by the node on which it is fullest.
 func fullestLimits(s *wire.Cluster) (list []wire.Limit) {
 	for _, l := range s.Limits {
 		switch i := slices.IndexFunc(list, func(o wire.Limit) bool { return o.Name == l.Name }); {
 		case i < 0:
 			list = append(list, l)
+		// A full limit beats one that is not full. If both or neither are full, the higher usage wins.
 		case l.Full && !list[i].Full, l.Full == list[i].Full && usedPercent(l) > usedPercent(list[i]):
 			list[i] = l
 		}
@@ -232,7 +247,8 @@ func fullestLimits(s *wire.Cluster) (list []wire.Limit) {
 	return list
 }
 
-// limitLabel is the flag that sets a limit, if one does.
+// limitLabel returns the flag that sets a limit. No flag sets the limit on Terraform states, so that one is shown by
+// its name.
 func limitLabel(l wire.Limit) string {
 	if l.Name == wire.LimitTerraformState {
 		return l.Name
@@ -242,6 +258,7 @@ func limitLabel(l wire.Limit) string {
 
 func usedPercent(l wire.Limit) float64 { return 100 * float64(l.Used) / float64(max(l.Max, 1)) }
 
+// amount formats a usage or a maximum: bytes with B or MiB, and anything else as a plain number.
 func amount(n uint64, unit string) string {
 	switch {
 	case unit != "bytes":

@@ -1,4 +1,5 @@
-// Package stream opens what a command line names: files, pipes, and "-" for a standard stream.
+// Package stream handles the inputs and outputs that a command line names: files, pipes, and "-" for stdin or stdout.
+// It has nothing to do with the API's streams.
 package stream
 
 import (
@@ -15,20 +16,22 @@ import (
 // Stdio in place of a file name means standard input or output.
 const Stdio = "-"
 
-// Names says whether path is "-", or another name of the standard stream, such as /dev/stdout.
+// Names reports whether path is a name for stream, which is stdin or stdout. That is so if path is "-", or refers to
+// the same file as stream, as /dev/stdout does for stdout.
 func Names(path string, stream any) bool {
 	f, ok := stream.(*os.File)
+	// "-" always matches. Any other path can match only a stream that is a real file.
 	if path == Stdio || !ok {
 		return path == Stdio
 	}
-	own, err := f.Stat()
-	named, err2 := os.Stat(path)
-	return err == nil && err2 == nil && os.SameFile(own, named)
+	streamInfo, err := f.Stat()
+	pathInfo, err2 := os.Stat(path)
+	return err == nil && err2 == nil && os.SameFile(streamInfo, pathInfo)
 }
 
-// Interruptible returns as soon as ctx ends, even if do is blocked on a pipe. Such I/O
-// can't be cancelled, so it is left to end with the process.
-func Interruptible[T any](ctx context.Context, do func() (T, error)) (none T, err error) {
+// Interruptible calls do and returns its result, but returns an error as soon as ctx is done, even if do is blocked
+// on a pipe. Such I/O can't be cancelled, so its goroutine may remain until the process exits.
+func Interruptible[T any](ctx context.Context, do func() (T, error)) (zero T, err error) {
 	var result T
 	done := make(chan error, 1)
 	go func() {
@@ -40,20 +43,20 @@ func Interruptible[T any](ctx context.Context, do func() (T, error)) (none T, er
 	case err := <-done:
 		return result, err
 	case <-ctx.Done():
-		return none, fmt.Errorf("interrupted: %w", context.Cause(ctx))
+		return zero, fmt.Errorf("interrupted: %w", context.Cause(ctx))
 	}
 }
 
-// Input opens what a command reads.
+// Input opens the files that a subcommand reads.
 type Input struct {
 	Stdin io.Reader
-	Taken bool // --config has read Stdin
+	Taken bool // "--config -" has already consumed Stdin, so Open refuses "-"
 }
 
 // Open opens a file, a pipe or, for "-", standard input.
 func (i Input) Open(ctx context.Context, path string) (io.ReadCloser, error) {
 	if path != Stdio {
-		return Interruptible(ctx, func() (io.ReadCloser, error) { return os.Open(path) })
+		return Interruptible(ctx, func() (io.ReadCloser, error) { return os.Open(path) }) // opening a named pipe can block
 	}
 	if i.Taken {
 		return nil, exit.UsageError(errors.New("--config has already read standard input: give one of the two as a file"))
@@ -64,18 +67,19 @@ func (i Input) Open(ctx context.Context, path string) (io.ReadCloser, error) {
 // MaxInputBytes bounds input that is read into memory. It is far above any valid configuration.
 const MaxInputBytes = 16 << 20
 
-// Read reads all of what Open opens.
+// Read returns the whole content of path, or of stdin for "-". It fails if there are more than MaxInputBytes.
 func (i Input) Read(ctx context.Context, path string) ([]byte, error) {
 	return i.ReadAtMost(ctx, path, MaxInputBytes)
 }
 
-// ReadAtMost is Read for input that has a limit of its own.
+// ReadAtMost is like Read, but fails if there are more than limit bytes.
 func (i Input) ReadAtMost(ctx context.Context, path string, limit int) ([]byte, error) {
 	in, err := i.Open(ctx, path)
 	if err != nil {
 		return nil, err
 	}
 	defer in.Close()
+	// Read one byte more than the limit, to notice an input that exceeds it.
 	b, err := Interruptible(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(in, int64(limit)+1)) })
 	if len(b) > limit {
 		return nil, fmt.Errorf("%s is too large: it has %s, and the limit is %s", InputName(path), i.sizeOf(path, limit), display.Bytes(uint64(limit)))
@@ -83,22 +87,23 @@ func (i Input) ReadAtMost(ctx context.Context, path string, limit int) ([]byte, 
 	return b, err
 }
 
-// sizeOf describes the size of an input that is too large. A pipe does not tell it, and may never end.
+// sizeOf describes the size of an input that exceeds limit, for an error message. A pipe has no known size and may
+// never end, so for a pipe the result is only "more than limit bytes".
 func (i Input) sizeOf(path string, limit int) string {
 	info, err := os.Stat(path)
 	if path == Stdio {
-		err = errors.ErrUnsupported
+		err = errors.ErrUnsupported // the size is unknown, unless stdin turns out to be a file
 		if file, ok := i.Stdin.(*os.File); ok {
 			info, err = file.Stat()
 		}
 	}
-	if err != nil || info.Size() <= int64(limit) {
+	if err != nil || info.Size() <= int64(limit) { // a pipe reports a size too, but not that of its whole input
 		return fmt.Sprintf("more than %d bytes", limit)
 	}
 	return fmt.Sprintf("%d bytes", info.Size())
 }
 
-// InputName is what messages call an input.
+// InputName returns the name of an input for use in messages.
 func InputName(path string) string {
 	if path == Stdio {
 		return "standard input"
@@ -106,7 +111,7 @@ func InputName(path string) string {
 	return path
 }
 
-// IsTerminal says whether a stream is the terminal that this process belongs to.
+// IsTerminal reports whether stream, such as stdin or stdout, is this process's controlling terminal.
 func IsTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && isTerminal(f.Fd())

@@ -1,4 +1,7 @@
-// Package survey asks nodes to describe themselves, with a node's credentials, from a process that runs no node.
+// Package survey asks nodes for their cluster.PeerStatus: a node's own account of itself, such as its name and the
+// cluster to which it belongs. Normally only nodes ask each other for it. This package uses a node's credentials, but
+// needs no running node of its own. The Helm chart's hook uses it to check a rollout. A server with --join-only uses
+// it before it starts its node, to check that there is a cluster to join.
 package survey
 
 import (
@@ -19,24 +22,25 @@ import (
 const (
 	answerTimeout  = 5 * time.Second
 	maxAnswerBytes = 4 << 20
-	retryPause     = 500 * time.Millisecond
+	retryPause     = 500 * time.Millisecond // between the rounds of Await
 )
 
-// Credentials are those of a node. Both fields may be nil.
+// Credentials are what a node uses to authenticate to its peers.
 type Credentials struct {
-	TLS  *certs.Source
-	Sign func(*http.Request)
+	TLS  *certs.Source       // the node's certificate and CAs; nil uses Go's default TLS configuration
+	Sign func(*http.Request) // proves that a request comes from a node; nil sends requests unsigned
 }
 
-// An Answer is what one node has said, or why it has not.
+// An Answer is the status of the node at URL, or in Err the reason why it could not be fetched.
 type Answer struct {
 	cluster.PeerStatus
 	URL string
 	Err error
 }
 
-// Await asks all nodes until accept returns nil for their answers, which are in the order of urls.
-// It starts no new round after the timeout, and then returns accept's last error.
+// Await polls the nodes at urls in rounds. After each round it calls accept with the answers, in the order of urls,
+// and it returns nil as soon as accept does. If accept still returns an error once timeout has passed, Await returns
+// that error.
 func (c Credentials) Await(ctx context.Context, urls []string, timeout time.Duration, accept func([]Answer) error) error {
 	deadline := time.Now().Add(timeout)
 	for {
@@ -52,14 +56,14 @@ func (c Credentials) Await(ctx context.Context, urls []string, timeout time.Dura
 	}
 }
 
-// Formed returns nil if some node belongs to a cluster.
+// Formed returns nil if at least one of the nodes belongs to a cluster. It can be passed to Await as accept.
 func Formed(answers []Answer) error {
 	var reasons []string
 	for _, a := range answers {
 		switch {
 		case a.Err != nil:
 			reasons = append(reasons, a.Err.Error())
-		case a.ClusterID == "":
+		case a.ClusterID == "": // the node belongs to no cluster yet
 			reasons = append(reasons, a.URL+" has none")
 		default:
 			return nil
@@ -68,6 +72,7 @@ func Formed(answers []Answer) error {
 	return errors.New("no node answers that has a cluster (" + strings.Join(reasons, "; ") + ")")
 }
 
+// askAll asks all nodes concurrently, and waits at most answerTimeout for them.
 func (c Credentials) askAll(ctx context.Context, urls []string) []Answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -101,6 +106,8 @@ func (c Credentials) ask(ctx context.Context, url string) (status cluster.PeerSt
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
+		// node_secret, in the permissions file, is the secret with which Sign proves that a request comes from a
+		// node.
 		return status, fmt.Errorf("%s answered %s: its node_secret or its use of TLS may differ", url, resp.Status)
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxAnswerBytes)).Decode(&status); err != nil {
