@@ -22,23 +22,24 @@ type Lease interface {
 	ReportStale()
 }
 
-// Bind returns a handle on which every transaction guards the resources with the lease's token. A statement outside
-// a transaction gets one of its own. Give the handle to your ORM, and close it when the job is done.
-// It works with PostgreSQL, MariaDB and MySQL. Without resources, it guards the resource "lease:NAME".
+// Bind returns a handle on which every transaction guards the resources with the lease's token. A statement outside a
+// transaction gets a transaction of its own. Give the handle to your ORM, and close it when the job is done. Bind works
+// with PostgreSQL, MariaDB and MySQL. Without resources, it guards the resource "lease:NAME".
 //
-// Bind first fences the resources, as [DB.Fence] does; ctx limits only that step.
-// The handle's transactions may run at the same time, whatever d.Concurrent says.
+// Bind first makes the resources refuse older tokens, as [DB.Fence] does; ctx limits only that step. The handle's
+// transactions may run at the same time, whatever d.Concurrent says.
 //
-// The handle borrows its connections from d.SQL, which stays open and unfenced. Use d.SQL for statements that can't
-// run in a transaction, such as VACUUM, and DDL in MariaDB and MySQL. The handle refuses BEGIN, COMMIT and ROLLBACK as text.
-// If d.SQL is itself a bound handle, the new one is bound to both leases.
+// The handle borrows its connections from d.SQL, which stays open and unfenced. Use d.SQL for statements that can't run
+// in a transaction, such as VACUUM, and DDL in MariaDB and MySQL. The handle refuses BEGIN, COMMIT and ROLLBACK as SQL
+// text. If d.SQL is itself a bound handle, the new handle is bound to both leases.
 //
 // If the token is stale, the error is a *[RefusedError] that matches [ErrStale] and client.ErrLost, and the lease ends.
-// Other refusals match [ErrSetup]. A refused transaction can't commit. Neither can any other, once the lease has ended
-// or the handle is closed. If the connection breaks during a commit, the error is the driver's, and the outcome is unknown.
+// Other refusals match [ErrSetup]. A refused transaction can't commit. Once the lease has ended or the handle is
+// closed, no transaction can commit. If the connection breaks during a commit, the error is the driver's, and the
+// outcome is unknown.
 //
-// After a loss or a refusal, a job can't undo its session settings and locks. If it has made any, its connections are closed.
-// Use [Raw] to reach the driver's own connection.
+// After the loss of the lease or a refusal, a job can no longer undo its session settings and locks. So if it has made
+// any, the connections that it has used are closed. Use [Raw] to reach the driver's own connection.
 func (d DB) Bind(ctx context.Context, lease Lease, resources ...string) (*sql.DB, error) {
 	token := Of(lease)
 	if err := token.validate(); err != nil {
@@ -47,8 +48,10 @@ func (d DB) Bind(ctx context.Context, lease Lease, resources ...string) (*sql.DB
 	if d.SQL == nil {
 		return nil, errors.New("DB.SQL is nil: set it to the pool that you want to bind")
 	}
+	// If d.SQL is itself a bound handle, borrow directly from the pool beneath it. The new scope then applies the outer
+	// scope's guard as well as its own.
 	outer, nested := d.SQL.Driver().(boundDriver)
-	connections := newLender(d.SQL)
+	connections := newLender(d.SQL) // lends the pool's connections, and remembers which ones the job has used
 	if nested {
 		connections = outer.lender
 		d.SQL = connections.pool
@@ -60,10 +63,10 @@ func (d DB) Bind(ctx context.Context, lease Lease, resources ...string) (*sql.DB
 		Lease:     lease,
 		Resources: resources,
 		Dialect:   string(d.Dialect),
-		Outer:     outer.scope,
-		Discard:   connections.discardLent,
+		Outer:     outer.scope,             // nil unless nested
+		Discard:   connections.discardLent, // closes the connections that the job has used
 		Begin: func(ctx context.Context) (fencing.DriverTx, error) {
-			tx, err := d.SQL.BeginTx(ctx, d.fenceOptions())
+			tx, err := d.SQL.BeginTx(ctx, d.fenceOptions()) // READ COMMITTED in PostgreSQL
 			return poolTx{tx}, err
 		},
 		Refused: func(resource string, cause error) error {
@@ -78,6 +81,7 @@ func (d DB) Bind(ctx context.Context, lease Lease, resources ...string) (*sql.DB
 	return handle, nil
 }
 
+// checkBindable returns an error unless Bind supports the dialect and the pool's settings.
 func (d DB) checkBindable(ctx context.Context) error {
 	if d.Dialect == Postgres {
 		return nil
@@ -85,7 +89,8 @@ func (d DB) checkBindable(ctx context.Context) error {
 	if d.Dialect != MariaDB && d.Dialect != MySQL {
 		return fmt.Errorf("dialect %q can't be bound to a lease: use postgres, mariadb or mysql, or call Do", d.Dialect)
 	}
-	// Without auto-commit, a new transaction would follow unnoticed when the server ends the guarded one.
+	// With autocommit off, if the server ended the guarded transaction, the next statement would silently begin an
+	// unguarded one.
 	var autocommit bool
 	if err := d.SQL.QueryRowContext(ctx, "SELECT @@autocommit").Scan(&autocommit); err != nil {
 		return fmt.Errorf("read the setting autocommit: %w", err)
@@ -96,7 +101,8 @@ func (d DB) checkBindable(ctx context.Context) error {
 	return nil
 }
 
-// A poolTx is a transaction for the scope's own use.
+// A poolTx adapts a transaction of the program's pool to fencing.DriverTx. The scope uses it for its own statements,
+// such as the initial fencing of the resources.
 type poolTx struct{ tx *sql.Tx }
 
 func (t poolTx) Exec(ctx context.Context, query string, args ...any) error {
@@ -104,6 +110,7 @@ func (t poolTx) Exec(ctx context.Context, query string, args ...any) error {
 	return err
 }
 
+// Number returns the first value of a query's first row, or 0 if there is no row.
 func (t poolTx) Number(ctx context.Context, query string, args ...any) (int64, error) {
 	return firstNumber(t.tx.QueryContext(ctx, query, args...))
 }
@@ -121,6 +128,10 @@ func (b boundDriver) Driver() driver.Driver { return b }
 
 func (b boundDriver) Open(string) (driver.Conn, error) { return b.Connect(context.Background()) }
 
+// Connect borrows a connection from the program's pool. Once the scope has ended (Admit fails), an explicit call of
+// DB.Conn gets that error. For a statement, Connect returns an endedConn instead, which refuses the statement only
+// after the scope has seen its SQL. If that SQL was to undo a session setting or lock, the scope discards the job's
+// connections.
 func (b boundDriver) Connect(ctx context.Context) (driver.Conn, error) {
 	if err := b.scope.Admit(); err != nil {
 		if calledByDBConn() {

@@ -14,43 +14,50 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// rollbackTime is how long the rollback at a scope's end may take, before it costs the connection.
+// rollbackTime limits the rollback at the end of a scope. After that time, the driver's call is interrupted, and the
+// connection is closed.
 const rollbackTime = 5 * time.Second
 
 var errRowsOpen = errors.New("the fenced connection is still reading a query's rows: close them before the next statement")
 
-// A borrowedTx is the transaction on the pool's connection that carries a boundTx. It is rolled back when the scope ends.
+// A borrowedTx is the real database transaction beneath a transaction of a bound handle (boundTx). It runs on a
+// connection borrowed from the program's pool, and is rolled back when the scope ends (the handle is closed, or the
+// lease ends).
 //
-// It is the driver's own transaction. A sql.Tx would start a goroutine for itself and one for each query,
-// on top of those of the handle, which slows short statements noticeably.
+// It uses the driver's transaction directly. A sql.Tx would start a goroutine for itself and one for each query, on top
+// of those of the handle, which slows short statements noticeably.
 type borrowedTx struct {
 	conn   *sql.Conn
-	scope  context.Context
+	scope  context.Context    // done when the scope ends
 	cancel context.CancelFunc // interrupts the driver's BEGIN, COMMIT or ROLLBACK
-	detach func() bool        // from the scope
+	detach func() bool        // cancels the rollback at the scope's end; returns false if it is too late for that
 
-	// mu guards what follows. It is held while a statement is sent, so that none can follow the rollback at the scope's end.
+	// mu guards tx and rows. It is held while a statement is sent, so that no statement can follow the rollback at the
+	// scope's end, and run outside the transaction.
 	mu   sync.Mutex
 	tx   driver.Tx // nil once it has ended
-	rows *sql.Rows // of the query that is being read, or nil
+	rows *sql.Rows // the open rows of the last query, or nil
 }
 
+// beginBorrowed begins a transaction on conn. ctx limits only the BEGIN. When scope is done, the transaction is
+// rolled back.
 func beginBorrowed(ctx, scope context.Context, conn *sql.Conn, options driver.TxOptions) (*borrowedTx, error) {
-	// Drivers also commit and roll back with the context of the begin. So that context is the transaction's own,
-	// and ends only when the connection is of no further use, because a call is interrupted.
-	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	// Drivers keep the context of BEGIN for COMMIT and ROLLBACK. So the transaction gets a context of its own, which is
+	// cancelled only to interrupt a driver call, or after the transaction has finished.
+	txCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	t := &borrowedTx{conn: conn, scope: scope, cancel: cancel}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.detach = context.AfterFunc(scope, func() {
 		limit := time.AfterFunc(rollbackTime, cancel)
 		defer limit.Stop()
-		t.rollBack(own)
+		t.rollBack(txCtx)
 	})
+	// The end of the scope also interrupts the BEGIN.
 	stop := context.AfterFunc(scope, cancel)
 	defer stop()
 	err := t.callDriver(ctx, func(conn any) (err error) {
-		t.tx, err = beginDriver(own, conn.(driver.Conn), options)
+		t.tx, err = beginDriver(txCtx, conn.(driver.Conn), options)
 		return err
 	})
 	if err != nil {
@@ -72,11 +79,12 @@ func beginDriver(ctx context.Context, conn driver.Conn, options driver.TxOptions
 	return conn.Begin()
 }
 
-// callDriver makes a call that follows the transaction's own context, and interrupts it when ctx ends.
+// callDriver runs call, which is the driver's BEGIN, COMMIT or ROLLBACK. If ctx is done meanwhile, it interrupts the
+// call by cancelling the transaction's own context, and discards the connection.
 func (t *borrowedTx) callDriver(ctx context.Context, call func(conn any) error) error {
 	stop := context.AfterFunc(ctx, t.cancel)
 	err := t.conn.Raw(call)
-	if stop() {
+	if stop() { // ctx was not done during the call
 		return err
 	}
 	discard(t.conn)
@@ -86,12 +94,14 @@ func (t *borrowedTx) callDriver(ctx context.Context, call func(conn any) error) 
 	return nil
 }
 
+// release stops watching the scope, and frees the transaction's own context.
 func (t *borrowedTx) release() {
 	t.detach()
 	t.cancel()
 }
 
-// inTransaction makes a call on the connection of t, unless t has ended. If the call returns rows, the caller calls closeRows.
+// inTransaction runs call, which sends a statement on t's connection, unless t has been committed or rolled back. If
+// call returns *sql.Rows, the caller must close them with closeRows.
 func inTransaction[T any](ctx context.Context, t *borrowedTx, call func() (T, error)) (T, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -101,7 +111,9 @@ func inTransaction[T any](ctx context.Context, t *borrowedTx, call func() (T, er
 		return none, ctx.Err()
 	case t.tx == nil:
 		return none, sql.ErrTxDone
-	case t.rows != nil: // the driver would report a bad connection, and sql.Conn would wait for the rows to close it
+	// With open rows, the driver would report a bad connection, and sql.Conn can't close that until the rows are
+	// closed.
+	case t.rows != nil:
 		return none, errRowsOpen
 	}
 	result, err := call()
@@ -121,7 +133,8 @@ func (t *borrowedTx) isReading() bool {
 	return t.rows != nil
 }
 
-// closeRows closes the rows of the last query. It fails if the transaction has ended, which may have cut them short.
+// closeRows closes the rows of the last query. It fails if the transaction has ended meanwhile, because the rows may
+// then be incomplete.
 func (t *borrowedTx) closeRows() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -138,6 +151,7 @@ func (t *borrowedTx) Exec(ctx context.Context, query string, args ...any) error 
 	return err
 }
 
+// Number runs a query for the scope, and returns the first value of its first row, or 0 if there is no row.
 func (t *borrowedTx) Number(ctx context.Context, query string, args ...any) (int64, error) {
 	return inTransaction(ctx, t, func() (int64, error) { return firstNumber(t.conn.QueryContext(ctx, query, args...)) })
 }
@@ -156,7 +170,7 @@ func firstNumber(rows *sql.Rows, err error) (int64, error) {
 		return 0, err
 	}
 	var number int64
-	targets := slices.Repeat([]any{new(any)}, len(columns))
+	targets := slices.Repeat([]any{new(any)}, len(columns)) // Scan needs a target for every column
 	targets[0] = &number
 	if err := rows.Scan(targets...); err != nil {
 		return 0, err
@@ -171,13 +185,13 @@ func (t *borrowedTx) Commit(ctx context.Context) error {
 		return err
 	}
 	// Once the commit has begun, the scope's end must not interrupt it: that would only make its outcome unknown.
-	if !t.detach() {
+	if !t.detach() { // the scope has ended already
 		t.rollBack(ctx)
 		return context.Cause(t.scope)
 	}
 	err := t.end(ctx, driver.Tx.Commit)
 	if errors.Is(err, driver.ErrBadConn) {
-		// Wrapped, it would make database/sql repeat a statement that may have been committed.
+		// Not %w: on ErrBadConn, database/sql would retry a statement that may have been committed.
 		return fmt.Errorf("commit: %v", err)
 	}
 	return err
@@ -189,7 +203,8 @@ func (t *borrowedTx) Rollback(ctx context.Context) error {
 }
 
 func (t *borrowedTx) rollBack(ctx context.Context) error {
-	// The usual reason for a rollback is that ctx has ended, which need not cost the connection.
+	// A rollback often happens because ctx is done. Ignore that cancellation, or callDriver would discard a healthy
+	// connection.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fencing.CleanupTimeout)
 	defer cancel()
 	return t.end(ctx, func(tx driver.Tx) error {
@@ -200,8 +215,9 @@ func (t *borrowedTx) rollBack(ctx context.Context) error {
 	})
 }
 
-// end commits or rolls back, unless that has been done.
-func (t *borrowedTx) end(ctx context.Context, how func(driver.Tx) error) error {
+// end commits or rolls back by calling commitOrRollback. It returns sql.ErrTxDone if the transaction has already
+// ended.
+func (t *borrowedTx) end(ctx context.Context, commitOrRollback func(driver.Tx) error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	tx := t.tx
@@ -210,12 +226,13 @@ func (t *borrowedTx) end(ctx context.Context, how func(driver.Tx) error) error {
 	}
 	t.tx = nil
 	if t.rows != nil {
-		t.rows.Close() // their reader gets the error of closeRows
+		t.rows.Close() // the reader of the rows then gets an error from closeRows
 	}
-	return t.callDriver(ctx, func(any) error { return how(tx) })
+	return t.callDriver(ctx, func(any) error { return commitOrRollback(tx) })
 }
 
 // discard closes a connection, so that its pool opens a new one.
+// database/sql does that when the function passed to Raw returns ErrBadConn.
 func discard(conn *sql.Conn) {
 	conn.Raw(func(any) error { return driver.ErrBadConn })
 }

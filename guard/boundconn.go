@@ -9,23 +9,28 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// A boundConn is a connection of a bound handle: one that it has borrowed from the program's pool.
-// It runs statements only through inTransaction, so none can reach the database outside a guarded transaction.
-// database/sql never calls it, nor its statements and rows, concurrently.
+// A boundConn is the driver.Conn of a bound handle (see DB.Bind). It wraps a connection borrowed from the program's
+// pool, and runs the program's statements only inside guarded transactions. database/sql never calls it, nor its
+// statements and rows, concurrently.
+//
+// Such a transaction (boundTx) has two parts: borrowed is the real database transaction, and guarded checks the lease
+// around each statement. A clean-up is a statement with which the job undoes a session setting or lock.
 type boundConn struct {
 	scope  *fencing.Scope
-	lender *lender
-	conn   loan
-	open   *boundTx // the program's transaction; nil in auto-commit mode
-	single *boundTx // that of a statement in auto-commit mode, until the statement finishes
-	used   bool     // the session may have state, so no other can replace it
-	valid  bool     // database/sql has given it back as usable since its last use
+	lender *lender  // lends the connections of the program's pool, and takes them back
+	conn   loan     // the borrowed *sql.Conn
+	open   *boundTx // the transaction that the program has begun; nil in auto-commit mode
+	single *boundTx // the transaction of the running statement in auto-commit mode, or nil
+	used   bool     // a call was made, so the session may have state, and onLiveConn must not replace it
+	valid  bool     // IsValid has succeeded since the last use
 
-	statements int  // of the program
-	dirty      bool // a refused statement may have been the clean-up of an earlier one
+	statements int  // how many statements the program has started on this connection
+	dirty      bool // a refused statement may have been a clean-up, so Close discards conn
 }
 
-// A resettableConn is for a driver whose connections database/sql keeps after a cancelled transaction.
+// A resettableConn is a boundConn that also implements driver.SessionResetter. After a cancelled transaction,
+// database/sql keeps a connection only if it is both a SessionResetter and a Validator. The handle uses this type if
+// the pool's own driver is both, so that it behaves like that driver.
 type resettableConn struct{ *boundConn }
 
 func (resettableConn) ResetSession(context.Context) error { return nil }
@@ -46,7 +51,8 @@ func newBoundConn(handle boundDriver, conn loan) driver.Conn {
 	return c
 }
 
-// IsValid is not called for a connection that database/sql discards. So Close can do the same to the pool's.
+// IsValid reports whether the borrowed connection is still open. database/sql does not call it for a connection that
+// it discards. Then c.valid stays false, and Close discards the borrowed connection, too.
 func (c *boundConn) IsValid() bool {
 	c.valid = c.conn.Raw(func(any) error { return nil }) == nil
 	return c.valid
@@ -59,11 +65,12 @@ func (c *boundConn) Close() error {
 	if c.single != nil {
 		c.single.Rollback()
 	}
-	c.lender.takeBack(c.conn, c.valid && !c.dirty)
+	c.lender.takeBack(c.conn, c.valid && !c.dirty) // false closes the connection instead of reusing it
 	return nil
 }
 
-// checkIdle returns an error unless the connection is ready for a call outside a transaction.
+// checkIdle returns an error if a query's rows are still open, or if the scope has ended. queries is the SQL of the
+// intended call, from which the scope learns whether it is refusing a clean-up.
 func (c *boundConn) checkIdle(queries ...string) error {
 	if c.single != nil && c.single.borrowed.isReading() {
 		return errRowsOpen
@@ -71,8 +78,9 @@ func (c *boundConn) checkIdle(queries ...string) error {
 	return c.scope.Admit(queries...)
 }
 
-// onLiveConn makes a call that changes nothing. If that finds a newly borrowed connection dead, it takes another.
-// database/sql's last attempt is on a new connection, but the handle's would again borrow an idle one.
+// onLiveConn runs call, which must be safe to retry. If a newly borrowed connection turns out to be dead, it borrows
+// another and retries. database/sql's own retries are not enough. They rely on the last attempt opening a new
+// connection, but a bound handle only borrows another idle one, which may be dead, too.
 func (c *boundConn) onLiveConn(ctx context.Context, call func() error) error {
 	replaceable := !c.used
 	c.used = true
@@ -81,8 +89,9 @@ func (c *boundConn) onLiveConn(ctx context.Context, call func() error) error {
 	if !replaceable || !isUnsent(err) {
 		return err
 	}
+	// While connections are dead and the scope lasts, try each idle connection of the pool, and then a new one.
 	for left := c.lender.pool.Stats().Idle + 1; left > 0 && isUnsent(err) && c.scope.Err() == nil; left-- {
-		c.lender.takeBack(c.conn, false)
+		c.lender.takeBack(c.conn, false) // closes the dead connection
 		next, lendErr := c.lender.lend(ctx)
 		if lendErr != nil {
 			return lendErr
@@ -93,7 +102,8 @@ func (c *boundConn) onLiveConn(ctx context.Context, call func() error) error {
 	return err
 }
 
-// isUnsent reports whether a call has found its connection dead. pgx says ErrBadConn for a statement, but not for a BEGIN.
+// isUnsent reports whether a call failed on a dead connection, and is safe to retry. pgx returns ErrBadConn for a
+// statement, but for a BEGIN it returns an error with the method SafeToRetry.
 func isUnsent(err error) bool {
 	var unsent interface{ SafeToRetry() bool }
 	return errors.Is(err, driver.ErrBadConn) || errors.As(err, &unsent) && unsent.SafeToRetry()
@@ -117,7 +127,7 @@ func (c *boundConn) BeginTx(ctx context.Context, options driver.TxOptions) (driv
 	if c.open != nil {
 		return nil, errors.New("this fenced connection is already in a transaction: commit it or roll it back first")
 	}
-	tx, err := c.begin(ctx, options, false)
+	tx, err := c.begin(ctx, options, false) // false: not auto-commit
 	if err != nil {
 		return nil, err
 	}
@@ -125,12 +135,16 @@ func (c *boundConn) BeginTx(ctx context.Context, options driver.TxOptions) (driv
 	return tx, nil
 }
 
+// begin starts a guarded transaction. With autoCommit, the transaction is for a single statement, whose SQL is in
+// queries (which is empty for Raw).
 func (c *boundConn) begin(ctx context.Context, options driver.TxOptions, autoCommit bool, queries ...string) (*boundTx, error) {
 	err := c.checkIdle(queries...)
 	if err != nil {
 		return nil, err
 	}
-	if ctx.Err() != nil { // the driver chooses the error, and whether it costs the session
+	// If ctx is already done, send a dummy statement with it, so that the driver decides whether to close the session.
+	// A statement in auto-commit mode fails with the driver's error, if there is one. Otherwise the error is ctx.Err().
+	if ctx.Err() != nil {
 		_, err = c.conn.ExecContext(ctx, "SELECT 1")
 		if err == nil || !autoCommit {
 			err = ctx.Err()
@@ -153,11 +167,13 @@ func (c *boundConn) begin(ctx context.Context, options driver.TxOptions, autoCom
 	return tx, err
 }
 
-// start returns the transaction in which a statement may run. The caller passes the outcome to its finish.
+// start returns the transaction for the next statement: the program's open transaction, or else a new one for this
+// statement alone. It fails if the scope refuses the statement. After running the statement, the caller passes its
+// error to tx.finish.
 func (c *boundConn) start(ctx context.Context, queries ...string) (tx *boundTx, err error) {
 	tx = c.open
 	if tx == nil {
-		tx, err = c.begin(ctx, driver.TxOptions{}, true, queries...)
+		tx, err = c.begin(ctx, driver.TxOptions{}, true, queries...) // true: auto-commit
 		if err != nil {
 			return nil, err
 		}
@@ -168,13 +184,16 @@ func (c *boundConn) start(ctx context.Context, queries ...string) (tx *boundTx, 
 	return tx, tx.guarded.Before(ctx, queries...)
 }
 
-// noteRefusal spares the connection of a lone statement, because the job may go on and need its session.
+// noteRefusal marks the connection as dirty if tx has refused a statement that may have been a clean-up. If that was
+// the connection's first statement, the connection is kept, because the job may continue and need that session.
 func (c *boundConn) noteRefusal(tx *boundTx) {
 	if c.statements > 1 && tx.guarded.Refused() {
 		c.dirty = true
 	}
 }
 
+// exec runs statement, whose SQL is query, in a guarded transaction. In auto-commit mode, tx.finish also commits or
+// rolls back.
 func (c *boundConn) exec(ctx context.Context, query string, statement func(context.Context) (sql.Result, error)) (driver.Result, error) {
 	tx, err := c.start(ctx, query)
 	if err != nil {
@@ -184,6 +203,7 @@ func (c *boundConn) exec(ctx context.Context, query string, statement func(conte
 	return result, tx.finish(ctx, err)
 }
 
+// query is like exec, for a statement that returns rows. The rows call tx.finish once they have been read.
 func (c *boundConn) query(ctx context.Context, query string, statement func(context.Context) (*sql.Rows, error)) (driver.Rows, error) {
 	tx, err := c.start(ctx, query)
 	if err != nil {
@@ -208,6 +228,7 @@ func (c *boundConn) QueryContext(ctx context.Context, query string, args []drive
 	})
 }
 
+// arguments converts driver arguments back to the form that database/sql's methods take.
 func arguments(named []driver.NamedValue) []any {
 	args := make([]any, len(named))
 	for i, arg := range named {

@@ -11,27 +11,32 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// boundRows are the result of a query on a bound handle.
+// boundRows is the driver.Rows of a query on a bound handle. It reads ahead into a buffer, so that a statement in
+// auto-commit mode can commit before the program has read the rows. Each item in the buffer is a row or, if its row
+// is nil, the start of a result set.
 type boundRows struct {
-	source  *rowSource
+	source  *rowSource // reads the items from the borrowed connection
 	buffer  *fencing.Buffer[resultItem]
-	columns []*sql.ColumnType
-	current []any
+	columns []*sql.ColumnType // of the current result set
+	current []any             // the current row
 }
 
+// newBoundRows reads ahead from rows, and positions the result at its first result set.
 func newBoundRows(ctx context.Context, tx *boundTx, rows *sql.Rows) (driver.Rows, error) {
 	source := &rowSource{ctx: ctx, tx: tx, rows: rows}
 	r := &boundRows{source: source, buffer: fencing.ReadAhead(tx.guarded, source)}
 	if err := r.NextResultSet(); err != nil {
 		return nil, err
 	}
-	// A failed commit must not hide behind an empty result, which the program may never read.
+	// The result may be empty and have an error that did not come from reading it (source.err is nil), such as a failed
+	// commit. Return that error now, because the program may never read an empty result.
 	if _, ok := r.buffer.Peek(); !ok && source.err == nil && r.buffer.Err() != nil {
 		return nil, r.buffer.Err()
 	}
 	return r, nil
 }
 
+// NextRow moves the next row into r.current. It returns io.EOF at the end of a result set.
 func (r *boundRows) NextRow() error {
 	item, ok := r.buffer.Peek()
 	switch {
@@ -57,12 +62,14 @@ func (r *boundRows) Next(dest []driver.Value) error {
 
 func (r *boundRows) Close() error { return r.buffer.Close() }
 
-// HasNextResultSet is called at the end of a result set. It is also true if the next statement has failed.
+// HasNextResultSet is called at the end of a result set, so any item that is left starts another one. It also returns
+// true if the database has answered the query's next statement with an error, so that NextResultSet reports that error.
 func (r *boundRows) HasNextResultSet() bool {
 	_, ok := r.buffer.Peek()
 	return ok || r.source.nextSetFailed && fencing.IsStatementError(r.buffer.Err())
 }
 
+// NextResultSet skips the remaining rows of the current result set, and takes the columns of the next one.
 func (r *boundRows) NextResultSet() error {
 	for {
 		item, ok := r.buffer.Peek()

@@ -7,7 +7,8 @@ import (
 	"errors"
 )
 
-// A boundStmt is a statement that is prepared on the pool's connection.
+// A boundStmt is a prepared statement of a bound handle (see DB.Bind). It is prepared on the borrowed connection,
+// and each execution runs in a guarded transaction.
 type boundStmt struct {
 	conn     *boundConn
 	query    string
@@ -18,7 +19,8 @@ func (c *boundConn) Prepare(query string) (driver.Stmt, error) {
 	return c.PrepareContext(context.Background(), query)
 }
 
-// PrepareContext needs no transaction, because it runs nothing.
+// PrepareContext prepares query, inside the program's transaction if one is open. Otherwise it begins no
+// transaction, because preparing runs nothing.
 func (c *boundConn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
 	s := &boundStmt{conn: c, query: query}
 	prepare := func() (err error) {
@@ -26,17 +28,21 @@ func (c *boundConn) PrepareContext(ctx context.Context, query string) (driver.St
 		return err
 	}
 	if tx := c.open; tx != nil {
-		if err := tx.guarded.Before(ctx); err != nil {
-			_ = c.scope.Admit(query) // only to note a refused clean-up
+		if err := tx.guarded.Before(ctx); err != nil { // the scope has ended, or tx was rolled back
+			// Show the refused query to the scope. If the scope has ended, and the query was to undo a session
+			// setting or lock, the scope discards the job's connections.
+			_ = c.scope.Admit(query)
 			return nil, err
 		}
+		// inTransaction makes sure that the real transaction (borrowed) is still open. finish rolls it back if the
+		// error has made it unusable, and returns the error for the program.
 		_, err := inTransaction(ctx, tx.borrowed, func() (any, error) { return nil, prepare() })
 		return s, tx.finish(ctx, err)
 	}
-	if err := c.checkIdle(query); err != nil {
+	if err := c.checkIdle(query); err != nil { // rows are still open, or the scope has ended
 		return nil, err
 	}
-	return s, c.onLiveConn(ctx, prepare)
+	return s, c.onLiveConn(ctx, prepare) // replaces a newly borrowed connection that turns out to be dead
 }
 
 func (s *boundStmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
@@ -56,6 +62,6 @@ func (s *boundStmt) Close() error { return s.prepared.Close() }
 // NumInput leaves counting the arguments to the pool's own driver.
 func (s *boundStmt) NumInput() int { return -1 }
 
-// Exec and Query complete driver.Stmt. database/sql calls the methods with a context.
+// Exec and Query exist only to satisfy driver.Stmt. database/sql calls ExecContext and QueryContext instead.
 func (s *boundStmt) Exec([]driver.Value) (driver.Result, error) { return nil, errors.ErrUnsupported }
 func (s *boundStmt) Query([]driver.Value) (driver.Rows, error)  { return nil, errors.ErrUnsupported }

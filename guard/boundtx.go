@@ -6,13 +6,14 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// A boundTx is a transaction of a bound handle.
+// A boundTx is the driver.Tx of a bound handle (see DB.Bind). Its fields borrowed and guarded are two layers of one
+// database transaction.
 type boundTx struct {
-	ctx        context.Context // with which it began; driver.Tx has no other
-	conn       *boundConn
-	borrowed   *borrowedTx
-	guarded    *fencing.Tx
-	autoCommit bool // it is there for one statement
+	ctx        context.Context // the context of the begin, kept because Commit and Rollback take none
+	conn       *boundConn      // its fields open and single point to the running transaction, or are nil
+	borrowed   *borrowedTx     // the real transaction, on which the program's statements are sent
+	guarded    *fencing.Tx     // checks the lease around each statement, and commits or rolls back
+	autoCommit bool            // the handle began it for one statement that the program sent outside a transaction
 }
 
 func (t *boundTx) Commit() error {
@@ -25,11 +26,13 @@ func (t *boundTx) Rollback() error {
 	return t.guarded.Rollback(t.ctx)
 }
 
-// send runs a statement of the program. database/sql doesn't know of a transaction
-// in auto-commit mode, and would leave it open if an argument or the driver panicked.
+// send runs a statement of the program in t. In auto-commit mode, it also rolls back if an argument or the driver
+// panics: database/sql doesn't know of that transaction, and would leave it open.
 func send[T any](ctx context.Context, t *boundTx, statement func(context.Context) (T, error)) (result T, err error) {
+	// watched is cancelled if the statement is stuck behind the locks of a large result that the job is still reading.
 	watched := t.guarded.Watch(ctx)
 	call := func() {
+		// inTransaction fails without running the statement if the transaction has already ended.
 		result, err = inTransaction(ctx, t.borrowed, func() (T, error) { return statement(watched) })
 	}
 	if t.autoCommit {
@@ -40,8 +43,10 @@ func send[T any](ctx context.Context, t *boundTx, statement func(context.Context
 	return result, err
 }
 
-// finish takes the outcome of a statement, and returns the error for the program.
+// finish takes a statement's error (nil on success), and returns the error that the program should see. In
+// auto-commit mode, it also commits or rolls back.
 func (t *boundTx) finish(ctx context.Context, err error) error {
+	// If a refused statement was to undo a session setting or lock, the connection must not return to the pool.
 	defer t.conn.noteRefusal(t)
 	if t.autoCommit {
 		t.conn.single = nil

@@ -24,4 +24,14 @@
 //
 // [Dialect.Schema] is the SQL that the database needs; docs/guide/databases.md has the rules and limits.
 // The package needs the standard library only, and a database driver of your choice.
+//
+// # Terms
+//
+// A resource's watermark is the greatest token that the resource has accepted. A successor is a newer holder of
+// the same lease. A bound handle is the *sql.DB that Bind returns, and the job is the code that uses the handle.
+// The handle is a database/sql driver (boundDriver) that borrows its connections from the program's own pool.
+// Its scope (fencing.Scope) calls the SQL guard in each transaction, until the handle is closed or the lease ends.
+//
+// For files, a claim is a temporary file that a writer renames into place. Other writers revoke the claim by
+// deleting it (fileclaims.go). An access is one attempt to lock a path and have it accept a token (fileaccess.go).
 package guard

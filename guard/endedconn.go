@@ -8,11 +8,15 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// An endedConn is a connection of a handle whose scope has ended. It refuses every call.
-// Connect could refuse sooner, but it doesn't see the statement, which may be the job's clean-up.
+// An endedConn is the connection that a bound handle hands out after its scope has ended. It refuses every call with
+// the error of scope.Admit, which says why the scope has ended.
+//
+// boundDriver.Connect could return that error itself, but it doesn't see the statement. Admit needs to see it: if the
+// statement was to undo a session setting or lock, Admit discards the job's connections.
 type endedConn struct{ scope *fencing.Scope }
 
-// Prepare also gets the statements of Exec and Query.
+// Prepare also refuses the statements of Exec and Query: database/sql prepares them, since an endedConn lacks those
+// methods.
 func (c endedConn) Prepare(query string) (driver.Stmt, error) { return nil, c.scope.Admit(query) }
 
 func (c endedConn) BeginTx(context.Context, driver.TxOptions) (driver.Tx, error) { return c.Begin() }
@@ -21,7 +25,8 @@ func (c endedConn) Begin() (driver.Tx, error)  { return nil, c.scope.Admit() }
 func (c endedConn) Ping(context.Context) error { return c.scope.Admit() }
 func (c endedConn) Close() error               { return nil }
 
-// IsValid keeps it out of the handle's idle connections, where DB.Conn would find it.
+// IsValid returns false, so that database/sql doesn't keep an endedConn as an idle connection, and hand it out from
+// DB.Conn.
 func (c endedConn) IsValid() bool { return false }
 
 // calledByDBConn reports whether the program is asking for a connection, rather than sending a statement.

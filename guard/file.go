@@ -12,19 +12,23 @@ import (
 	"sync"
 )
 
-// WriteFile replaces a file, or changes nothing. A *RefusedError says that a newer token was
-// accepted before. The watermark is in path.fence, beside the file.
+// The functions here work through an access, which is one attempt to lock a path and have it accept a token. Its target
+// is the path with all links resolved, and its info describes the target (nil if that doesn't exist). access.enter
+// waits for the locks, and then refuses the token or raises the watermarks to it. access.close unlocks. The purpose of
+// an access selects its locks: shared for forFile, and exclusive for forHold and forRelease.
+
+// WriteFile replaces a file, or changes nothing. A *RefusedError says that a newer token was accepted before. The
+// watermark is in path.fence, beside the file.
 //
-// The file gets exactly these permissions, whatever the umask. It keeps its owner and group, as far
-// as the process may set them, unless it is setuid or setgid, or in a sticky directory such as /tmp.
-// Access control lists and other extended attributes are not kept.
-// If path is a link, the file that it leads to is replaced.
-// A process that is paused in WriteFile delays no newer WriteFile or [ReadFile], and a [Hold] for
-// two seconds.
+// The file gets exactly the permissions perm, whatever the umask. It keeps its owner and group, as far as the process
+// may set them. They are not kept for a setuid or setgid file, nor in a sticky directory such as /tmp. Access control
+// lists and other extended attributes are not kept. If path is a link, the file that it leads to is replaced.
 //
-// It protects against processes on the same machine that write with this function, too. On a
-// network file system, locks and renames of several machines are not reliable: there, the
-// token protects nothing.
+// A process that is paused in WriteFile does not delay a WriteFile or [ReadFile] with a newer token. It delays a [Hold]
+// by two seconds.
+//
+// WriteFile protects against processes on the same machine that write with this function, too. On a network file
+// system, locks and renames of several machines are not reliable: there, the token protects nothing.
 func WriteFile(ctx context.Context, path string, data []byte, perm os.FileMode, t Token) error {
 	if ctx.Err() != nil {
 		return cancelled(ctx, path)
@@ -37,32 +41,36 @@ func WriteFile(ctx context.Context, path string, data []byte, perm os.FileMode, 
 		if a.isMountedFile() {
 			return errors.New("it is mounted on its own, so it can't be replaced: mount the directory that contains it, or use Hold")
 		}
-		if err := checkNotOurs(a.target); err != nil {
+		if err := checkNotOurs(a.target); err != nil { // don't replace the guard's own files, such as NAME.fence
 			return err
 		}
+		// Write the new contents to a claim before checking the token. If a newer token arrives after the check, it revokes
+		// the claim, and the final rename fails.
 		staged, err := newClaim(a.target, t)
 		if err != nil {
 			return err
 		}
 		defer staged.close()
+		// Also store the token in the new file's extended attribute, where other hard links and mounts can see it.
 		if _, err := setInodeWatermark(staged.file.Name(), t); err != nil {
 			return err
 		}
 		if err := staged.fill(data, perm, ownerToKeep(a.fileNames, perm)); err != nil {
 			return err
 		}
-		if err := context.Cause(ctx); err != nil { // a large file takes a while
+		if err := context.Cause(ctx); err != nil { // ctx may have been cancelled while a large file was written
 			return err
 		}
 		if err := a.enter(ctx); err != nil {
 			return err
 		}
-		return staged.commit(a.target)
+		return staged.commit(a.target) // renames the claim over the target
 	})
 }
 
-// ownerToKeep returns the file whose owner the new file gets, or nil. A stranger may have created
-// the old file in /tmp, and a setuid program must not begin to run as somebody else.
+// ownerToKeep returns the old file's info if the new file should keep its owner, and otherwise nil. The owner is not
+// kept in a sticky directory such as /tmp, where another user may have created the old file, nor for a setuid or
+// setgid file, which must not begin to run as another user.
 func ownerToKeep(n fileNames, perm os.FileMode) fs.FileInfo {
 	if perm&(fs.ModeSetuid|fs.ModeSetgid) != 0 || isSticky(filepath.Dir(n.target)) {
 		return nil
@@ -70,8 +78,8 @@ func ownerToKeep(n fileNames, perm os.FileMode) fs.FileInfo {
 	return n.info
 }
 
-// ReadFile refuses older tokens from now on, and reads the file. A new holder reads with it:
-// no former holder can change what it has read.
+// ReadFile makes the file refuse tokens older than t from now on, and then reads it. A new holder should read with
+// ReadFile, so that no former holder can change what it has read.
 func ReadFile(ctx context.Context, path string, t Token) (data []byte, err error) {
 	if ctx.Err() != nil {
 		return nil, cancelled(ctx, path)
@@ -86,17 +94,17 @@ func ReadFile(ctx context.Context, path string, t Token) (data []byte, err error
 	return data, err
 }
 
-// Hold is for changes of any other kind to what path names: a directory, a device, a link that
-// is switched. Until release is called, nobody else can Hold it; afterwards, nobody with an
-// older token can. A link and its target each remember the token.
+// Hold locks path for a change that [WriteFile] can't make, such as changing a directory or a device, or switching a
+// link. Until release is called, nobody else can Hold the path; afterwards, nobody with an older token can. A link
+// and its target each get a watermark.
 //
-// Until release is called, this process can call [WriteFile] and [ReadFile] for path with the same
-// token. A second Hold waits for the first, also in the same goroutine.
+// Until release is called, this process can call [WriteFile] and [ReadFile] for path with the same token. A second
+// Hold waits for the first, even in the same goroutine.
 //
 // If path is a mount point, such as a container's volume, its watermark and lock are inside it.
 //
-// Nothing can take a Hold away from a paused process, which would carry on with its change.
-// Newer tokens wait until that process goes on or is killed, or until their ctx ends.
+// Nothing can take a Hold away from a paused process, because the process would continue its change when it resumes.
+// Newer tokens wait until that process releases the Hold or is killed, or until their ctx is done.
 func Hold(ctx context.Context, path string, t Token) (release func(), err error) {
 	if ctx.Err() != nil {
 		return nil, cancelled(ctx, path)
@@ -105,6 +113,7 @@ func Hold(ctx context.Context, path string, t Token) (release func(), err error)
 	if err != nil {
 		return nil, err
 	}
+	// Let this process's WriteFile and ReadFile calls with the same token borrow the locks.
 	stopLending := holds.add(a)
 	return sync.OnceFunc(func() {
 		fenceReplacement(a)
@@ -113,14 +122,17 @@ func Hold(ctx context.Context, path string, t Token) (release func(), err error)
 	}), nil
 }
 
-// fenceReplacement raises the watermarks of what a Hold leaves behind. The holder may have switched
-// a link, replaced the target, or emptied a volume. Older tokens must not reach the result by another name.
+// fenceReplacement runs when a Hold is released. The holder may have switched a link, replaced the target, or emptied a
+// volume (a mounted directory), so that the path now leads to something without the holder's watermark.
+// fenceReplacement then tries once to raise that watermark, so that older tokens can't reach the new target by another
+// name.
 func fenceReplacement(a *access) {
-	now, err := namesOf(a.path)
+	now, err := namesOf(a.path) // resolve the path again
 	if err != nil {
 		return
 	}
 	replaced := now.info != nil && (a.info == nil || !os.SameFile(now.info, a.info))
+	// A volume's watermark file is inside it, so emptying the volume deletes that file.
 	emptied := now.isVolume() && !exists(now.target+inside+fenceSuffix)
 	if now.target == a.target && !replaced && !emptied {
 		return
@@ -136,7 +148,8 @@ func cancelled(ctx context.Context, path string) error {
 	return fmt.Errorf("guard %s: %w", path, context.Cause(ctx))
 }
 
-// hold makes its first attempt even if ctx has ended.
+// hold locks path and raises its watermarks. The caller must close the returned access. The first attempt is made
+// even if ctx is done, so a cancelled ctx means "don't wait".
 func hold(ctx context.Context, path string, t Token, why purpose) (held *access, err error) {
 	err = withFile(ctx, path, t, why, func(a *access) error {
 		if err := a.enter(ctx); err != nil {
@@ -149,7 +162,9 @@ func hold(ctx context.Context, path string, t Token, why purpose) (held *access,
 	return held, err
 }
 
-// withFile calls attempt, and again after each errAgain.
+// withFile resolves path, and calls attempt with a new access. It repeats both steps, after a short pause, for as long
+// as attempt returns errAgain (a claim was revoked, or a link was switched). It adds the path to all errors except
+// refusals.
 func withFile(ctx context.Context, path string, t Token, why purpose, attempt func(*access) error) error {
 	err := t.validate()
 	for err == nil {

@@ -16,40 +16,51 @@ import (
 	"time"
 )
 
+// This file has the locking protocol of WriteFile, ReadFile, Hold and Files (the HTTP middleware). A path leads through
+// any symbolic links to its target. The links and the target are the path's guarded names, each with a watermark file
+// (NAME.fence) and a lock file (NAME.lock). An access creates a claim for each name, takes the locks, checks its token,
+// revokes the claims of other tokens, checks again, and raises the watermarks.
+//
+// The target may also have other names, through hard links or mounts (canHaveOtherNames). For those, its inode has a
+// watermark and a lock, too. holds is the table of the locks of this process's Holds, from which calls with the same
+// token can borrow them.
+
 const (
-	// lockPoll is how often a lock is tried that somebody else has.
+	// lockPoll is the interval between attempts to take a busy lock.
 	lockPoll = 5 * time.Millisecond
-	// slowWriter is how long Hold waits for WriteFile before it evicts it.
+	// slowWriter is how long an exclusive access, such as Hold, waits for WriteFile calls before it evicts them.
 	slowWriter = 2 * time.Second
 )
 
-// inodeAttribute is the extended attribute with a copy of the watermark, which all names of a file see.
+// inodeAttribute is the extended attribute that holds a copy of the watermark. It belongs to the inode, so it is
+// visible through every hard link and mount of the file.
 const inodeAttribute = "user.fencepost"
 
-// errBusy says that somebody has a lock, or that a newer token waits for it.
+// errBusy means that another access holds the lock, or that a newer token is waiting for it and goes first.
 var errBusy = errors.New("the file is busy")
 
-// An access is one attempt to have a file accept a token. Its slices are parallel to guarded.
+// An access is one attempt to have a file accept a token. locks[i] and before[i] belong to the name guarded[i].
 type access struct {
-	fileNames
+	fileNames // the path, its target (with info, nil if it doesn't exist), and its guarded names
 	token     Token
 	purpose   purpose
 	locks     []*fileLock
-	inodeLock *fileLock // nil unless it holds a target that other names can reach
-	before    []Token   // the watermarks that it found
+	inodeLock *fileLock // the lock on the target's inode, or nil; see guardsInode
+	before    []Token   // the watermarks that the last check has read
 }
 
 // A purpose decides how an access locks.
 type purpose int
 
 const (
-	forFile    purpose = iota // WriteFile and ReadFile: shared locks, or those of the process's Hold
-	forHold                   // exclusive locks
-	forRelease                // the same, but it keeps using the locks of the Hold that ends
-	forRequest                // Files: exclusive locks, on a name that has no file
+	forFile    purpose = iota // WriteFile and ReadFile: shared locks, or locks borrowed from this process's Hold
+	forHold                   // Hold: exclusive locks
+	forRelease                // fenceReplacement: exclusive locks, borrowed where possible from the Hold that is being released
+	forRequest                // Files: exclusive locks, on a name that has a watermark but no data file
 )
 
-// enter waits for the locks, and raises the watermarks or refuses the token.
+// enter waits for the locks, and then raises the watermarks to the token, or refuses the token. After success, the
+// access holds the locks until close.
 func (a *access) enter(ctx context.Context) error {
 	var claims []claim
 	for _, name := range a.guarded {
@@ -65,16 +76,18 @@ func (a *access) enter(ctx context.Context) error {
 		if err == nil {
 			return a.raise(claims)
 		}
-		a.close() // nobody waits with a lock, so there is no deadlock
+		a.close() // hold no lock while waiting, to avoid deadlocks
 		if !errors.Is(err, errBusy) {
 			return err
 		}
-		// A refusal need not wait. But the request that is being served may still put the watermark back.
+		// Refuse a stale token now, without waiting for the lock. An HTTP request must wait instead, because the
+		// request that holds the lock may still lower the watermark again (see undo).
 		if a.purpose != forRequest {
 			if err := a.check(); err != nil {
 				return err
 			}
 		}
+		// An exclusive access evicts the holders of shared locks each time that it has waited for slowWriter.
 		if a.purpose != forFile && time.Since(since) > slowWriter {
 			since = time.Now()
 			for _, name := range a.guarded {
@@ -86,6 +99,7 @@ func (a *access) enter(ctx context.Context) error {
 		if err := awaitPoll(ctx); err != nil {
 			return err
 		}
+		// Show that this token is still waiting: older tokens let it go first only while its claims are fresh.
 		for _, c := range claims {
 			if err := c.refresh(); err != nil {
 				return err
@@ -94,10 +108,13 @@ func (a *access) enter(ctx context.Context) error {
 	}
 }
 
+// tryEnter makes one attempt to take the locks, check the token and revoke the claims of other tokens. It returns
+// errBusy if the caller should wait, and errAgain if the whole access must start again.
 func (a *access) tryEnter() error {
 	if err := a.tryLocks(); err != nil {
 		return err
 	}
+	// Start again if the path no longer leads to the names that were locked.
 	if now, err := namesOf(a.path); err != nil || !now.same(a.fileNames) {
 		return errAgain
 	}
@@ -106,21 +123,25 @@ func (a *access) tryEnter() error {
 	}
 	insideHold := slices.ContainsFunc(a.locks, (*fileLock).isBorrowed)
 	for i, name := range a.guarded {
-		if a.locks[i].isBorrowed() { // the Hold has revoked the claims of all who were before it
+		if a.locks[i].isBorrowed() { // the Hold has already revoked the earlier claims
 			continue
 		}
+		// paths are the claims of other tokens. successor is true if a newer token of this lease is among them.
 		paths, successor, err := rivals(name, a.token)
 		if err != nil {
 			return err
 		}
-		// Give way, or a busy former holder could keep the lock from its successor. But that waits for a Hold anyway.
+		// Let a waiting successor go first, or a busy former holder could starve it. Inside a Hold that would not help,
+		// because the successor must wait for the Hold anyway.
 		if successor && !insideHold {
 			return errBusy
 		}
 		if err := revoke(paths); err != nil {
 			return err
 		}
-		if !isAt(a.locks[i].file, name+lockSuffix) { // evictWriters was faster than the revocation
+		// Start again if the locked file is no longer the name's lock file. Another access may have replaced it in
+		// evictWriters, before the revoke above could stop that.
+		if !isAt(a.locks[i].file, name+lockSuffix) {
 			return errAgain
 		}
 	}
@@ -139,13 +160,13 @@ func (a *access) tryLocks() error {
 	if !a.guardsInode() {
 		return nil
 	}
-	if !a.mounted { // the holder before us may have replaced it
+	if !a.mounted { // unless it is a mount point, the lock's previous holder may have replaced the target
 		a.info, _ = os.Lstat(a.target)
 	}
 	if !a.canHaveOtherNames() {
 		return nil
 	}
-	// A holder may rename a directory, and then Hold its new name, too.
+	// This process may already have the inode's lock: a holder may rename a directory, and then Hold its new name.
 	a.inodeLock = holds.borrow(a.target, a.token)
 	if a.inodeLock != nil {
 		return nil
@@ -155,6 +176,8 @@ func (a *access) tryLocks() error {
 	return err
 }
 
+// tryLockName takes the lock of one name, or borrows it from this process's Hold. It returns errBusy instead of
+// waiting.
 func (a *access) tryLockName(name string) (*fileLock, error) {
 	if a.purpose == forFile || a.purpose == forRelease {
 		if lock := holds.borrow(name+lockSuffix, a.token); lock != nil {
@@ -172,14 +195,15 @@ func (a *access) tryLockName(name string) (*fileLock, error) {
 	return newFileLock(file, unlockFile), nil
 }
 
-// guardsInode reports whether the access locks the target's inode, and raises its watermark. A holder may change
-// the target itself, and so what its other names show. A mounted file can be changed in no other way.
+// guardsInode reports whether the access must also lock the target's inode, and raise the inode's watermark. That is
+// needed if the target may be changed in place, because the change then shows under its other names, too. A Hold may
+// do that, and a mounted file can be changed in no other way.
 func (a *access) guardsInode() bool {
 	return a.purpose == forHold || a.purpose == forRelease || a.purpose == forFile && a.isMountedFile()
 }
 
-// evictWriters frees a lock that is only held shared: it revokes all claims, and replaces the lock
-// file. Those who were evicted begin again.
+// evictWriters takes a name's lock away from WriteFile and ReadFile calls, which hold it shared and may be paused.
+// It revokes all claims, and replaces the lock file with a new one. The evicted writers start again.
 func evictWriters(name string) error {
 	lock, err := tryLock(name+lockSuffix, syscall.LOCK_SH)
 	if err != nil {
@@ -187,19 +211,22 @@ func evictWriters(name string) error {
 	}
 	defer lock.Close()
 	info, err := lock.Stat()
-	if err != nil || info.Size() > 0 { // somebody's data, by the same name
+	if err != nil || info.Size() > 0 { // lock files are empty, so this is a user's file: don't replace it
 		return err
 	}
-	nobody := Token{Lease: rand.Text()} // a rival of all, also of others who evict
+	nobody := Token{Lease: rand.Text()} // differs from every other token, including those of other evictions
 	c, err := newClaim(name, nobody)
 	if err != nil {
 		return err
 	}
 	defer c.close()
+	// The claim becomes the new lock file: empty, with the old one's mode and owner, and readable by all who can write
+	// the directory (shareLock).
 	if err := c.fill(nil, info.Mode().Perm(), info); err != nil {
 		return err
 	}
 	shareLock(c.file, filepath.Dir(name+lockSuffix))
+	// Revoke all other claims. Then replace the lock file, unless another eviction has done so already.
 	paths, _, err := rivals(name, nobody)
 	if err = errors.Join(err, revoke(paths)); err != nil || !isAt(lock, name+lockSuffix) {
 		return err
@@ -207,9 +234,11 @@ func evictWriters(name string) error {
 	return c.commit(name + lockSuffix)
 }
 
-// check compares the token with the watermarks.
+// check returns a *RefusedError if the watermark of a name, of the target's inode or of a parent directory refuses
+// the token. It stores the names' watermarks in a.before.
 func (a *access) check() error {
 	a.before = nil
+	// The foreign names are in directories that this process can't write. Their watermarks count, but aren't raised.
 	for _, name := range slices.Concat(a.guarded, a.foreign) {
 		accepted, err := readWatermark(name)
 		if err == nil {
@@ -221,7 +250,8 @@ func (a *access) check() error {
 		a.before = append(a.before, accepted)
 	}
 	if a.purpose != forRequest && a.canHaveOtherNames() {
-		// The target may have been renamed from another resource. A mount point can't be renamed.
+		// The inode's watermark counts if the target is a mount point, or if it is of the same lease. Otherwise the
+		// target may have been renamed from another lease's resource, which is impossible for a mount point.
 		if accepted := inodeWatermark(a.target); a.mounted || accepted.Lease == a.token.Lease {
 			if err := check(inodeResource(a.target), accepted, a.token); err != nil {
 				return err
@@ -231,11 +261,12 @@ func (a *access) check() error {
 	return a.checkParents()
 }
 
-// checkParents asks the directories on the way. They are other resources, but they may know that
-// the token is stale. It ignores watermark files that a stranger could have made.
+// checkParents refuses the token if a parent directory has accepted a newer token of the same lease. The directories
+// are separate resources, so other leases' watermarks don't count. Nor do watermark files in sticky directories,
+// which any user could have created.
 func (a *access) checkParents() error {
 	for _, dir := range a.parents() {
-		for _, name := range []string{dir, dir + inside} {
+		for _, name := range []string{dir, dir + inside} { // its watermark file is beside it, or inside it
 			accepted, err := readWatermark(name)
 			if err != nil || accepted.Lease != a.token.Lease || isSticky(filepath.Dir(name+fenceSuffix)) {
 				continue
@@ -253,10 +284,11 @@ func (a *access) checkParents() error {
 	return nil
 }
 
-// inodeResource tells the reader of a refusal where this watermark is.
+// inodeResource returns the resource name for a refusal by an inode's watermark, so that the user can find it.
 func inodeResource(path string) string { return path + " (extended attribute " + inodeAttribute + ")" }
 
-// raise puts the token on the disk, before the change begins.
+// raise durably stores the token as the watermark of each guarded name, by committing that name's claim. If
+// guardsInode is true, it also stores the token in the target's inode.
 func (a *access) raise(claims []claim) error {
 	for i, name := range a.guarded {
 		if a.before[i] != a.token {
@@ -265,6 +297,7 @@ func (a *access) raise(claims []claim) error {
 			}
 		}
 	}
+	// The inode is left alone if it isn't guarded, doesn't exist, or already has this token.
 	if !a.guardsInode() || a.info == nil || inodeWatermark(a.target) == a.token {
 		return nil
 	}
@@ -275,7 +308,8 @@ func (a *access) raise(claims []claim) error {
 	return err
 }
 
-// undo puts the watermarks back. The access has exclusive locks, and has changed nothing.
+// undo restores the watermarks from before raise. Files calls it after an unauthorized request. That is safe because
+// the access still holds exclusive locks, and has changed no data.
 func (a *access) undo() (err error) {
 	for i, name := range a.guarded {
 		if a.before[i] == (Token{}) {
@@ -308,7 +342,7 @@ func (a *access) close() {
 	a.inodeLock = nil
 }
 
-// readWatermark is the zero Token if there is none.
+// readWatermark returns the token in name's watermark file, or the zero Token if there is no such file.
 func readWatermark(name string) (accepted Token, err error) {
 	text, err := os.ReadFile(name + fenceSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -326,17 +360,19 @@ func readWatermark(name string) (accepted Token, err error) {
 	return accepted, nil
 }
 
+// writeWatermark writes t to the claim, and renames the claim over name's watermark file.
 func writeWatermark(c claim, name string, t Token) error {
 	text, err := json.Marshal(t)
 	if err != nil {
 		return err
 	}
-	if err := c.fill(text, 0o644, nil); err != nil {
+	if err := c.fill(text, 0o644, nil); err != nil { // nil: don't change the claim's owner
 		return err
 	}
 	return c.commit(name + fenceSuffix)
 }
 
+// awaitPoll waits for lockPoll, or fails when ctx is done.
 func awaitPoll(ctx context.Context) error {
 	select {
 	case <-ctx.Done():

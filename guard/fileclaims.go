@@ -16,28 +16,31 @@ import (
 	"time"
 )
 
-// A claim is a file that its owner may rename over a watermark or over guarded data. Removing it
-// revokes it: the rename fails, wherever the owner was paused. So writers need no exclusive lock.
+// A claim is a temporary file in the directory NAME.claims, beside the guarded file NAME. Its owner writes by renaming
+// the claim over a watermark file or over guarded data. Anybody can revoke a claim by deleting it: the rename then
+// fails, wherever the owner was paused. So writers need no exclusive lock.
 //
-// Everybody makes their claims first, then revokes those of other tokens, and then reads the
-// watermark. Of two rivals, at least one sees the other's claim, or the watermark that it became.
+// Each writer first creates its claims, then revokes those of other tokens, and then reads the watermark. So of two
+// competing writers, at least one sees the other's claim, or the watermark that the claim has become.
 type claim struct{ file *os.File }
 
-// claimLife is how long older tokens give way to a claim whose owner shows no sign of life.
-// Safety does not depend on it.
+// Older tokens wait while a newer token has a claim, so that the newer one goes first. claimLife is how long a claim
+// has that effect after its last refresh. Safety does not depend on it.
 const claimLife = 10 * time.Second
 
-// errAgain says that a claim was revoked, or a link was switched. The next attempt finds out
-// whether the token is still good.
+// errAgain means that the access must start again, because a claim was revoked or a link was switched. The next
+// attempt finds out whether the token is still accepted.
 var errAgain = errors.New("the attempt has to be repeated")
 
-var claimName = regexp.MustCompile(`^([0-9]+)-([0-9a-f]{32})-[A-Z2-7]+$`) // token, lease, random
+var claimName = regexp.MustCompile(`^([0-9]+)-([0-9a-f]{32})-[A-Z2-7]+$`) // token, lease hash, random suffix
 
+// leaseHash returns 32 hexadecimal digits that stand for the lease's name in a claim's file name.
 func leaseHash(t Token) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(t.Lease))) }
 
+// newClaim creates an empty claim of token t on name, and the claims directory if that is missing.
 func newClaim(name string, t Token) (claim, error) {
 	dir := name + claimsSuffix
-	for range 100 { // whoever leaves the directory empty removes it
+	for range 100 { // retry, because another writer's close may remove the empty directory at any time
 		f, err := os.OpenFile(fmt.Sprintf("%s/%d-%s-%s", dir, t.Number, leaseHash(t), rand.Text()), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if !errors.Is(err, fs.ErrNotExist) {
 			return claim{f}, err
@@ -49,7 +52,8 @@ func newClaim(name string, t Token) (claim, error) {
 	return claim{}, errAgain
 }
 
-// makeLikeParent makes a directory for all users who can write its parent, unless it exists.
+// makeLikeParent creates dir, unless it exists, with its parent's owner and mode. So all users who can write the
+// parent can write dir. It prepares the directory under a temporary name, and then renames it.
 func makeLikeParent(dir string) error {
 	parent, err := os.Stat(filepath.Dir(dir))
 	if err != nil {
@@ -59,9 +63,9 @@ func makeLikeParent(dir string) error {
 	if err != nil {
 		return err
 	}
-	// These fail where we may not give files away, or the file system has no permissions.
+	// Ignore errors: the process may not be allowed to change owners, or the file system may have no permissions.
 	if owner := parent.Sys().(*syscall.Stat_t); os.Chown(temp, int(owner.Uid), int(owner.Gid)) != nil {
-		os.Chown(temp, -1, int(owner.Gid))
+		os.Chown(temp, -1, int(owner.Gid)) // -1 keeps the owner, so only the group changes
 	}
 	os.Chmod(temp, parent.Mode()|0o700)
 	if err := syscall.Rename(temp, dir); err != nil {
@@ -81,7 +85,8 @@ func copyOwner(to *os.File, from fs.FileInfo) {
 	}
 }
 
-// fill writes the claim to the disk. It gets the owner of the file that it replaces, unless that is nil.
+// fill writes data to the claim, sets its permissions, and flushes it. If replaces is not nil, the claim gets that
+// file's owner.
 func (c claim) fill(data []byte, perm os.FileMode, replaces fs.FileInfo) error {
 	_, err := c.file.Write(data)
 	err = errors.Join(err, c.file.Chmod(perm))
@@ -91,13 +96,14 @@ func (c claim) fill(data []byte, perm os.FileMode, replaces fs.FileInfo) error {
 	return errors.Join(err, c.file.Sync())
 }
 
-// refresh shows that the owner still waits.
+// refresh updates the claim's modification time, to show that its owner is still waiting (see claimLife).
 func (c claim) refresh() error {
 	now := time.Now()
 	return againIfGone(os.Chtimes(c.file.Name(), now, now))
 }
 
-// commit leaves either the old or the new contents at path, also after a power failure.
+// commit renames the claim over path, and returns errAgain if the claim was revoked. Even after a power failure,
+// path has either the old or the new contents.
 func (c claim) commit(path string) error {
 	dir, err := os.Open(filepath.Dir(path)) // first, so that nothing has changed if it fails
 	if err != nil {
@@ -110,6 +116,7 @@ func (c claim) commit(path string) error {
 	return dir.Sync()
 }
 
+// againIfGone turns "file does not exist" into errAgain, and returns other errors unchanged.
 func againIfGone(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return errAgain
@@ -120,10 +127,11 @@ func againIfGone(err error) error {
 func (c claim) close() {
 	c.file.Close()
 	os.Remove(c.file.Name())                   // fails after a commit
-	syscall.Rmdir(filepath.Dir(c.file.Name())) // fails while there are others
+	syscall.Rmdir(filepath.Dir(c.file.Name())) // fails while the directory has other claims
 }
 
-// rivals are the claims of other tokens. successor says that a newer token of the same lease waits.
+// rivals returns the paths of the claims that tokens other than t have on name. successor reports whether one
+// belongs to a newer token of the same lease, and was refreshed within claimLife.
 func rivals(name string, t Token) (paths []string, successor bool, err error) {
 	entries, err := os.ReadDir(name + claimsSuffix)
 	if err != nil {
@@ -140,6 +148,7 @@ func rivals(name string, t Token) (paths []string, successor bool, err error) {
 			continue
 		}
 		paths = append(paths, name+claimsSuffix+"/"+e.Name())
+		// With Abs, a modification time far in the future doesn't count as recent either.
 		if info, err := e.Info(); err == nil && sameLease && number > t.Number && time.Since(info.ModTime()).Abs() < claimLife {
 			successor = true
 		}

@@ -12,17 +12,19 @@ import (
 	"syscall"
 )
 
-// The files beside a name do not protect the same directory under another mount, nor the same file
-// under another hard link. So on Linux, the inode has a watermark and a lock, too.
+// A path's watermark and lock are normally files beside it (NAME.fence and NAME.lock). Those are not found if the same
+// directory is reached through another mount, or the same file through another hard link. So on Linux, the inode has a
+// watermark (in an extended attribute) and a lock, too.
 
 // Package syscall lacks these. They are the same on all architectures that Go supports.
 const (
-	ofdGetLock = 36       // F_OFD_GETLK
-	ofdSetLock = 37       // F_OFD_SETLK
-	openPath   = 0x200000 // O_PATH
+	ofdGetLock = 36       // F_OFD_GETLK: ask which lock of another open file would conflict
+	ofdSetLock = 37       // F_OFD_SETLK: lock or unlock on behalf of this open file, without waiting
+	openPath   = 0x200000 // O_PATH: open only to identify the file
 )
 
-// inodeWatermark returns the zero Token if there is none, or if it can't be read.
+// inodeWatermark returns the token in the file's extended attribute, or the zero Token if there is none or it can't be
+// read.
 func inodeWatermark(path string) Token {
 	var text [4096]byte
 	n, err := syscall.Getxattr(path, inodeAttribute, text[:])
@@ -33,7 +35,8 @@ func inodeWatermark(path string) Token {
 	return accepted
 }
 
-// setInodeWatermark stores nothing if the file, its file system or our permissions do not allow it.
+// setInodeWatermark stores t in the file's extended attribute. If the file, its file system or our permissions do
+// not allow that, it returns false and no error. Only an I/O error is reported.
 func setInodeWatermark(path string, t Token) (stored bool, err error) {
 	text, err := json.Marshal(t)
 	if err != nil {
@@ -48,20 +51,24 @@ func setInodeWatermark(path string, t Token) (stored bool, err error) {
 	return false, nil
 }
 
-// tryLockInode locks a directory or a file, or returns errBusy. It returns nil if that can't be locked.
+// tryLockInode locks a directory or a file itself, or returns errBusy. It returns nil, nil if the inode can't be
+// locked at all.
 //
-// It does not use flock, which the holder's own code may use on the same directory. It locks one
-// byte far behind the end instead. A directory allows only read locks, so it takes one, and then
-// looks for another. Of two rivals, at least one sees the other.
+// It avoids flock, which the holder's own code may use on the same directory. Instead it locks one byte far beyond
+// the end of the file, with fcntl. A directory allows only read locks, which don't exclude each other. So it takes a
+// read lock, and then checks whether anybody else has one. Of two competing callers, at least one sees the other.
 func tryLockInode(path string) (*fileLock, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, againIfGone(err)
+		return nil, againIfGone(err) // if path has vanished, the access starts again
 	}
+	// The function is what lock.release calls to unlock.
 	lock := newFileLock(f, func(f *os.File) { lockByte(f, ofdSetLock, syscall.F_UNLCK) })
+	// Take the read lock, and then ask what would block a write lock. The answer F_UNLCK means that nobody else has a
+	// lock.
 	var rival int16
 	if _, err = lockByte(f, ofdSetLock, syscall.F_RDLCK); err == nil {
 		rival, err = lockByte(f, ofdGetLock, syscall.F_WRLCK)
@@ -76,14 +83,14 @@ func tryLockInode(path string) (*fileLock, error) {
 	return nil, nil // the kernel or the file system has no such locks
 }
 
-// lockByte calls fcntl, and returns the type of lock that it reports.
+// lockByte calls fcntl for the one byte that serves as the lock, and returns the type of lock that fcntl reports.
 func lockByte(f *os.File, command int, kind int16) (int16, error) {
 	lock := syscall.Flock_t{Type: kind, Start: math.MaxInt64 - 1, Len: 1}
 	err := syscall.FcntlFlock(f.Fd(), command, &lock)
 	return lock.Type, err
 }
 
-// isMountPoint also recognizes bind mounts, if /proc is there.
+// isMountPoint reports whether name is a mount point. It recognizes bind mounts only if /proc is available.
 func isMountPoint(name string, info fs.FileInfo) bool {
 	own, parent := mountID(name), mountID(filepath.Dir(name))
 	if own == "" || parent == "" {
@@ -92,7 +99,7 @@ func isMountPoint(name string, info fs.FileInfo) bool {
 	return own != parent
 }
 
-// mountID returns "" if the kernel does not tell it. See proc_pid_fdinfo(5).
+// mountID returns the id of the mount that contains path, or "" if it can't be read. See proc_pid_fdinfo(5).
 func mountID(path string) string {
 	fd, err := syscall.Open(path, openPath|syscall.O_NOFOLLOW|syscall.O_CLOEXEC, 0)
 	if err != nil {

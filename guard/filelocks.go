@@ -15,12 +15,14 @@ import (
 	"syscall"
 )
 
-// A fileLock is one access's use of a locked file. The last user unlocks the file.
+// A fileLock is a reference to a locked file. Several accesses can share one lock: while a process has a Hold, its
+// WriteFile and ReadFile calls with the same token borrow the Hold's locks, instead of waiting for them. The file is
+// unlocked when the last reference is released.
 type fileLock struct {
 	file     *os.File
 	unlock   func(*os.File)
-	users    *atomic.Int32
-	borrowed bool // from a Hold
+	users    *atomic.Int32 // the reference count, shared by all references
+	borrowed bool          // this reference was borrowed from a Hold
 }
 
 func newFileLock(file *os.File, unlock func(*os.File)) *fileLock {
@@ -38,8 +40,8 @@ func (l *fileLock) release() {
 	}
 }
 
-// holds is a package variable because the kernel does not say who has a lock, and WriteFile has
-// no argument for the Hold around it.
+// holds has the locks of this process's Holds. It is a package variable because the kernel does not report who has a
+// lock, and WriteFile has no parameter for an enclosing Hold.
 var holds = holdTable{locks: make(map[holdKey]*fileLock)}
 
 // A holdTable lends the locks of this process's Holds to calls with the same token.
@@ -59,7 +61,7 @@ func keyOf(info fs.FileInfo, t Token) holdKey {
 	return holdKey{uint64(stat.Dev), uint64(stat.Ino), t}
 }
 
-// add lends an access's locks until remove is called.
+// add lends an access's locks until remove is called. It skips those that the access has itself borrowed.
 func (h *holdTable) add(a *access) (remove func()) {
 	own := make(map[holdKey]*fileLock)
 	for _, lock := range a.allLocks() {
@@ -79,7 +81,7 @@ func (h *holdTable) add(a *access) (remove func()) {
 	}
 }
 
-// borrow returns nil unless a Hold with this token has locked the file.
+// borrow returns a new reference to the lock that a Hold with token t has on path, or nil if there is none.
 func (h *holdTable) borrow(path string, t Token) *fileLock {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -97,9 +99,9 @@ func (h *holdTable) borrow(path string, t Token) *fileLock {
 	return &lock
 }
 
-// tryLock locks a lock file, or returns errBusy. how is flock's.
+// tryLock opens or creates a lock file and locks it, or returns errBusy. how is syscall.LOCK_SH or LOCK_EX.
 func tryLock(path string, how int) (*os.File, error) {
-	f, err := os.Open(path) // other users may only read it
+	f, err := os.Open(path) // read-only, because another user's lock file may not be writable
 	if errors.Is(err, fs.ErrNotExist) {
 		f, err = createLock(path)
 	}
@@ -119,8 +121,9 @@ func tryLock(path string, how int) (*os.File, error) {
 
 func unlockFile(f *os.File) { syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }
 
-// createLock creates a lock file unless somebody else is faster, and opens it. The file gets its
-// mode before its name, so that another user never finds a lock that it can't open.
+// createLock creates a lock file, unless another process does so first, and opens it. It sets the mode under a
+// temporary name and then links the file into place, so that other users never find a lock file that they can't
+// open.
 func createLock(path string) (*os.File, error) {
 	dir := filepath.Dir(path)
 	temp, err := os.OpenFile(filepath.Join(dir, ".lock"+rand.Text()), os.O_CREATE|os.O_EXCL|os.O_RDONLY, 0o644)
@@ -130,6 +133,7 @@ func createLock(path string) (*os.File, error) {
 	defer os.Remove(temp.Name())
 	defer temp.Close()
 	shareLock(temp, dir)
+	// Open the file that is now at path, whether this process or another has linked it there.
 	if err := os.Link(temp.Name(), path); err == nil || errors.Is(err, fs.ErrExist) {
 		if f, err := os.Open(path); !errors.Is(err, fs.ErrNotExist) {
 			return f, err
@@ -138,29 +142,34 @@ func createLock(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o644) // the file system has no hard links
 }
 
-// shareLock lets all who can write a directory read a new lock file in it, whatever the umask.
-// It does nothing on a file system without permissions.
+// shareLock makes a new lock file readable by all users who can write dir, whatever the umask. If one of them may be
+// outside the lock file's group, it makes the file readable by everybody. It does nothing on a file system without
+// permissions.
 func shareLock(lock *os.File, dir string) {
 	parent, errParent := os.Stat(dir)
 	info, err := lock.Stat()
 	if errParent != nil || err != nil {
 		return
 	}
+	// The lock file's owner can always read it.
 	mode := info.Mode().Perm() | 0o400
 	dirOwner, lockOwner := statOf(parent), statOf(info)
 	groupWrites := parent.Mode()&0o020 != 0
 	switch {
+	// Everybody may read the lock file if everybody can write dir, if a group other than the lock file's can, or if dir
+	// belongs to another user who is not root.
 	case parent.Mode()&0o002 != 0,
 		groupWrites && dirOwner.Gid != lockOwner.Gid,
 		dirOwner.Uid != 0 && dirOwner.Uid != lockOwner.Uid:
 		mode |= 0o044
-	case groupWrites:
+	case groupWrites: // the lock file's own group can write dir, so that group may read
 		mode |= 0o040
 	}
 	lock.Chmod(mode)
 }
 
-// isAt is false if somebody has removed the file before we had its lock.
+// isAt reports whether path still names the open file f. A lock file may be removed or replaced between opening and
+// locking it, and a lock on the old file excludes nobody.
 func isAt(f *os.File, path string) bool {
 	own, err := f.Stat()
 	if err != nil {

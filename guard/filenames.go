@@ -13,25 +13,28 @@ import (
 	"syscall"
 )
 
-// The guard keeps these beside a file.
+// The guard keeps its files beside the guarded file, under that file's name with these suffixes.
 const (
 	fenceSuffix  = ".fence"  // the watermark
 	lockSuffix   = ".lock"   // exclusive for Hold, shared for WriteFile and ReadFile
 	claimsSuffix = ".claims" // a directory, only while somebody waits or writes
 )
 
-// inside turns a directory's name into one whose watermark and lock are in that directory.
+// inside is appended to a directory's name to put the guard's files inside the directory. For example, dir + inside +
+// fenceSuffix is the file "..fence" in dir, whereas dir + fenceSuffix is "dir.fence" beside it.
 const inside = "/."
 
+// maxLinks limits how many symbolic links namesOf follows, so that a loop of links ends with an error.
 const maxLinks = 255
 
-// fileNames are the names by which a path reaches its file.
+// fileNames describes a path after its symbolic links have been followed. The final file or directory is the target.
+// Each link on the way is a name of the target, too, and has its own watermark.
 type fileNames struct {
 	path    string      // absolute, and not resolved
-	target  string      // resolved
+	target  string      // the path with all links resolved
 	info    fs.FileInfo // of the target; nil if that does not exist
 	mounted bool        // the target is a mount point
-	guarded []string    // each has a watermark: the links on the way, and last the target
+	guarded []string    // the names that get a lock and a watermark: the links on the way, and last the target
 	foreign []string    // links and mount points in directories that we can't write: their watermarks are only read
 }
 
@@ -40,7 +43,7 @@ func (n fileNames) same(other fileNames) bool {
 	return n.target == other.target && slices.Equal(n.guarded, other.guarded)
 }
 
-// namesOf follows links one by one. The target need not exist.
+// namesOf resolves path one link at a time, and collects each name on the way. The target need not exist.
 func namesOf(path string) (n fileNames, err error) {
 	n.path = path
 	if path == "" {
@@ -51,7 +54,7 @@ func namesOf(path string) (n fileNames, err error) {
 		if err != nil {
 			return n, err
 		}
-		n.path = wd + "/" + path // not cleaned: link/.. is not .
+		n.path = wd + "/" + path // not filepath.Join, whose removal of ".." is wrong after a symbolic link
 	}
 	name := n.path
 	for range maxLinks {
@@ -59,7 +62,7 @@ func namesOf(path string) (n fileNames, err error) {
 			return n, err
 		}
 		next, err := os.Readlink(name)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EINVAL) { // no link
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EINVAL) { // name is missing, or is not a link
 			n.addTarget(name)
 			return n, nil
 		}
@@ -82,10 +85,13 @@ func (n *fileNames) addTarget(name string) {
 		n.info = info
 		n.mounted = isMountPoint(name, info)
 	}
-	// Containers share only the inside of a volume. 0.1.0 keeps the watermark of "." there, too.
+	// Containers share only the inside of a volume (a mounted directory), so its watermark must be there. Also use an
+	// inside watermark that already exists, such as the one that version 0.1.0 writes for the path ".".
 	if n.isVolume() || exists(name+inside+fenceSuffix) {
 		n.guarded = append(n.guarded, name+inside)
 	}
+	// The target also gets a watermark beside it. If a volume's parent is not writable, that watermark is checked, but
+	// not raised.
 	if n.isVolume() {
 		n.addIfWritable(name)
 	} else {
@@ -99,7 +105,8 @@ func (n fileNames) isVolume() bool { return n.mounted && n.info.IsDir() }
 // isMountedFile reports whether the target is a file that is mounted on its own. Other mounts share only its inode.
 func (n fileNames) isMountedFile() bool { return n.mounted && n.info.Mode().IsRegular() }
 
-// canHaveOtherNames is true for a directory, which may be mounted elsewhere, and for a file with hard links or mounts.
+// canHaveOtherNames reports whether the target may be reachable by a path that does not lead through its name. That
+// is true of a directory, which may be mounted elsewhere, and of a file that has hard links or is mounted.
 func (n fileNames) canHaveOtherNames() bool {
 	if n.info == nil {
 		return false
@@ -108,6 +115,7 @@ func (n fileNames) canHaveOtherNames() bool {
 	return n.info.IsDir() || hasHardLinks || n.isMountedFile()
 }
 
+// addIfWritable adds name to n.guarded if this process can write its directory, and otherwise to n.foreign.
 func (n *fileNames) addIfWritable(name string) {
 	const writable = 2 // W_OK
 	if syscall.Access(filepath.Dir(name), writable) == nil {
@@ -135,20 +143,23 @@ func inRealDirectory(path string) (string, error) {
 	return filepath.Join(dir, name), err
 }
 
-// checkNotOurs keeps one resource from replacing the watermark or the lock of another.
+// checkNotOurs returns an error if name is the watermark file, lock file or claims directory of another guarded
+// file. WriteFile must not replace those.
 func checkNotOurs(name string) error {
 	suffix := filepath.Ext(name)
-	owner := strings.TrimSuffix(name, suffix)
+	owner := strings.TrimSuffix(name, suffix)                            // the guarded file that name would belong to
 	if sameFile(owner+fenceSuffix, owner+strings.ToUpper(fenceSuffix)) { // the file system ignores case
 		suffix = strings.ToLower(suffix)
 	}
+	// The name is reserved if it has one of the guard's suffixes, and owner already has a watermark and a lock file.
 	if slices.Contains([]string{fenceSuffix, lockSuffix, claimsSuffix}, suffix) && exists(owner+fenceSuffix) && exists(owner+lockSuffix) {
 		return fmt.Errorf("the guard of %s needs that name: choose another", owner)
 	}
 	return nil
 }
 
-// parents are the directories, and links to directories, that the path leads through.
+// parents returns the directories above the path, both as it was given and with its links resolved. It leaves out the
+// root.
 func (n fileNames) parents() (dirs []string) {
 	for _, path := range slices.Compact([]string{filepath.Clean(n.path), n.target}) {
 		for dir := filepath.Dir(path); dir != "/"; dir = filepath.Dir(dir) {
@@ -158,7 +169,8 @@ func (n fileNames) parents() (dirs []string) {
 	return dirs
 }
 
-// isSticky reports whether a directory is like /tmp, where strangers can create files.
+// isSticky reports whether dir has the sticky bit, like /tmp, where any user can create files. It also returns true
+// if dir can't be examined.
 func isSticky(dir string) bool {
 	info, err := os.Stat(dir)
 	return err != nil || info.Mode()&fs.ModeSticky != 0

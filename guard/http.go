@@ -17,7 +17,7 @@ const (
 // A Transport sends the token of a request's context (WithToken) in the headers Fencing-Token
 // and Fencing-Lease. Other requests pass unchanged.
 type Transport struct {
-	Base http.RoundTripper // nil: http.DefaultTransport
+	Base http.RoundTripper // sends the requests; nil means http.DefaultTransport
 }
 
 func (t Transport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -33,19 +33,22 @@ func (t Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return base.RoundTrip(r)
 }
 
-// Require calls next for requests with a token, which is in the request's context then
-// (FromContext). Others get 428. The token is not compared with anything yet: next does that
-// in the transaction that makes the change, with DB.Do, and answers a refusal with WriteError.
-// A token is no credential: authenticate the client first.
+// Require returns a handler that calls next only for requests that carry a token. next gets the token with
+// [FromContext]. A request without a token gets status 428.
+//
+// Require does not compare the token with a watermark. next must do that with [DB.Do], in the transaction that makes
+// the change, and answer a refusal with [WriteError]. A fencing token is not a credential: authenticate the client
+// first.
 func Require(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		t := Token{Lease: r.Header.Get(headerLease)}
-		text := strings.Join(r.Header.Values(headerToken), ", ") // several are no number
+		text := strings.Join(r.Header.Values(headerToken), ", ") // joined, so that repeated headers fail to parse
 		if text == "" {
 			writeProblem(w, problem{Status: http.StatusPreconditionRequired, Code: "token_required", Title: "a change needs the headers " + headerToken + " and " + headerLease})
 			return
 		}
 		var err error
+		// The token must be a number from 1 to 2^63-1, and come with exactly one valid lease name.
 		if t.Number, err = strconv.ParseUint(text, 10, 63); err != nil || t.validate() != nil || len(r.Header.Values(headerLease)) > 1 {
 			writeProblem(w, problem{Status: http.StatusBadRequest, Code: "invalid_request", Title: headerToken + " must be a number, and " + headerLease + " the name of its lease"})
 			return
@@ -54,6 +57,7 @@ func Require(next http.Handler) http.Handler {
 	})
 }
 
+// A problem is the JSON body of an error answer.
 type problem struct {
 	Title     string `json:"title"`
 	Status    int    `json:"status"`
@@ -63,8 +67,8 @@ type problem struct {
 	Lease     string `json:"lease,omitempty"`
 }
 
-// WriteError answers a request whose change has failed: 412 if the token was refused, with the
-// greatest token that was accepted as watermark, and else 500.
+// WriteError answers a request whose change has failed. If err is a *RefusedError, the status is 412, and the body
+// has the resource's watermark. For any other error, the status is 500.
 func WriteError(w http.ResponseWriter, err error) {
 	var refused *RefusedError
 	if !errors.As(err, &refused) {
@@ -73,7 +77,7 @@ func WriteError(w http.ResponseWriter, err error) {
 	}
 	p := problem{
 		Status: http.StatusPreconditionFailed, Code: "stale_token", Title: ErrStale.Error(),
-		Detail:    strings.TrimPrefix(refused.Error(), refused.Resource+": "), // which may be a path on the server
+		Detail:    strings.TrimPrefix(refused.Error(), refused.Resource+": "), // omit the resource, which may be a path on the server
 		Watermark: refused.Accepted.Number, Lease: refused.Accepted.Lease,
 	}
 	if errors.Is(refused, ErrWrongLease) {

@@ -21,29 +21,29 @@ import (
 )
 
 const (
-	// A request's body is received before its turn: this much in memory, and this much more on disk.
+	// Before a request waits for its resource's lock, Files buffers its body: the first bodyInMemory bytes in memory,
+	// and up to bodyOnDisk more in a temporary file.
 	bodyInMemory = 64 << 10
 	bodyOnDisk   = 64 << 20
-	// successorPoll is how often a request looks whether a newer token waits for it.
+	// successorPoll is how often a running request checks whether a newer token is waiting for the lock.
 	successorPoll = 250 * time.Millisecond
-	// slowClient is how long its client then has left to send and receive.
+	// slowClient is how long a request's client may keep a newer token waiting before its connection is cut off.
 	slowClient = 8 * time.Second
-	// abandonAfter is how long a handler can go on after its client has gone.
+	// abandonAfter is how long a handler may continue after its client has disconnected.
 	abandonAfter = 10 * time.Minute
 )
 
-// Files is Require for a service that can't compare tokens itself. It remembers the greatest
-// token of each resource in a directory, and answers 412 to older ones. resource tells what a
-// request changes, by one name for each resource. All instances of the service have to use the
-// same directory on the same machine.
+// Files returns a handler that calls next only for requests with a token, like [Require], and also checks that token.
+// It is for a service that can't compare tokens itself. It keeps each resource's watermark in a file in dir, and
+// answers 412 to older tokens. The function resource returns the name of the resource that a request changes; each
+// resource must have only one name. All instances of the service must use the same directory on the same machine.
 //
-// Requests for one resource are served one after another, so the change must be over when next
-// returns. That is why next does not learn for ten minutes that its client has gone: a reverse
-// proxy would return while the service behind it still works. Give such a proxy no timeout.
+// Requests for one resource are served one after another, so the change must be complete when next returns. That is why
+// a client's disconnect is hidden from next for ten minutes: otherwise a reverse proxy would return while the service
+// behind it is still working. Give such a proxy no timeout.
 //
-// Files receives the first 64 MiB of a body before the request's turn, and cuts off a client
-// that keeps a newer token waiting, within ten seconds. If next answers 401 or 403, the token
-// does not count as accepted.
+// Files receives the first 64 MiB of a body before the request waits for its turn. If a client keeps a newer token
+// waiting, Files cuts it off within ten seconds. If next answers 401 or 403, the token does not count as accepted.
 func Files(dir string, resource func(*http.Request) string, next http.Handler) http.Handler {
 	return Require(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		t, _ := FromContext(r.Context())
@@ -54,6 +54,8 @@ func Files(dir string, resource func(*http.Request) string, next http.Handler) h
 			writeBodyError(w, r, err)
 			return
 		}
+		// Wait for the resource's exclusive lock, and raise its watermark to t or refuse t. a.close unlocks, and a.undo
+		// restores the earlier watermark.
 		a, err := hold(r.Context(), path, t, forRequest)
 		if err != nil {
 			slog.WarnContext(r.Context(), "a change was refused", "error", err)
@@ -69,7 +71,8 @@ func Files(dir string, resource func(*http.Request) string, next http.Handler) h
 	}))
 }
 
-// fileName is a name for any resource. Long ones are shortened to a hash.
+// fileName turns any resource name into a valid file name. With the prefix "=", that is never empty, "." or "..". Long
+// names are replaced by a hash.
 func fileName(resource string) string {
 	name := "=" + url.QueryEscape(resource)
 	if len(name) > 200 {
@@ -78,7 +81,9 @@ func fileName(resource string) string {
 	return name
 }
 
-// receiveBody reads ahead, so that a client that stalls or leaves while it sends has begun nothing.
+// receiveBody buffers the request's body, and replaces r.Body with a reader of the buffer. So a client that stalls
+// or disconnects while sending has not yet taken a lock or begun a change. The caller must call discard, even after
+// an error, to close the temporary file.
 func receiveBody(r *http.Request, dir string) (discard func(), err error) {
 	discard = func() {}
 	if r.Body == nil || r.Body == http.NoBody {
@@ -94,14 +99,14 @@ func receiveBody(r *http.Request, dir string) (discard func(), err error) {
 		if err != nil {
 			return discard, err
 		}
-		os.Remove(f.Name())
+		os.Remove(f.Name()) // the open file stays usable, and vanishes when it is closed
 		discard = func() { f.Close() }
 		n, err := io.Copy(f, io.LimitReader(r.Body, bodyOnDisk))
 		if err != nil {
 			return discard, err
 		}
 		body = io.MultiReader(body, io.NewSectionReader(f, 0, n))
-		if n == bodyOnDisk {
+		if n == bodyOnDisk { // the rest is read from the client later
 			body = io.MultiReader(body, r.Body)
 		}
 	}
@@ -109,6 +114,8 @@ func receiveBody(r *http.Request, dir string) (discard func(), err error) {
 	return discard, nil
 }
 
+// writeBodyError answers a request for which receiveBody has failed: 500 if the temporary file failed, 413 if the
+// body is too large, and otherwise 400.
 func writeBodyError(w http.ResponseWriter, r *http.Request, err error) {
 	if _, ours := errors.AsType[*os.PathError](err); ours {
 		slog.ErrorContext(r.Context(), "storing a request's body failed", "error", err)
@@ -124,12 +131,16 @@ func writeBodyError(w http.ResponseWriter, r *http.Request, err error) {
 	}
 }
 
-// serveToTheEnd calls next so that the client can neither interrupt it nor hold it up for long.
+// serveToTheEnd calls next while the access a holds the resource's lock, and returns the status that next wrote. The
+// client can neither interrupt next nor delay a newer token for long. Two goroutines see to that. The first cancels
+// next's context once the client has been disconnected for ten minutes (abandonAfter). The second makes the
+// connection's reads and writes time out once a newer token has waited for eight seconds (slowClient).
 func serveToTheEnd(w http.ResponseWriter, r *http.Request, a *access, next http.Handler) (status int) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 	defer cancel()
+	// pause sleeps for d. It returns false if ctx is done first.
 	pause := func(d time.Duration) bool {
 		select {
 		case <-ctx.Done():
@@ -148,6 +159,7 @@ func serveToTheEnd(w http.ResponseWriter, r *http.Request, a *access, next http.
 	})
 	watchers.Go(func() {
 		for waited := time.Duration(0); pause(successorPoll); {
+			// successor is true if a newer token of the same lease is waiting for the lock.
 			if _, successor, _ := rivals(a.target, a.token); !successor {
 				continue
 			}
@@ -165,15 +177,16 @@ func serveToTheEnd(w http.ResponseWriter, r *http.Request, a *access, next http.
 	return answer.status
 }
 
-// A patientWriter hides from a handler that its client has gone, and notes the status.
+// A patientWriter hides write errors from a handler, so that it continues after its client has disconnected. It also
+// records the status.
 type patientWriter struct {
 	http.ResponseWriter
-	abandoned func() error
-	status    int
+	abandoned func() error // returns an error once the handler's context is done; write errors are then passed on
+	status    int          // 0 until the handler has written something
 }
 
 func (w *patientWriter) WriteHeader(status int) {
-	if w.status < http.StatusOK {
+	if w.status < http.StatusOK { // no status yet, or only an informational one (1xx)
 		w.status = status
 	}
 	w.ResponseWriter.WriteHeader(status)

@@ -9,20 +9,25 @@ import (
 	"time"
 )
 
+// A job may leave settings or locks in a database session. If its statements are then refused, it can't undo them.
+// This file tracks which connections a job has borrowed, so that they can be closed before other users of the pool
+// get them. A connection is doomed once it must be closed. A sweep takes the idle connections from the pool, and
+// closes the doomed ones.
+
 const (
-	// maxLent limits how many connections a lender remembers. Beyond that, all count as the job's.
+	// maxLent limits how many connections a lender remembers. Beyond that, it assumes that the job has used them all.
 	maxLent = 1 << 16
-	// sweepTime is how long a lender looks for the job's connections while others are using them.
+	// sweepTime limits the background sweep for doomed connections that other users of the pool are holding.
 	sweepTime = time.Minute
-	// takeTime is how long it waits for one connection of the pool.
+	// takeTime limits how long one sweep waits for connections from the pool.
 	takeTime = 5 * time.Second
 )
 
-// A connID is the address of a driver's connection, which keeps no closed connection in memory.
-// If the address is reused, a clean connection is closed.
+// A connID identifies a driver's connection by its address. Unlike a pointer, it does not keep a closed connection
+// in memory. If the address is reused, the only harm is that a clean connection is closed.
 type connID uintptr
 
-// anyConn stands for all connections, where they can't be told apart.
+// anyConn stands for all connections. It is used if the driver's connection is not a pointer, and beyond maxLent.
 const anyConn connID = 0
 
 func identify(conn *sql.Conn) (id connID) {
@@ -39,18 +44,18 @@ func identify(conn *sql.Conn) (id connID) {
 type lender struct {
 	pool *sql.DB
 
-	mu       sync.Mutex // guards what follows
-	lent     map[connID]bool
+	mu       sync.Mutex      // guards what follows
+	lent     map[connID]bool // borrowed by the job since the last discardLent
 	doomed   map[connID]bool // to be closed when they are seen again
-	discards int
-	sweeping bool // in the background
+	discards int             // how often discardLent was called
+	sweeping bool            // keepSweeping is running
 }
 
 // A loan is a connection that the job holds.
 type loan struct {
 	*sql.Conn
 	id       connID
-	discards int // of the lender, when it began
+	discards int // the value of lender.discards when the loan began
 }
 
 func newLender(pool *sql.DB) *lender {
@@ -73,7 +78,8 @@ func (l *lender) lend(ctx context.Context) (loan, error) {
 	return loan{conn, id, l.discards}, nil
 }
 
-// takeBack returns a connection to the pool, or closes it.
+// takeBack returns a connection to the pool. It closes the connection instead if it is doomed or not reusable, or if
+// discardLent was called during the loan.
 func (l *lender) takeBack(conn loan, reusable bool) {
 	l.mu.Lock()
 	reusable = reusable && conn.discards == l.discards
@@ -95,7 +101,8 @@ func (l *lender) takeDoomed(id connID) bool {
 	return doomed
 }
 
-// discardLent closes the idle connections that the job has used, and the others when they come back.
+// discardLent dooms all connections that the job has used. It closes the idle ones now, and the others when they
+// return to the pool.
 func (l *lender) discardLent() {
 	l.mu.Lock()
 	l.discards++
@@ -103,7 +110,7 @@ func (l *lender) discardLent() {
 	clear(l.lent)
 	l.mu.Unlock()
 
-	complete := l.sweep(0)
+	complete := l.sweep(0) // 0: don't wait for connections that are in use
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,7 +123,8 @@ func (l *lender) discardLent() {
 	}
 }
 
-// keepSweeping polls, because database/sql has no hook for a connection's return.
+// keepSweeping repeats the sweep with backoff, for at most sweepTime. It has to poll, because database/sql does not
+// announce that a connection has returned to the pool.
 func (l *lender) keepSweeping() {
 	deadline := time.Now().Add(sweepTime)
 	complete := false
@@ -124,7 +132,7 @@ func (l *lender) keepSweeping() {
 	// pause doubles from 1 ms up to 100 ms.
 	for pause := time.Millisecond; l.continueSweeping(!complete && time.Now().Before(deadline)); pause = min(2*pause, 100*time.Millisecond) {
 		<-time.After(pause)
-		complete = l.sweep(1)
+		complete = l.sweep(1) // 1: if the pool is exhausted, wait for one connection
 	}
 }
 
@@ -137,14 +145,16 @@ func (l *lender) continueSweeping(wanted bool) bool {
 	return l.sweeping
 }
 
-// sweep closes the doomed among the idle connections, and reports whether it has seen the whole pool.
-// A pool that is used up has no idle ones, so there it queues for up to atLeast.
+// sweep closes the idle connections that are doomed, and reports whether it has seen the whole pool. If the pool is
+// exhausted (all connections that it may open are in use), sweep waits until it has taken atLeast connections.
 func (l *lender) sweep(atLeast int) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), takeTime)
 	defer cancel()
-	clean := 0
+	clean := 0 // how many of the connections taken are not doomed
 	for taken := range l.pool.Stats().OpenConnections {
 		stats := l.pool.Stats()
+		// With no idle connection left, stop if enough were taken or if the pool is not exhausted. Such a pool would
+		// open a new connection instead of waiting for a used one.
 		if stats.Idle == 0 && (taken >= atLeast || stats.InUse != stats.MaxOpenConnections) {
 			break
 		}

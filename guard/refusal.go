@@ -24,7 +24,7 @@ var (
 // and every error with a method SQLState, such as those of pgx and lib/pq.
 func Refusal(err error) error { return fencing.Find(err, ownRefusal) }
 
-// ownRefusal is Refusal without a look at the causes.
+// ownRefusal is like Refusal, but inspects only err itself, and not the errors that it wraps.
 func ownRefusal(err error) error {
 	state := fencing.OwnSQLState(err)
 	switch {
@@ -38,7 +38,8 @@ func ownRefusal(err error) error {
 	return nil
 }
 
-// sqliteRaised reports whether a trigger has raised the message. SQLite has no SQLSTATE.
+// sqliteRaised reports whether err was raised by a SQLite trigger and contains message. SQLite has no SQLSTATE.
+// mattn/go-sqlite3 has the error code in a field, and modernc.org/sqlite in a method.
 func sqliteRaised(err error, message string) bool {
 	const constraintTrigger = 1811 // SQLITE_CONSTRAINT_TRIGGER
 	code, _ := fencing.Field[int](err, "ExtendedCode")

@@ -19,14 +19,14 @@ const (
 	SQLite   Dialect = "sqlite"
 )
 
-// Dialects are all of them.
+// Dialects returns all supported dialects.
 func Dialects() []Dialect { return []Dialect{Postgres, MariaDB, SQLite, MySQL} }
 
 //go:embed schema/*.sql
 var schemas embed.FS
 
-// Schema is the SQL that a database needs once, for its command line (psql, mariadb, mysql,
-// sqlite3). It also upgrades an older one.
+// Schema returns the SQL that installs the guard in a database, or upgrades an older installation. Run it once with
+// the database's command line (psql, mariadb, mysql, sqlite3).
 func (d Dialect) Schema() (string, error) {
 	switch d {
 	case Postgres:
@@ -39,7 +39,7 @@ func (d Dialect) Schema() (string, error) {
 	return "", fmt.Errorf("there is no schema for %q: use one of %v", d, Dialects())
 }
 
-// read joins files of the schema, and translates them to the dialect.
+// read joins the named files of the directory schema, and fills in their {placeholders} for the dialect.
 func (d Dialect) read(names ...string) (string, error) {
 	var all strings.Builder
 	for _, name := range names {
@@ -52,12 +52,15 @@ func (d Dialect) read(names ...string) (string, error) {
 	return d.translate(all.String()), nil
 }
 
-// identifier is no longer than PostgreSQL allows, which would silently cut it.
+// identifier matches a valid table or column name. The limit is 63 characters, because PostgreSQL silently truncates
+// longer names.
 var identifier = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}$`)
 
-// Protect is the SQL after which a table can be changed only by transactions that have guarded
-// the resource of the same name. For PostgreSQL, the name may be "schema.table".
-// Join the parts of a set-up with [Dialect.Script] or [Dialect.Plain], so that it locks no table while it waits for another.
+// Protect returns the SQL that protects a table: afterwards, only transactions that have guarded the resource of the
+// same name can change it. For PostgreSQL, the name may be "schema.table".
+//
+// If you run several pieces of SQL from this package, join them with [Dialect.Script] or [Dialect.Plain]. The result
+// does not hold one table's lock while it waits for another's.
 func (d Dialect) Protect(table string) (string, error) { return d.protect(table, "") }
 
 // ProtectBy is like Protect, with one resource for each value of a column: a row whose column
@@ -69,6 +72,7 @@ func (d Dialect) ProtectBy(table, column string) (string, error) {
 	return d.protect(table, column)
 }
 
+// protect implements Protect (if column is empty) and ProtectBy.
 func (d Dialect) protect(table, column string) (string, error) {
 	if err := d.checkTable(table); err != nil {
 		return "", err
@@ -92,6 +96,7 @@ func (d Dialect) Unprotect(table string) (string, error) {
 	if d != Postgres {
 		return d.unprotectInnoDB(table)
 	}
+	// NULL stands for the column, which only ProtectBy has.
 	return changePostgresTable("unprotect", table, "NULL"), nil
 }
 
@@ -114,7 +119,8 @@ func (d Dialect) checkTable(table string) error {
 	return nil
 }
 
-// postgresTable quotes a checked name as a regclass literal.
+// postgresTable turns a name that checkTable has accepted into a SQL string that PostgreSQL reads as a table
+// (regclass): public.orders becomes '"public"."orders"'.
 func postgresTable(table string) string {
 	return `'"` + strings.Replace(table, ".", `"."`, 1) + `"'`
 }
@@ -124,7 +130,8 @@ func postgresTable(table string) string {
 func (d Dialect) Remove() (string, error) {
 	switch d {
 	case Postgres:
-		// It upgrades first, so that it meets only one version, which has recorded each table's resource.
+		// Upgrade the guard first, so that the removal has to handle only the current version, which records each table's
+		// resource.
 		return d.read("postgres-installed", "postgres", "postgres-columns", "postgres-fence", "postgres-protect", "postgres-remove")
 	case MariaDB, MySQL:
 		return d.removeInnoDB()
@@ -134,8 +141,8 @@ func (d Dialect) Remove() (string, error) {
 	return "", fmt.Errorf("there is no schema for %q: use one of %v", d, Dialects())
 }
 
-// TakeoverTimeout is the SQL that sets how long a newer token waits for a former holder's
-// transaction before it ends that session. Without it, that is 10 seconds.
+// TakeoverTimeout returns the SQL that sets how long a new holder waits for a former holder's transaction before it
+// terminates that database session. The default is 10 seconds.
 func (d Dialect) TakeoverTimeout(timeout time.Duration) (string, error) {
 	if timeout < time.Second || timeout > 24*time.Hour || timeout%time.Second != 0 {
 		return "", fmt.Errorf("the takeover timeout is %s: use whole seconds from 1s to 24h", timeout)
@@ -153,11 +160,13 @@ func (d Dialect) TakeoverTimeout(timeout time.Duration) (string, error) {
 //go:embed schema/postgres-script.sql
 var postgresScript string
 
-// Script joins SQL of this package for the database's command line, which after an error
-// exits with a non-zero status. PostgreSQL applies all of it or nothing.
+// Script joins pieces of SQL from this package into a script for the database's command line. After an error, the
+// command line exits with a non-zero status. PostgreSQL applies all of the script or nothing.
 func (d Dialect) Script(parts ...string) string {
 	text := strings.Join(parts, "")
 	if d == Postgres {
+		// orderPostgresLocks merges and reorders statements, so that none waits for a table's lock while holding
+		// another's.
 		return strings.Replace(postgresScript, "{script}", orderPostgresLocks(text), 1)
 	}
 	return text
@@ -168,7 +177,7 @@ func (d Dialect) Script(parts ...string) string {
 func (d Dialect) Plain(parts ...string) string {
 	text := strings.Join(parts, "")
 	if d == MariaDB || d == MySQL {
-		return d.plainInnoDB(text)
+		return d.plainInnoDB(text) // one statement per line, without comments and DELIMITER lines
 	}
 	if d == Postgres {
 		return orderPostgresLocks(text)

@@ -11,8 +11,8 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// A DB runs transactions that are refused if their token is outdated. Its database has the
-// Schema of the dialect. Those who only call [DB.Guard] can leave SQL out.
+// A DB runs transactions that are refused if their token is stale. The SQL of [Dialect.Schema] must be installed in
+// its database. If you only call [DB.Guard], the field SQL may be nil.
 type DB struct {
 	SQL     *sql.DB
 	Dialect Dialect
@@ -22,28 +22,31 @@ type DB struct {
 }
 
 const (
-	// guardRetries limits how often Do repeats a guard that failed before work was called.
+	// guardRetries limits how often Do retries the guard after a serialization failure, before it calls its function
+	// work.
 	guardRetries = 5
-	// snapshotRetries limits how often Do lets another transaction of its token go first.
+	// snapshotRetries limits how often guardFresh restarts a transaction to get a newer snapshot.
 	snapshotRetries = 1000
 )
 
-// Do runs work in a transaction that changes the resource, and commits it. The error is a
-// *RefusedError if a newer token was accepted before; then work was not called. It is one, too, if a
-// newer holder has ended the session while work ran, as far as the database can tell; then work was rolled back.
+// Do runs work in a transaction that changes the resource, and commits it. If the resource has accepted a newer token,
+// Do returns a *RefusedError without calling work. A newer holder may also terminate the database session while work
+// runs. Then work is rolled back, and Do returns a *RefusedError if it can find out that cause.
 //
-// Transactions that guard the same resource wait for each other, and see each other's commits.
-// With several resources, call [DB.Guard] for the others before you read anything. Do calls work at
-// most once: if it ends in a deadlock or a serialization failure, that error is returned as it is.
-// If the connection breaks during the commit, nobody knows whether it was done: look before you repeat.
-// Such an error is never a refusal.
+// Transactions that guard the same resource wait for each other, and see each other's commits. With several resources,
+// call [DB.Guard] for the others before you read anything.
+//
+// Do calls work at most once: if work ends in a deadlock or a serialization failure, that error is returned as it is.
+// If the connection breaks during the commit, the outcome is unknown: check the data before you retry. Such an error is
+// never a refusal.
 func (d DB) Do(ctx context.Context, resource string, t Token, work func(*sql.Tx) error) error {
 	tx, err := d.begin(ctx, resource, t, nil)
 	for range guardRetries {
 		if !isSerializationFailure(err) {
 			break
 		}
-		// The snapshot may miss the former holder's last commit. The next one is taken behind the fence.
+		// The snapshot may have missed the former holder's last commit. Fence first, so that the retry takes its snapshot
+		// when the former holder can no longer commit.
 		if err = d.Fence(ctx, resource, t); err == nil {
 			tx, err = d.begin(ctx, resource, t, nil)
 		}
@@ -58,8 +61,8 @@ func (d DB) Do(ctx context.Context, resource string, t Token, work func(*sql.Tx)
 	return tx.commit(ctx)
 }
 
-// Fence refuses all older tokens from now on. A new holder calls it before it reads: what it
-// reads afterwards can't be changed by a former holder any more.
+// Fence makes the resource refuse all tokens older than t from now on. A new holder calls it before it reads, so
+// that no former holder can change what it has read.
 func (d DB) Fence(ctx context.Context, resource string, t Token) error {
 	tx, err := d.begin(ctx, resource, t, d.fenceOptions())
 	if err != nil {
@@ -68,7 +71,7 @@ func (d DB) Fence(ctx context.Context, resource string, t Token) error {
 	return tx.commit(ctx)
 }
 
-// fenceOptions are those of a transaction that only calls the guard.
+// fenceOptions returns the options for a transaction that only calls the guard.
 func (d DB) fenceOptions() *sql.TxOptions {
 	if d.Dialect == Postgres {
 		return &sql.TxOptions{Isolation: sql.LevelReadCommitted} // which has no serialization failures
@@ -76,20 +79,22 @@ func (d DB) fenceOptions() *sql.TxOptions {
 	return nil
 }
 
-// begin starts a guarded transaction.
+// begin starts a guarded transaction. With nil options, it has the database's default isolation level.
 func (d DB) begin(ctx context.Context, resource string, t Token, options *sql.TxOptions) (*transaction, error) {
 	tx := &transaction{db: d, resource: resource, token: t}
 	if err := tx.begin(ctx, options); err != nil {
+		// withCause adds why ctx was cancelled, such as the loss of the lease, if err is due to that.
 		return nil, fmt.Errorf("guard %s: %w", resource, withCause(ctx, err))
 	}
-	if err := d.guard(ctx, tx, true); err != nil {
+	if err := d.guard(ctx, tx, true); err != nil { // true: tx has run no statement yet
 		tx.rollback()
 		return nil, err
 	}
 	return tx, nil
 }
 
-// isSerializationFailure recognizes the errors of pgx, lib/pq and go-sql-driver/mysql.
+// isSerializationFailure reports whether err has SQLSTATE 40001. It knows the errors of pgx, lib/pq and
+// go-sql-driver/mysql.
 func isSerializationFailure(err error) bool {
 	var state interface{ SQLState() string }
 	if errors.As(err, &state) {
@@ -98,17 +103,20 @@ func isSerializationFailure(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "Error 1213 (40001)")
 }
 
-// refusal finds the code that starts the database's message. Names come later, and may contain another.
+// refusal matches the code that starts the SQL guard's error message. Only the first match counts, because the names
+// later in the message may contain another code.
 var refusal = regexp.MustCompile(`(stale_token|wrong_lease|permission denied): `)
 
-// Guard is the first statement of a transaction of your own that changes the resource. After an
-// error, roll it back. Above READ COMMITTED, PostgreSQL may answer a new token with a serialization
-// failure: retry, or call [DB.Fence] before you begin.
+// Guard checks the token in a transaction that you have begun yourself. Call it as the transaction's first
+// statement, and roll back after an error. Above READ COMMITTED, PostgreSQL may answer a new token with a
+// serialization failure: retry, or call [DB.Fence] before you begin.
 func (d DB) Guard(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
+	// false: the caller may have run statements in tx, so it must not be restarted.
 	return d.guard(ctx, &transaction{Tx: tx, db: d, resource: resource, token: t}, false)
 }
 
-// guard is Guard. If tx is empty, it may restart it for a newer snapshot.
+// guard implements Guard. empty means that tx has run no statement yet, so that guard may restart it to get a newer
+// snapshot.
 func (d DB) guard(ctx context.Context, tx *transaction, empty bool) error {
 	resource, t := tx.resource, tx.token
 	if err := t.validate(); err != nil {
@@ -119,21 +127,25 @@ func (d DB) guard(ctx context.Context, tx *transaction, empty bool) error {
 		return nil
 	}
 	if reason := refusalOfCall(err); reason != nil {
-		tx.rollback() // or its lock would keep us from reading
+		tx.rollback() // the transaction's lock could block the read of the watermark below
 		refused := &RefusedError{Resource: resource, Token: t, Reason: reason}
+		// Report the watermark only if it explains the refusal. check returns an error if that watermark refuses t.
 		if accepted := d.accepted(ctx, resource); check(resource, accepted, t) != nil {
 			refused.Accepted = accepted
 		}
 		return refused
 	}
 	err = fmt.Errorf("guard %s: %w", resource, err)
+	// A new holder may have terminated the session. abort finds that out on another connection, and then adds the
+	// refusal.
 	if d.SQL != nil && d.Dialect != SQLite && fencing.MayHaveEndedSession(err) {
 		return tx.abort(ctx, err)
 	}
 	return withCause(ctx, err)
 }
 
-// refusalOfCall is Refusal for the guard's own statement. If the driver is unknown, it reads the message.
+// refusalOfCall returns ErrStale or ErrWrongLease if the call of the SQL guard was refused, and otherwise nil. If
+// the driver's error has no SQLSTATE, it goes by the message.
 func refusalOfCall(err error) error {
 	code := refusal.FindStringSubmatch(err.Error())
 	state := fencing.SQLState(err)
@@ -146,7 +158,7 @@ func refusalOfCall(err error) error {
 	return nil
 }
 
-// callGuard sends the guard's statement, and returns the driver's error.
+// callGuard sends the guard's statement, and returns the driver's error. empty means that tx has run no statement yet.
 func (d DB) callGuard(ctx context.Context, tx *transaction, empty bool) error {
 	call, err := d.call(ctx, tx.Tx, empty)
 	if err != nil {
@@ -163,25 +175,31 @@ func (d DB) callGuard(ctx context.Context, tx *transaction, empty bool) error {
 	return err
 }
 
+// withTransactionID is appended to the guard's SELECT in PostgreSQL, to get the transaction's id in the same round
+// trip. With that id, the outcome of an interrupted commit can be looked up.
 const withTransactionID = ", pg_catalog.txid_current()"
 
+// freshCall calls the guard, and returns false if the transaction's snapshot is outdated. See guardFresh.
 const freshCall = "SELECT fencepost.guard_fresh($1, $2, $3)"
 
-// guardFresh restarts a PostgreSQL transaction until its snapshot has the token's last commit.
+// guardFresh calls the guard, and restarts the PostgreSQL transaction until its snapshot includes the last commit
+// made with the same token. Above READ COMMITTED, a transaction takes its snapshot before it waits for the guard's
+// lock, so it can miss that commit.
 func guardFresh(ctx context.Context, tx *transaction, args []any) error {
 	for range snapshotRetries {
 		var fresh bool
 		if err := tx.QueryRowContext(ctx, freshCall+withTransactionID, args...).Scan(&fresh, &tx.id); err != nil || fresh {
 			return err
 		}
-		if _, err := tx.ExecContext(ctx, "ROLLBACK AND CHAIN"); err != nil {
+		if _, err := tx.ExecContext(ctx, "ROLLBACK AND CHAIN"); err != nil { // rolls back, and begins a new transaction
 			return err
 		}
 	}
 	return fmt.Errorf("%d other transactions of this token went first: use fewer connections, or READ COMMITTED", snapshotRetries)
 }
 
-// call is the statement that guards a resource.
+// call returns the SQL statement that guards a resource. It chooses freshCall only if the transaction is empty, because
+// that call may need a restart of the transaction.
 func (d DB) call(ctx context.Context, tx *sql.Tx, empty bool) (string, error) {
 	name := "fencepost_guard"
 	if d.Concurrent {
@@ -189,7 +207,9 @@ func (d DB) call(ctx context.Context, tx *sql.Tx, empty bool) (string, error) {
 	}
 	switch d.Dialect {
 	case Postgres:
-		// The qualified name works with every search_path, but the schema of 0.1.0 lacks it.
+		// Find out which functions are installed. fencepost.guard is preferred to fencepost_guard because it works with
+		// every search_path, but a database that version 0.1.0 has set up lacks it.
+		// qualified: fencepost.guard exists. fresh: fencepost.guard_fresh exists.
 		var qualified, fresh bool
 		err := tx.QueryRowContext(ctx, "SELECT pg_catalog.to_regproc('fencepost.guard') IS NOT NULL, pg_catalog.to_regproc('fencepost.guard_fresh') IS NOT NULL").
 			Scan(&qualified, &fresh)
@@ -208,7 +228,7 @@ func (d DB) call(ctx context.Context, tx *sql.Tx, empty bool) (string, error) {
 	return "", fmt.Errorf("dialect %q is none of %v", d.Dialect, Dialects())
 }
 
-// accepted is the newest token that a resource has accepted, as far as that can be read.
+// accepted returns the resource's watermark, or the zero Token if it can't be read.
 func (d DB) accepted(ctx context.Context, resource string) (t Token) {
 	if d.SQL == nil {
 		return t
@@ -223,6 +243,7 @@ func (d DB) accepted(ctx context.Context, resource string) (t Token) {
 	queries := []string{"SELECT lease, token FROM fencepost_watermarks WHERE resource = ?"}
 	if d.Dialect == Postgres {
 		queries = []string{
+			// fencepost.resolve maps all names of a protected table, such as orders and public.orders, to one resource.
 			"SELECT lease, token FROM fencepost.watermarks WHERE resource = fencepost.resolve($1, current_schemas(false))",
 			"SELECT lease, token FROM fencepost.watermarks WHERE resource = $1", // the schema of 0.1.0
 		}
@@ -232,5 +253,5 @@ func (d DB) accepted(ctx context.Context, resource string) (t Token) {
 			return t
 		}
 	}
-	return Token{} // it is refused all the same
+	return Token{} // a refusal is valid without the watermark
 }

@@ -11,23 +11,26 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// A transaction is one that DB guards. A new holder ends the session of a former one, who then sees only a broken
-// connection. So when the connection breaks, the transaction finds out whether its token is stale.
+// A transaction is a SQL transaction that DB guards. A new holder may terminate the database session of a former
+// holder, which then sees only a broken connection. So when the connection breaks, the transaction checks whether
+// its token is stale, in order to report a refusal.
 type transaction struct {
 	*sql.Tx
 	db       DB
 	resource string
 	token    Token
 
-	id      int64     // in PostgreSQL
-	conn    *sql.Conn // in MariaDB and MySQL, unless the program has begun the transaction
-	release func()    // gives conn back
+	id      int64     // PostgreSQL's transaction id, for wasAborted
+	conn    *sql.Conn // for ping; nil unless begin has started the transaction on MariaDB or MySQL
+	release func()    // returns conn to the pool; nil if conn is nil
 	began   time.Time
 }
 
-// connectAttempts is how often database/sql tries to begin on a connection that turns out to be broken.
+// connectAttempts limits how many connections begin tries if they turn out to be broken. database/sql uses the same
+// number.
 const connectAttempts = 3
 
+// begin starts the transaction. On MariaDB and MySQL it reserves a connection first, because ping must inspect it.
 func (t *transaction) begin(ctx context.Context, options *sql.TxOptions) (err error) {
 	t.began = time.Now()
 	if t.db.Dialect != MariaDB && t.db.Dialect != MySQL {
@@ -54,7 +57,8 @@ func (t *transaction) beginOnConn(ctx context.Context, options *sql.TxOptions) e
 		return err
 	}
 	t.conn = conn
-	// When ctx ends, database/sql rolls back in the background. Close waits for that, but the caller must not.
+	// When ctx is done, database/sql rolls back in the background. Close blocks until that rollback has finished, so in
+	// that case it runs in a goroutine of its own, and the caller doesn't wait.
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	t.release = func() {
 		if stop() {
@@ -64,7 +68,8 @@ func (t *transaction) beginOnConn(ctx context.Context, options *sql.TxOptions) e
 	return nil
 }
 
-// rollback rolls back and gives the connection back. It returns true if it finds the session ended.
+// rollback rolls back, and returns the connection to the pool. If the rollback fails although the transaction was
+// still open, it reports that the database session has ended.
 func (t *transaction) rollback() (sessionEnded bool) {
 	err := t.Rollback()
 	if t.release != nil {
@@ -75,7 +80,7 @@ func (t *transaction) rollback() (sessionEnded bool) {
 
 // abort rolls back after an error. If the session has ended and the token is stale, it adds the refusal to the error.
 func (t *transaction) abort(ctx context.Context, err error) error {
-	if t.rollback() {
+	if t.rollback() { // the session has ended
 		return t.withRefusal(ctx, err)
 	}
 	return withCause(ctx, err)
@@ -87,23 +92,27 @@ func (t *transaction) commit(ctx context.Context) error {
 		return t.abort(ctx, fmt.Errorf("commit the change of %s: %w", t.resource, err))
 	}
 	err := t.Commit()
-	t.rollback() // only gives the connection back
+	t.rollback() // after Commit, this only returns the connection to the pool
 	if err == nil {
 		return nil
 	}
 	err = fmt.Errorf("commit the change of %s: %w", t.resource, err)
+	// The connection may have broken during COMMIT. Look for a refusal only if the rollback is confirmed.
 	if fencing.MayHaveEndedSession(err) && t.wasAborted(ctx) {
 		return t.withRefusal(ctx, err)
 	}
 	return withCause(ctx, err)
 }
 
-// ping fails if a MariaDB or MySQL session has ended. They can't tell afterwards whether a COMMIT has arrived.
+// ping fails if a MariaDB or MySQL session has been terminated. It runs before COMMIT, because these databases can't
+// report afterwards whether a COMMIT arrived. A transaction younger than fencing.Pause (10 ms) needs no ping: a
+// successor waits longer than that before it terminates a session.
 func (t *transaction) ping(ctx context.Context) error {
 	if t.conn == nil || time.Since(t.began) <= fencing.Pause {
 		return nil
 	}
-	// A statement would break a connection on which the program has left rows open. Commit closes those.
+	// Ping only an idle connection. If the program has left rows open, a statement would break the connection, whereas
+	// Commit closes those rows.
 	idle := false
 	t.conn.Raw(func(conn any) error {
 		validator, ok := conn.(driver.Validator)
@@ -113,7 +122,7 @@ func (t *transaction) ping(ctx context.Context) error {
 	if !idle {
 		return nil
 	}
-	_, err := t.ExecContext(ctx, "DO 1")
+	_, err := t.ExecContext(ctx, "DO 1") // a statement that does nothing
 	return err
 }
 
@@ -129,12 +138,14 @@ func (t *transaction) wasAborted(ctx context.Context) bool {
 	return err == nil && status == "aborted"
 }
 
-// withRefusal adds the refusal to the error of a transaction that was not committed, if the token is stale.
+// withRefusal checks whether the token is stale, after the session of an uncommitted transaction has ended. If so, it
+// returns a *RefusedError together with err. It first compares the token with the watermark. If that doesn't show the
+// token to be stale, it asks the guard.
 func (t *transaction) withRefusal(ctx context.Context, err error) error {
 	bounded, cancel := context.WithTimeout(ctx, fencing.CleanupTimeout)
 	defer cancel()
 	refused := &RefusedError{Resource: t.resource, Token: t.token, Reason: ErrStale}
-	accepted := t.db.accepted(bounded, t.resource)
+	accepted := t.db.accepted(bounded, t.resource) // the watermark, or zero if it can't be read
 	switch {
 	case errors.Is(check(t.resource, accepted, t.token), ErrStale):
 		refused.Accepted = accepted
@@ -144,19 +155,20 @@ func (t *transaction) withRefusal(ctx context.Context, err error) error {
 	return fmt.Errorf("%w; its session was ended: %w", refused, err)
 }
 
-// guardRefuses reports whether the guard finds the token stale. Unlike a read of the watermark,
-// that needs no further privilege, and sees a successor that has yet to commit.
+// guardRefuses calls the guard in a trial transaction, and reports whether the token is refused as stale. Unlike a
+// read of the watermark, this needs no further privilege, and detects a successor that has not committed yet.
 func (t *transaction) guardRefuses(ctx context.Context) bool {
 	trial := &transaction{db: t.db, resource: t.resource, token: t.token}
-	if trial.begin(ctx, t.db.fenceOptions()) != nil {
+	if trial.begin(ctx, t.db.fenceOptions()) != nil { // READ COMMITTED in PostgreSQL
 		return false
 	}
 	defer trial.rollback()
-	err := t.db.callGuard(ctx, trial, false)
+	err := t.db.callGuard(ctx, trial, false) // false: don't restart the trial for a newer snapshot
 	return err != nil && refusalOfCall(err) == ErrStale
 }
 
-// withCause adds why ctx has ended, such as the loss of a lease, to an error that shows only the effect.
+// withCause adds the cause of ctx's cancellation, such as the loss of a lease, to err. It does so only if err is a
+// mere effect of the cancellation: ctx.Err() or sql.ErrTxDone.
 func withCause(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err

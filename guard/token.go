@@ -14,7 +14,7 @@ type Token struct {
 	Number uint64 `json:"token"`
 }
 
-// Of is the token of a lease, such as a *client.Lease.
+// Of returns the token of a lease, such as a *client.Lease.
 func Of(lease interface {
 	Name() string
 	Token() uint64
@@ -24,7 +24,7 @@ func Of(lease interface {
 
 func (t Token) String() string { return fmt.Sprintf("token %d of lease %s", t.Number, t.Lease) }
 
-// A refusal is one of these.
+// The reasons for which a resource refuses a token.
 var (
 	// ErrStale: the resource has accepted a newer token. Stop the work, acquire the lease again,
 	// and read before you write.
@@ -33,12 +33,12 @@ var (
 	ErrWrongLease = errors.New("the resource belongs to another lease")
 )
 
-// A RefusedError says that a resource did not accept a token. Nothing was changed. It is
+// A RefusedError reports that a resource did not accept a token. Nothing was changed. With errors.Is, it matches
 // ErrStale or ErrWrongLease.
 type RefusedError struct {
 	Resource string
 	Token    Token
-	Accepted Token // by the resource before, if that is known
+	Accepted Token // the resource's watermark; zero if it is unknown
 	Reason   error // ErrStale or ErrWrongLease
 }
 
@@ -52,11 +52,12 @@ func (e *RefusedError) Error() string {
 
 func (e *RefusedError) Unwrap() error { return e.Reason }
 
-// check is the rule: nil if a resource that has accepted one token can accept the other.
+// check returns a *RefusedError if the resource must refuse t, and otherwise nil. The parameter accepted is the
+// resource's watermark.
 func check(resource string, accepted, t Token) error {
 	refused := &RefusedError{Resource: resource, Token: t, Accepted: accepted}
 	switch {
-	case accepted.Number == 0: // none yet
+	case accepted.Number == 0: // the resource has no watermark yet
 	case accepted.Lease != t.Lease:
 		refused.Reason = ErrWrongLease
 		return refused
@@ -67,6 +68,8 @@ func check(resource string, accepted, t Token) error {
 	return nil
 }
 
+// validate fails unless t has a lease name in UTF-8, and a positive number that fits a database's signed 64-bit
+// integer.
 func (t Token) validate() error {
 	if t.Lease == "" || !utf8.ValidString(t.Lease) || t.Number == 0 || t.Number > math.MaxInt64 {
 		return fmt.Errorf("token %d of lease %q is not valid", t.Number, t.Lease)
@@ -76,13 +79,13 @@ func (t Token) validate() error {
 
 type tokenContextKey struct{}
 
-// WithToken is a context with a token, which a [Transport] sends, and which the handler behind
-// [Require] finds in its request.
+// WithToken returns a copy of ctx that carries t. A [Transport] sends that token with a request. On the server,
+// [Require] uses WithToken to pass the request's token to its handler.
 func WithToken(ctx context.Context, t Token) context.Context {
 	return context.WithValue(ctx, tokenContextKey{}, t)
 }
 
-// FromContext is the token of WithToken; ok is false if there is none.
+// FromContext returns the token that [WithToken] has put into ctx; ok is false if there is none.
 func FromContext(ctx context.Context) (t Token, ok bool) {
 	t, ok = ctx.Value(tokenContextKey{}).(Token)
 	return t, ok

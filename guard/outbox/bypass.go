@@ -13,14 +13,17 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// ErrBypassed is the problem of a command with an older token than the one before it. Whoever
-// added it has not called the guard. It blocks its resource until somebody skips it.
-// A token that is older because the watermark was lowered does not cause it.
+// This file detects commands that were inserted into the outbox without calling the guard. The guard refuses older
+// tokens, so the tokens of a resource's commands normally never decrease.
+
+// ErrBypassed is the error for a command whose token is older than that of the previous command, which means that it
+// was added without calling the guard. The command blocks its resource until it is skipped with [Outbox.Skip]. An older
+// token is legitimate, and causes no error, if an operator has lowered the resource's watermark.
 var ErrBypassed = errors.New("its token is older than that of the command before it: it was added without the guard")
 
-// A command's key is random text, followed by a checksum of that text and the command's token.
-// The checksum shows that Add wrote the row, and so that the guard accepted the token. It is in the
-// key because the released tables have no column for it. It detects mistakes, not forgery.
+// A command's key, by which its receiver detects duplicates, is random text followed by a checksum of that text and the
+// command's token. The checksum shows that Outbox.Add wrote the row, and so that the guard accepted the token. It is in
+// the key because the tables of released versions have no column for it. It detects mistakes, not forgery.
 const (
 	keyRandom   = 20 // characters, of five bits each
 	keyChecksum = 6
@@ -37,13 +40,15 @@ func hasChecksum(c Command) bool {
 	return len(c.Key) > keyRandom && c.Key == withChecksum(c.Key[:keyRandom], c.Token)
 }
 
-// checkGuarded returns ErrBypassed for a command that the guard would have refused. sent is the
-// token of the command before it.
+// checkGuarded returns ErrBypassed for a command that the guard would have refused. sent is the token of the
+// resource's last sent command.
 func (o Outbox) checkGuarded(ctx context.Context, c Command, sent guard.Token) error {
+	// The command is fine if its token is of another lease or has not decreased, or if Add has written it.
 	if c.Token.Lease != sent.Lease || c.Token.Number >= sent.Number || hasChecksum(c) {
 		return nil
 	}
-	// The row comes from plain SQL, or from the Add of 0.2.0 or older.
+	// The token has decreased, and the key has no checksum: the row was inserted by plain SQL, or by Add in version
+	// 0.2.0 or older. That is legitimate only if the watermark has been lowered or deleted.
 	watermark, err := o.watermark(ctx, c.Resource)
 	if err == nil && (watermark.Lease != sent.Lease || watermark.Number < sent.Number) {
 		return nil // it was lowered or deleted
@@ -59,7 +64,8 @@ func (o Outbox) checkGuarded(ctx context.Context, c Command, sent guard.Token) e
 func (o Outbox) watermark(ctx context.Context, resource string) (t guard.Token, err error) {
 	query := "SELECT lease, token FROM fencepost_watermarks WHERE resource = ?"
 	if o.DB.Dialect == guard.Postgres {
-		var resolves bool // the schema of 0.1.0 does not
+		// fencepost.resolve maps all names of a table to one resource. Version 0.1.0 did not install it.
+		var resolves bool
 		if err := o.DB.SQL.QueryRowContext(ctx, "SELECT pg_catalog.to_regproc('fencepost.resolve') IS NOT NULL").Scan(&resolves); err != nil {
 			return t, err
 		}

@@ -19,6 +19,7 @@ import (
 const Self = "fencepost_outbox"
 
 const (
+	// The backoff after a failed command starts at firstPause, and doubles up to maxPause.
 	firstPause = 100 * time.Millisecond
 	maxPause   = time.Minute
 	// maxConcurrentSends limits how many resources have a command in flight.
@@ -28,20 +29,19 @@ const (
 // A Dispatcher sends the commands of an outbox.
 type Dispatcher struct {
 	Outbox
-	// Send carries out a command. If it fails, or Timeout is over, the same command is sent
-	// again, later and later, and those behind it wait. No error of it stops other resources, not
-	// even a guard.ErrStale. It has to return when its context ends.
-	// The receiver should ignore a Sequence that is not greater than the last one of its resource.
+	// Send carries out a command. If it fails or times out, the same command is retried with backoff, and the resource's
+	// later commands wait. No error from Send affects other resources, not even guard.ErrStale. Send must return when
+	// its context is done. The receiver should ignore a Sequence that is not greater than the last one of its resource.
 	Send    func(context.Context, Command) error
-	Timeout time.Duration // of one Send; 0: 30 s
-	Poll    time.Duration // how often it looks for new commands; 0: 200 ms
+	Timeout time.Duration // limits each call of Send; 0 means 30 s
+	Poll    time.Duration // the interval between checks for new commands; 0 means 200 ms
 	Logger  *slog.Logger  // nil: slog.Default()
 }
 
-// Run sends commands until ctx ends. Run it under a lease, with the lease's context and token:
-// a dispatcher that has lost its lease can still send what it was sending, but change nothing
-// in the outbox. Run then returns a *guard.RefusedError. It also fails if it can't read the
-// outbox when it starts, and whenever it lacks the permission to remove commands.
+// Run sends commands until ctx is done. Run it under a lease, with the lease's context and token. A dispatcher that
+// has been superseded may finish the sends in flight, but can change nothing in the outbox: Run then returns a
+// *guard.RefusedError. Run also fails if it can't read the outbox when it starts, and whenever it lacks the
+// permission to remove commands.
 func (d *Dispatcher) Run(ctx context.Context, t guard.Token) error {
 	if err := d.DB.Fence(ctx, Self, t); err != nil {
 		return err
@@ -56,29 +56,32 @@ func (d *Dispatcher) Run(ctx context.Context, t guard.Token) error {
 	return r.loop(ctx, cmp.Or(max(d.Poll, 0), 200*time.Millisecond))
 }
 
+// A run is the state of one call of Dispatcher.Run. Resources with commands wait in a queue for a turn. In a turn, a
+// goroutine sends the resource's oldest command, removes it from the table, and reports an outcome to the loop.
 type run struct {
 	*Dispatcher
 	token   guard.Token
 	timeout time.Duration
 	log     *slog.Logger
-	ended   chan outcome
+	ended   chan outcome // each turn sends its outcome here
 
-	warnOfNames sync.Once
+	warnOfNames sync.Once // for the warning that the user may not look up a resource's other names
 
 	// Used by loop only. Resources take turns, with one command each, so busy ones starve nobody.
 	queue   []string
-	inLine  map[string]bool // resources that are queued or being sent for
-	sending int
+	inLine  map[string]bool // the resources that are in queue, or whose turn is running
+	sending int             // how many turns are running
 	retries map[string]retry
-	scan    scan
+	scan    scan // walks through the table, a part in each poll; one whole walk is a pass
 	more    bool // the last poll found work, and has not reached the end of the table
 }
 
+// A retry is the backoff state of a resource whose last turn has failed.
 type retry struct {
-	at        time.Time
-	pause     time.Duration
-	pass      int       // the last pass of the scan that found the resource
-	delivered commandID // a command that was sent, but is still in the table
+	at        time.Time     // when the next attempt is due
+	pause     time.Duration // the current backoff
+	pass      int           // the last pass of the scan that found the resource
+	delivered commandID     // a command that was sent, but is still in the table
 }
 
 // A commandID identifies a command of a resource.
@@ -91,12 +94,14 @@ type commandID struct {
 type outcome struct {
 	resource  string
 	empty     bool      // there was nothing to send
-	ahead     string    // another name of the resource, whose command must be sent first
-	fatal     bool      // the outbox has refused the dispatcher's token, or it lacks a permission
+	ahead     string    // another name of the resource (public.orders for orders), whose command goes first
+	fatal     bool      // Run must stop: the dispatcher's token was refused, or it lacks a permission
 	delivered commandID // a command that was sent, but is still in the table
 	err       error     // may be a receiver's refusal, which concerns this resource only
 }
 
+// loop polls the table and starts turns, until ctx is done or an outcome is fatal. It waits for all running turns
+// before it returns.
 func (r *run) loop(ctx context.Context, poll time.Duration) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
@@ -118,7 +123,7 @@ func (r *run) loop(ctx context.Context, poll time.Duration) error {
 			go func() { r.ended <- r.turn(ctx, resource, delivered) }()
 		}
 		if r.more && r.sending < maxConcurrentSends { // a backlog is sent at full speed, whatever Poll is
-			t.Reset(time.Nanosecond)
+			t.Reset(time.Nanosecond) // poll again immediately
 			r.more = false
 		}
 		select {
@@ -139,7 +144,7 @@ func (r *run) loop(ctx context.Context, poll time.Duration) error {
 	}
 }
 
-// enqueue polls the next part of the table, and lines up the resources with commands that are due.
+// enqueue scans the next part of the table, and queues the resources that have commands and are due.
 func (r *run) enqueue(ctx context.Context) error {
 	r.more = false
 	pass := r.scan.pass
@@ -148,17 +153,17 @@ func (r *run) enqueue(ctx context.Context) error {
 		return err
 	}
 	for _, resource := range waiting {
-		next, failed := r.retries[resource]
+		next, failed := r.retries[resource] // failed: the resource's last turn has failed
 		if failed {
 			next.pass = pass
 			r.retries[resource] = next
 		}
 		if r.isDue(resource) {
 			r.lineUp(resource)
-			r.more = r.scan.pass == pass
+			r.more = r.scan.pass == pass // true unless this poll has completed the pass
 		}
 	}
-	if r.scan.pass != pass { // forget the resources whose commands were skipped
+	if r.scan.pass != pass { // a pass is complete: forget the retries of resources that no longer have commands
 		maps.DeleteFunc(r.retries, func(_ string, next retry) bool { return next.pass < pass })
 	}
 	return nil
@@ -174,7 +179,8 @@ func (r *run) lineUp(resource string) {
 	r.queue = append(r.queue, resource)
 }
 
-// settle plans the next turn of a resource.
+// settle handles the outcome of a turn. After a failure, it schedules a retry with backoff. Otherwise it queues the
+// resource again, or the other name whose command must go first, unless there was nothing to send.
 func (r *run) settle(ctx context.Context, o outcome) {
 	if o.err == nil {
 		delete(r.retries, o.resource)
@@ -190,7 +196,8 @@ func (r *run) settle(ctx context.Context, o outcome) {
 	}
 }
 
-// turn sends the oldest command of a resource, unless that is the delivered one, and removes it.
+// turn sends the oldest command of a resource, and removes it from the table. delivered identifies a command that an
+// earlier turn sent but could not remove: turn does not send that one again, and only retries the removal.
 func (r *run) turn(ctx context.Context, resource string, delivered commandID) outcome {
 	c, sent, err := r.first(ctx, resource)
 	if errors.Is(err, sql.ErrNoRows) {
@@ -201,6 +208,7 @@ func (r *run) turn(ctx context.Context, resource string, delivered commandID) ou
 	}
 	id := commandID{c.Sequence, c.Key}
 	if id != delivered {
+		// If an earlier command waits under another name of the same resource, that name goes first.
 		ahead, err := r.nameAhead(ctx, c)
 		if err != nil {
 			return r.fail(ctx, c, fmt.Errorf("look for earlier commands under other names: %w", err))
@@ -208,6 +216,7 @@ func (r *run) turn(ctx context.Context, resource string, delivered commandID) ou
 		if ahead != "" {
 			return outcome{resource: resource, ahead: ahead}
 		}
+		// Don't send a command whose token shows that it was added without calling the guard.
 		err = r.checkGuarded(ctx, c, sent)
 		if err == nil {
 			err = r.send(ctx, c)
@@ -216,6 +225,7 @@ func (r *run) turn(ctx context.Context, resource string, delivered commandID) ou
 			return r.fail(ctx, c, err)
 		}
 	}
+	// record runs the removal in a transaction that is guarded by the dispatcher's token, with retries.
 	err = r.record(ctx, func(ctx context.Context, tx *sql.Tx) error { return r.remove(ctx, tx, c) })
 	if err == nil {
 		return outcome{resource: resource}
@@ -223,16 +233,17 @@ func (r *run) turn(ctx context.Context, resource string, delivered commandID) ou
 	if refused(err) {
 		return outcome{resource: resource, fatal: true, err: err}
 	}
+	// The command was sent, but is still in the table. Store that problem, unless Run is stopping.
 	o := outcome{resource: resource, err: err}
 	if ctx.Err() == nil {
 		o = r.fail(ctx, c, fmt.Errorf("it was sent, but removing it from fencepost_outbox failed: %w", err))
 	}
 	o.delivered = id
-	o.fatal = o.fatal || denied(err)
+	o.fatal = o.fatal || denied(err) // denied: the database user lacks a privilege
 	return o
 }
 
-// fail stores why a command stays in the table.
+// fail stores problem in the command's row, and returns the outcome of the failed turn.
 func (r *run) fail(ctx context.Context, c Command, problem error) outcome {
 	err := r.record(ctx, func(ctx context.Context, tx *sql.Tx) error { return r.storeProblem(ctx, tx, c, problem) })
 	if refused(err) {
@@ -244,10 +255,12 @@ func (r *run) fail(ctx context.Context, c Command, problem error) outcome {
 	return outcome{resource: c.Resource, err: fmt.Errorf("command %d of %s: %w", c.Sequence, c.Resource, problem)}
 }
 
+// refused reports whether the guard has refused a token.
 func refused(err error) bool {
 	return errors.Is(err, guard.ErrStale) || errors.Is(err, guard.ErrWrongLease)
 }
 
+// send calls Send with the timeout. It turns a panic into an error, so that only this resource is blocked.
 func (r *run) send(ctx context.Context, c Command) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
@@ -260,7 +273,7 @@ func (r *run) send(ctx context.Context, c Command) (err error) {
 	return r.Send(ctx, c)
 }
 
-// first is the oldest command of a resource, and the token of the last one that was sent.
+// first returns the oldest command of a resource, and the token of its last sent command (zero if there is none).
 func (r *run) first(ctx context.Context, resource string) (c Command, sent guard.Token, err error) {
 	c.Resource = resource
 	err = r.DB.SQL.QueryRowContext(ctx, r.withPlaceholders(`SELECT o.sequence, o.id, o.lease, o.token, o.body, o.attempts, COALESCE(s.lease, ''), COALESCE(s.token, 0)

@@ -11,12 +11,17 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// A resource can have several names, such as orders and public.orders. This file looks them up in the guard's tables.
+// A resource can have several names, such as orders and public.orders, or a renamed table's former name. This file
+// looks them up in the guard's tables. In PostgreSQL, fencepost.tables has the protected tables, fencepost.names has
+// their former names, and the function fencepost.resolve maps a name to its resource. In MariaDB and MySQL ("InnoDB"),
+// fencepost_aliases has the other names.
+//
+// A table that is protected by a column has one resource for each value: orders/7 is the rows whose column is 7.
 
 var errNamesDenied = errors.New("this user may not read the names of resources")
 
-// resolve returns the name under which the guard keeps the resource's watermark.
-// If the user may not look that up, it returns name.
+// resolve returns the name under which the guard keeps the resource's watermark. If the database user lacks the
+// privilege to look that up, it returns name unchanged.
 func (o Outbox) resolve(ctx context.Context, db querier, name string) (string, error) {
 	var found []string
 	var err error
@@ -54,8 +59,17 @@ func splitName(name string) (table, suffix string) {
 	return table, name[len(table):]
 }
 
-// postgresOtherNames is the inverse of fencepost.resolve. A command does not record its job's search_path,
-// so a name without a schema stands for the tables of that name in all schemas.
+// postgresOtherNames is the inverse of fencepost.resolve: it finds the other names of the resource of table $1, with
+// the suffix $2. A command does not record its job's search_path, so a name without a schema stands for the tables of
+// that name in all schemas. The query has these steps:
+//
+//	namesakes  the tables that $1 can mean
+//	recorded   names whose resource has another name, including former names
+//	resources  the resources that $1 can mean; with a suffix, only those that are protected by a column
+//	relations  the tables of those resources, and their partitions
+//	names      all names of those resources and tables
+//
+// It returns the names that have commands in the outbox, except $1.
 //
 // The arrays keep the planner's estimates low, or JIT compilation would take far longer than the query.
 // pg_partition_tree would be shorter than the recursion, but it locks every partition.
@@ -91,22 +105,25 @@ const postgresOtherNames = `WITH RECURSIVE namesakes AS (
 	SELECT name || $2 FROM unnest(ARRAY (TABLE names)) other (name) WHERE name <> $1
 		AND (SELECT true FROM fencepost_outbox o WHERE o.resource = (other.name || $2) COLLATE "default" ORDER BY o.sequence LIMIT 1)`
 
+// postgresFormerNames is the part of postgresOtherNames that reads fencepost.names. postgresNames removes it if that
+// table does not exist.
 const postgresFormerNames = "UNION ALL SELECT name::text, namespace || '.' || name, resource, by_column FROM fencepost.names"
 
-// postgresNames runs a query for names, as far as the installed guard has them. It asks first,
-// because an error would end the job's transaction.
+// postgresNames runs a query that returns resource names. It first checks that the installed guard has the tables
+// that the query needs, and that the user may read them, because a failed query would abort the job's transaction.
+// It returns no names if the guard is too old to have them, and errNamesDenied if a privilege is missing.
 func postgresNames(ctx context.Context, db querier, query string, args ...any) ([]string, error) {
 	const privileges = `SELECT pg_catalog.has_function_privilege(pg_catalog.to_regproc('fencepost.resolve')::oid, 'EXECUTE')
 		AND pg_catalog.has_table_privilege(pg_catalog.to_regclass('fencepost.tables')::oid, 'SELECT'),
 		pg_catalog.has_table_privilege(pg_catalog.to_regclass('fencepost.names')::oid, 'SELECT')`
-	var current, former sql.NullBool // NULL if the guard lacks them
+	var current, former sql.NullBool // whether the user may read current and former names; NULL if the guard lacks them
 	if err := db.QueryRowContext(ctx, privileges).Scan(&current, &former); err != nil {
 		return nil, err
 	}
 	switch {
 	case !current.Valid: // the schema of 0.1.0
 		return nil, nil
-	case !current.Bool, former.Valid && !former.Bool:
+	case !current.Bool, former.Valid && !former.Bool: // a privilege is missing for the current names, or for the former ones
 		return nil, fmt.Errorf("%w: grant it EXECUTE on fencepost.resolve, and SELECT on fencepost.tables and fencepost.names", errNamesDenied)
 	case !former.Valid: // the schema of 0.2.0
 		query = strings.Replace(query, postgresFormerNames, "", 1)
@@ -114,19 +131,24 @@ func postgresNames(ctx context.Context, db querier, query string, args ...any) (
 	return queryStrings(ctx, db, query, args...)
 }
 
+// innoDBAlias ends a query for the row of an alias. It takes the table's name twice, because the server may keep table
+// names in lower case.
 const innoDBAlias = "FROM fencepost_aliases WHERE name = IF(@@lower_case_table_names, LOWER(?), ?)"
 
+// innoDBOtherNames finds the other names of a table's resource. It takes the suffix, and then the table's name four
+// times.
 const innoDBOtherNames = `SELECT CONCAT(name, ?)
 	FROM (SELECT name, resource FROM fencepost_aliases UNION SELECT resource, resource FROM fencepost_aliases) known
 	WHERE name <> ? AND resource = IFNULL((SELECT resource ` + innoDBAlias + `), ?)`
 
-// innoDBNames is postgresNames for MariaDB and MySQL, where an error ends only its statement.
+// innoDBNames is like postgresNames, for MariaDB and MySQL. It needs no check beforehand, because there an error
+// does not abort the transaction.
 func innoDBNames(ctx context.Context, db querier, query string, args ...any) ([]string, error) {
 	names, err := queryStrings(ctx, db, query, args...)
 	switch {
 	case fencing.SQLState(err) == fencing.NoSuchTable: // the schemas of 0.1.0 and 0.2.0
 		return nil, nil
-	case denied(err):
+	case denied(err): // the database user lacks a privilege
 		return nil, fmt.Errorf("%w: grant it SELECT on fencepost_aliases", errNamesDenied)
 	}
 	return names, err

@@ -9,14 +9,17 @@ import (
 	"fencepost/guard"
 )
 
-// A command keeps the name under which it was added, because receivers route and deduplicate by it.
-// So a resource has a queue for each of its names. The dispatcher merges them by token, and then by sequence number.
-// The token comes first, because 0.3.0 and older number each name on its own.
+// A resource can have several names, such as orders and public.orders. A command keeps the name under which it was
+// added, because receivers route and deduplicate by it. So a resource has one queue for each name, and this file
+// keeps the commands in order across those queues. The dispatcher merges them by token, and then by sequence number.
+// The token comes first, because versions up to 0.3.0 number each name's commands separately.
 
-// next returns a sequence number above all of the name, and all that the resource has given to its other names.
-// The counters stay locked, so the order of the numbers is that of the commits.
+// next returns the sequence number for a new command under name. There is a counter for name, and one for the
+// resource's main name, under which the guard keeps its watermark. next raises both to the new number, so that it
+// exceeds those of earlier commands under either name. The counters' rows stay locked until tx ends, so the numbers are
+// in commit order.
 func (o Outbox) next(ctx context.Context, tx *sql.Tx, name string) (uint64, error) {
-	resource, err := o.resolve(ctx, tx, name)
+	resource, err := o.resolve(ctx, tx, name) // the main name
 	if err != nil {
 		return 0, err
 	}
@@ -28,6 +31,7 @@ func (o Outbox) next(ctx context.Context, tx *sql.Tx, name string) (uint64, erro
 	if err != nil || own == shared {
 		return own, err
 	}
+	// The two counters differ. Take the greater number, and raise the counter that is behind to it.
 	behind := name
 	if shared < own {
 		behind = resource
@@ -38,6 +42,7 @@ func (o Outbox) next(ctx context.Context, tx *sql.Tx, name string) (uint64, erro
 }
 
 // increment raises the counter of a name, and returns it.
+// The counter is the column "added". upsert builds a statement that inserts the row, or updates it if it exists.
 func (o Outbox) increment(ctx context.Context, tx *sql.Tx, name string) (added uint64, err error) {
 	count := o.upsert("fencepost_outbox_resources (resource, added) VALUES (?, 1)", "added = fencepost_outbox_resources.added + 1")
 	if o.DB.Dialect == guard.Postgres { // under SERIALIZABLE, a SELECT would conflict with other resources
@@ -52,7 +57,7 @@ func (o Outbox) increment(ctx context.Context, tx *sql.Tx, name string) (added u
 // It runs after c was read, so it sees every command that was committed before c.
 func (r *run) nameAhead(ctx context.Context, c Command) (string, error) {
 	names, err := r.otherNames(ctx, c.Resource)
-	if errors.Is(err, errNamesDenied) {
+	if errors.Is(err, errNamesDenied) { // the database user may not look up the names
 		r.warnOfNames.Do(func() {
 			r.log.Warn("commands under different names of one resource may be sent out of order", "error", err)
 		})
@@ -61,6 +66,7 @@ func (r *run) nameAhead(ctx context.Context, c Command) (string, error) {
 	if err != nil || len(names) == 0 {
 		return "", err
 	}
+	// Take the oldest command of each other name. Of those with c's lease that sort before c, select the first.
 	var oldest []string
 	var args []any
 	for _, name := range names {

@@ -33,9 +33,9 @@ import (
 //go:embed schema
 var schemas embed.FS
 
-// Schema is the SQL that the database needs once, besides that of guard.
+// Schema returns the SQL that creates the outbox's tables. Run it once, in addition to [guard.Dialect.Schema].
 func Schema(d guard.Dialect) (string, error) {
-	if d == guard.MySQL { // which has another name for the exact collation
+	if d == guard.MySQL { // MySQL uses MariaDB's schema, with another name for the binary collation
 		text, err := Schema(guard.MariaDB)
 		return strings.ReplaceAll(text, "utf8mb4_nopad_bin", "utf8mb4_0900_bin"), err
 	}
@@ -46,25 +46,25 @@ func Schema(d guard.Dialect) (string, error) {
 	return string(text), nil
 }
 
-// An Outbox is the commands in a database that are to be sent.
+// An Outbox is the table of commands in a database that are waiting to be sent.
 type Outbox struct {
 	DB guard.DB
 }
 
-// A Command is to be sent once.
+// A Command is a message in the outbox, which a [Dispatcher] sends to its receiver.
 type Command struct {
-	Resource string // as it was passed to Add
-	Sequence uint64 // of the resource: later commands have greater ones
-	Key      string // the same each time that this command is sent
-	Token    guard.Token
+	Resource string      // as it was passed to Add
+	Sequence uint64      // orders the resource's commands: later ones have greater numbers
+	Key      string      // the same each time this command is sent, so that the receiver can detect duplicates
+	Token    guard.Token // the token with which it was added
 	Body     []byte
-	Attempts int // that have failed
+	Attempts int // how many attempts to send it have failed
 }
 
 // Add adds a command in a transaction that changes the resource. A *guard.RefusedError says
 // that a newer token was accepted before: roll back.
 func (o Outbox) Add(ctx context.Context, tx *sql.Tx, resource string, t guard.Token, body []byte) error {
-	if resource == Self {
+	if resource == Self { // the resource that dispatchers guard, "fencepost_outbox"
 		return fmt.Errorf("add a command for %s: that resource is the dispatcher's", resource)
 	}
 	if err := o.DB.Guard(ctx, tx, resource, t); err != nil {
@@ -74,7 +74,7 @@ func (o Outbox) Add(ctx context.Context, tx *sql.Tx, resource string, t guard.To
 	if err != nil {
 		return fmt.Errorf("number a command for %s: %w", resource, err)
 	}
-	if body == nil {
+	if body == nil { // nil would be stored as NULL
 		body = []byte{}
 	}
 	// The column id holds Command.Key. attempts and problem will count the failed sends, and hold the last error.
@@ -86,8 +86,8 @@ func (o Outbox) Add(ctx context.Context, tx *sql.Tx, resource string, t guard.To
 	return nil
 }
 
-// Skip gives up a command that blocks its resource. The next one is sent then. It can't stop a
-// command that is being sent at that moment.
+// Skip deletes a command that blocks its resource, so that the next command is sent. It can't stop a command that is
+// being sent at that moment.
 func (o Outbox) Skip(ctx context.Context, resource string, sequence uint64) error {
 	r, err := o.DB.SQL.ExecContext(ctx, o.withPlaceholders("DELETE FROM fencepost_outbox WHERE resource = ? AND sequence = ?"), resource, sequence)
 	if err != nil {
@@ -99,8 +99,9 @@ func (o Outbox) Skip(ctx context.Context, resource string, sequence uint64) erro
 	return nil
 }
 
-// upsert inserts or updates the row of a resource. With two statements, InnoDB would lock the gap
-// of a missing row, and transactions that add different resources would deadlock.
+// upsert returns a statement that inserts a resource's row, or updates the row if it exists. into is the text after
+// INSERT INTO, and set has the update's assignments. With two separate statements, InnoDB would lock the gap in the
+// index where the row is missing, and transactions that add different resources would deadlock.
 func (o Outbox) upsert(into, set string) string {
 	conflict := " ON CONFLICT (resource) DO UPDATE SET "
 	if o.DB.Dialect == guard.MariaDB || o.DB.Dialect == guard.MySQL {

@@ -5,20 +5,21 @@ import (
 	"strconv"
 )
 
-// A poll reads at most queriesPerPoll * rowsPerQuery entries of the primary key.
+// A poll is one of the dispatcher's periodic checks for new commands. It reads at most queriesPerPoll * rowsPerQuery
+// rows of the outbox.
 const (
 	queriesPerPoll = 32
 	rowsPerQuery   = 32
 )
 
-// A scan finds the resources that have commands. It walks through the primary key, a part in
-// each poll, and each query jumps over the remaining commands of the last resource.
+// A scan finds the resources that have commands. It walks through the outbox table in the order of its primary key
+// (resource, sequence), a part in each poll. Each query starts after the last resource found, and so skips that
+// resource's remaining commands. One walk through the whole table is a pass.
 //
-// SELECT DISTINCT would be shorter, but whether it reads the whole table depends on the database
-// and its statistics.
+// SELECT DISTINCT would be shorter, but whether it reads the whole table depends on the database and its statistics.
 type scan struct {
-	pass  int     // how often it has reached the end of the table
-	after *string // the last resource of this pass, or nil at its start
+	pass  int     // the number of completed passes
+	after *string // the last resource found in this pass, or nil at the start of a pass
 }
 
 // next returns the resources in the next part of the table. A resource may appear several times.
@@ -31,7 +32,7 @@ func (s *scan) next(ctx context.Context, o Outbox) ([]string, error) {
 			return nil, err
 		}
 		found = append(found, batch...)
-		if len(batch) < rowsPerQuery {
+		if len(batch) < rowsPerQuery { // the end of the table: the next poll starts a new pass
 			*s = scan{pass: s.pass + 1}
 			return found, nil
 		}
@@ -41,7 +42,8 @@ func (s *scan) next(ctx context.Context, o Outbox) ([]string, error) {
 	return found, nil
 }
 
-// resourcesAfter returns the resource of each of the first commands behind a resource.
+// resourcesAfter returns the resource names of up to rowsPerQuery commands, one name per command. It starts after
+// the resource *after, or at the start of the table if after is nil.
 func (o Outbox) resourcesAfter(ctx context.Context, after *string) ([]string, error) {
 	query := "SELECT resource FROM fencepost_outbox"
 	var args []any
