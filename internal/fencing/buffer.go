@@ -1,12 +1,14 @@
 package fencing
 
 const (
-	// readAheadBytes limits a Buffer. It is more than sockets usually hold, so that without
-	// the fence, too, the statement of a larger result runs until the program reads on.
+	// readAheadBytes limits a Buffer. It is more than sockets usually hold, so a statement with a larger result would
+	// keep running until the program reads on, even without the fence.
 	readAheadBytes = 16 << 20
-	// readAheadItems also limits it in the program's own transaction, where no commit waits for the rows.
+	// readAheadItems also limits a Buffer, but only in a transaction that the program has begun itself. There, no
+	// commit is waiting for the rows to be read.
 	readAheadItems = 1000
-	// Overhead is what a Source adds to the size of each row, and of each value.
+	// Overhead is the number of bytes that a Source adds to the size of each row, and of each value, as an estimate of
+	// the memory that they take beyond their data.
 	Overhead = 32
 )
 
@@ -14,18 +16,21 @@ const (
 type Source[T any] interface {
 	// Read returns the next item and its size in bytes. It returns false at the end, and after an error.
 	Read() (item T, size int, ok bool)
-	// Finish skips the rest, passes the outcome to the transaction, and returns the error for the program.
+	// Finish skips the remaining items, reports the statement's outcome to its Tx, and returns the error for the
+	// program.
 	Finish() error
 }
 
-// A Buffer reads a result ahead of the program, so that a statement in auto-commit mode commits at once, as it does
-// without the fence. A result beyond the limit is a stream: the Buffer stays that far ahead, and the commit waits.
+// A Buffer reads a statement's result ahead of the program. The fence wraps a statement in auto-commit mode in a
+// transaction, and can commit only after the last row. Reading ahead lets it commit immediately, as it would without
+// the fence. A result larger than readAheadBytes is called a stream: the Buffer stays that far ahead of the program,
+// and the commit has to wait.
 type Buffer[T any] struct {
 	tx     *Tx
 	source Source[T] // nil once the statement has finished
 	queue  []sized[T]
-	size   int
-	err    error
+	size   int   // the total size of the items in queue, in bytes
+	err    error // the result of source.Finish
 }
 
 type sized[T any] struct {
@@ -38,12 +43,16 @@ func ReadAhead[T any](tx *Tx, source Source[T]) *Buffer[T] {
 	b := &Buffer[T]{tx: tx, source: source}
 	b.fill()
 	if b.source != nil {
+		// The statement has answered, so it needs no more watching for a deadlock. But its result is still open:
+		// register it as a stream, whose locks the job's later statements may wait for.
 		tx.StopWatching()
 		tx.openStream()
 	}
 	return b
 }
 
+// fill reads until the result ends or the buffer has readAheadBytes. In a transaction that the program has begun, it
+// also stops after readAheadItems.
 func (b *Buffer[T]) fill() {
 	for b.source != nil && b.size < readAheadBytes && (b.tx.autoCommit || len(b.queue) <= readAheadItems) {
 		item, size, ok := b.source.Read()
@@ -56,7 +65,8 @@ func (b *Buffer[T]) fill() {
 	}
 }
 
-// finish ends the statement. An error of its own follows the rows, as it does without the fence. Any other replaces them.
+// finish finishes the statement. If the statement itself has failed, the program gets the buffered rows and then the
+// error, as it would without the fence. After any other error, the rows are dropped.
 func (b *Buffer[T]) finish() {
 	source := b.source
 	b.source = nil
@@ -81,7 +91,7 @@ func (b *Buffer[T]) Advance() {
 	clear(b.queue[:1])
 	b.queue = b.queue[1:]
 	if stream := b.tx.stream; stream != nil {
-		stream.reads.Add(1)
+		stream.reads.Add(1) // shows the deadlock detection that the job is still reading
 	}
 	b.fill()
 }
@@ -102,6 +112,7 @@ func (b *Buffer[T]) Close() error {
 }
 
 // IsStatementError reports whether err is the database's answer to a statement, and has nothing to do with the fence.
+// That is so if err itself has a SQLSTATE, and that is not one of the guard's refusals.
 func IsStatementError(err error) bool {
 	state := OwnSQLState(err)
 	return state != "" && !isRefusal(state)

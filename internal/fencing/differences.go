@@ -9,9 +9,14 @@ import (
 	"time"
 )
 
-// Where a job can't get what it gets without the fence, its error names the fence and the way out.
+// Some statements behave differently under the fence, because it adds a transaction and its own SQL. This file refuses
+// the statements whose result would change silently, and adds the cause and a remedy to errors that the fence may have
+// caused.
+//
+// It uses the tokenizer of statements.go, whose bool argument selects PostgreSQL's syntax (true) or MySQL's (false).
 
-// longIdle is the idle time after which a broken connection may be due to the guard's limit.
+// longIdle is the idle time after which a broken connection may be due to the idle timeout that the guard sets. That
+// timeout is the takeover timeout: how long a new holder waits for a former holder's transaction.
 const longIdle = time.Second
 
 const idleAdvice = "fencepost's guard limits a fenced transaction's idle time to the takeover timeout, unless its owner may end the session: " +
@@ -20,22 +25,26 @@ const idleAdvice = "fencepost's guard limits a fenced transaction's idle time to
 var errDiagnosticsLost = errors.New("the fence's own SQL has replaced the warnings and row counts of the previous statement: " +
 	"run both statements in one transaction, or use the first one's result and error")
 
-// A needsTransactionError is for a statement that would succeed, to no effect, only because of the fence's transaction.
+// A needsTransactionError refuses a statement, such as LOCK, that PostgreSQL rejects in auto-commit mode. Inside the
+// fence's transaction it would succeed, but have no lasting effect. The value is the statement's first word.
 type needsTransactionError string
 
 func (e needsTransactionError) Error() string {
 	return string(e) + " can only be used in a transaction, and that of the fence ends with the statement: call Begin first (SQLSTATE 25P01)"
 }
 
-// SQLState is that of PostgreSQL's error without the fence.
+// SQLState returns the code that PostgreSQL would have returned without the fence.
 func (needsTransactionError) SQLState() string { return "25P01" }
 
-// checkAlone checks a text that PostgreSQL gets in auto-commit mode. Several statements form a transaction of their own.
+// checkAlone returns a needsTransactionError if a text for PostgreSQL in auto-commit mode is a single statement that
+// needs a transaction. Several statements pass, because PostgreSQL runs them in one implicit transaction.
 func checkAlone(text string) error {
-	if isPlainStatement(text) || !strings.ContainsAny(text, " \t\r\n*") { // pgx also takes a prepared statement's name
+	// Let an ordinary SELECT, INSERT, UPDATE or DELETE pass. A single word passes too, because pgx accepts the name of
+	// a prepared statement in place of SQL.
+	if isPlainStatement(text) || !strings.ContainsAny(text, " \t\r\n*") {
 		return nil
 	}
-	all := slices.Collect(statements(text, true))
+	all := slices.Collect(statements(text, true)) // the first words of each statement
 	if len(all) != 1 {
 		return nil
 	}
@@ -49,7 +58,7 @@ func checkAlone(text string) error {
 // isWithHold reports whether a DECLARE makes a cursor that outlives its transaction.
 func isWithHold(text string) bool {
 	for previous, word := range wordPairs(text) {
-		if isOneOf(word, "FOR") {
+		if isOneOf(word, "FOR") { // the cursor's options end here, and its query begins
 			break
 		}
 		if isOneOf(previous, "WITH") && isOneOf(word, "HOLD") {
@@ -68,7 +77,8 @@ const (
 	foundRows
 )
 
-// diagnosticsIn returns those that the first statement of a text reads.
+// diagnosticsIn returns the diagnostics that the first statement of a text reads, as with SHOW WARNINGS or
+// ROW_COUNT().
 func diagnosticsIn(text string) (read diagnostics) {
 	text = withoutComments(text, false)
 	var previous string
@@ -80,10 +90,13 @@ func diagnosticsIn(text string) (read diagnostics) {
 		if !isWord {
 			continue
 		}
+		// isCall: the word is followed by (). isVariable: it is written as @@word or @@SESSION.word.
 		arguments, opens := strings.CutPrefix(strings.TrimSpace(rest), "(")
 		isCall := opens && strings.HasPrefix(strings.TrimSpace(arguments), ")")
 		isVariable := strings.HasSuffix(before, "@@") || isOneOf(previous, "SESSION") && strings.HasSuffix(before, "@@"+previous+".")
 		switch {
+		// SHOW WARNINGS, SHOW ERRORS and SHOW COUNT(*) read the warnings, as do two variables. After a comma, dot or
+		// backquote, SHOW is taken for a name instead.
 		case isOneOf(previous, "SHOW") && isOneOf(word, "WARNINGS", "ERRORS", "COUNT") && !strings.ContainsAny(before, ",.`"),
 			isVariable && isOneOf(word, "WARNING_COUNT", "ERROR_COUNT"):
 			read |= warnings
@@ -108,22 +121,27 @@ func (t *Tx) checkDifferences(queries []string) error {
 		return nil
 	case t.scope.isPostgres() && t.autoCommit:
 		return checkAlone(queries[0])
+	// t.replaced has the diagnostics that the fence's own SQL has overwritten. Refuse a statement that reads one.
 	case !t.scope.isPostgres() && t.replaced != 0 && t.replaced&diagnosticsIn(queries[0]) != 0:
 		return errDiagnosticsLost
 	}
-	t.replaced = 0
+	t.replaced = 0 // from now on, the diagnostics are those of the job's own statement
 	return nil
 }
 
-// explain adds the way out to a statement's error, if the fence has caused it.
+// explain adds the cause and a remedy to a statement's error, if the fence may have caused it.
 func (t *Tx) explain(err error) error {
 	state := SQLState(err)
 	switch {
+	// The statement can't run inside a transaction (VACUUM, for example), or has tried to end it.
 	case t.autoCommit && (state == activeTransaction || state == invalidTermination):
 		t.noteRefusal()
 		return fmt.Errorf("%w: the fence gives each statement a transaction: run it unfenced on the original pool", err)
+	// A statement such as SET TRANSACTION had to precede the first query. The job has sent none yet (mayLock is false),
+	// but the fence has.
 	case state == activeTransaction && t.scope.isPostgres() && t.fenceQueried && !t.mayLock:
 		return fmt.Errorf("%w: the fence has sent the transaction's first query: pass the options to BeginTx", err)
+	// A lock wait has timed out while the job has an open stream, which may hold that lock.
 	case Find(err, isLockWaitTimeout) && t.scope.streams.positions() != nil:
 		return fmt.Errorf("%w: perhaps %v", err, errWaitsForStream)
 	}
@@ -137,10 +155,13 @@ func isLockWaitTimeout(err error) bool {
 	return number == lockWaitTimeout
 }
 
-// explainIdle names the guard and the grant if PostgreSQL has ended an idle transaction. Not every driver passes on why.
+// explainIdle adds idleAdvice to err if PostgreSQL has, or may have, terminated the transaction for being idle. Not
+// every driver reports the reason, so an error without a SQLSTATE after a long idle time counts, too.
 func (t *Tx) explainIdle(err error) error {
 	state := SQLState(err)
 	switch {
+	// The first two cases get no advice: there is no error, the guard has set no idle timeout, or the error has another
+	// known cause.
 	case err == nil || !t.scope.isPostgres() || !t.fenceQueried || t.scope.Err() != nil:
 	case errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errWaitsForStream):
 	case state == idleTimeout:
@@ -153,18 +174,18 @@ func (t *Tx) explainIdle(err error) error {
 
 // guardFailed returns the error for a call of the guard that has failed, but has not refused the token.
 func (s *Scope) guardFailed(resource string, err error) error {
-	if ended := s.Admit(); ended != nil {
+	if ended := s.Admit(); ended != nil { // the scope has ended
 		return ended
 	}
 	switch state := SQLState(err); {
-	case MayHaveEndedSession(err): // the job's statement would have met the same
+	case MayHaveEndedSession(err): // the job's statement would have got the same error
 		return err
 	case state == readOnlyTransaction || state == insufficientPrivilege:
-		s.sessions.discard() // the job can't even undo its setting
+		s.sessions.discard() // the guard fails before the job could undo the setting that causes this
 		return fmt.Errorf("guard %s: %w: the fence needs a session that may write: "+
 			"use a read-only transaction, or change the role inside a transaction", resource, err)
-	case !isTransient(state):
-		s.sessions.refused.Store(true)
+	case !isTransient(state): // a new transaction would fail, too
+		s.sessions.refused.Store(true) // when the scope closes, it discards the connections that the job may have changed
 	}
 	return fmt.Errorf("guard %s: %w", resource, err)
 }

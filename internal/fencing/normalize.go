@@ -2,7 +2,11 @@ package fencing
 
 import "strings"
 
-// withoutComments puts a space in the place of each comment.
+// This file rewrites SQL token by token. A token is a comment, a quoted string or name, a word, or any other single
+// byte. nextToken (statements.go) returns the first token's length, and whether that is a word. postgres selects
+// PostgreSQL's syntax rather than MySQL's.
+
+// withoutComments replaces each comment in a text of SQL with a space.
 func withoutComments(text string, postgres bool) string {
 	var result strings.Builder
 	for text != "" {
@@ -17,23 +21,28 @@ func withoutComments(text string, postgres bool) string {
 	return result.String()
 }
 
-// normalize returns the form of a text that testdata/sql/README.md describes.
+// normalize rewrites SQL so that regular expressions can match it: upper case, no comments, and one space after each
+// word or sign, except around a dot. A string is replaced by one apostrophe. A quoted name keeps only an opening double
+// quote. For example:
+//
+//	select "a b", t.c from t where d='x'
+//	SELECT "AB , T.C FROM T WHERE D = '
 func normalize(text string, postgres bool) string {
 	var result strings.Builder
 	for text != "" {
 		length, isWord := nextToken(text, postgres)
-		if isDigit(text[0]) {
+		if isDigit(text[0]) { // keep a number together, as one word
 			length = span(text, isDigit)
 			isWord = true
 		}
 		token := text[:length]
 		text = text[length:]
 		switch {
-		case token[0] <= ' ' || isComment(token):
+		case token[0] <= ' ' || isComment(token): // white space or a comment
 			continue
-		case token[0] == '"' || token[0] == '`':
+		case token[0] == '"' || token[0] == '`': // a quoted name
 			token = `"` + strings.Map(keepInName, token)
-		case length > 1 && !isWord:
+		case length > 1 && !isWord: // the only other tokens of several bytes are strings
 			token = "'"
 		}
 		result.WriteString(token)
@@ -42,8 +51,11 @@ func normalize(text string, postgres bool) string {
 	return strings.ToUpper(strings.ReplaceAll(result.String(), " . ", "."))
 }
 
+// isComment reports whether a token is a comment, which starts with -, / or #. These signs can also be operators, but
+// then the token has only one byte.
 func isComment(token string) bool { return len(token) > 1 && strings.Contains("-/#", token[:1]) }
 
+// keepInName is a mapping for strings.Map that drops everything but ASCII letters, digits and underscores.
 func keepInName(r rune) rune {
 	if r < 0x80 && (isLetter(byte(r)) || isDigit(byte(r))) {
 		return r

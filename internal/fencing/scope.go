@@ -1,6 +1,17 @@
-// Package fencing calls the SQL guard in every transaction of a lease's holder, whatever the driver.
-// The adapters for database/sql (package guard) and for pgx (in the module integrations) share it.
-// A program may combine an older integrations with this package, so its exported names stay as they are.
+// Package fencing calls the SQL guard in every transaction of a lease's holder, whatever the driver. The adapters for
+// database/sql (package guard) and for pgx (in the module integrations) share it. A program may combine an older
+// integrations with this package, so its exported names stay as they are.
+//
+// The package uses these words:
+//
+//	job        the user's code that runs SQL while it holds the lease
+//	the fence  this package and the adapter, with the SQL that they add to the job's
+//	scope      the time for which a connection pool is bound to a lease (Scope)
+//	text       a string of SQL from the job, which may hold several statements
+//	backend    the PostgreSQL process that serves a connection
+//	stream     a result that is too large to be read ahead (buffer.go); unrelated to the API's streams
+//
+// The guard works only inside a transaction, so a statement in auto-commit mode gets a transaction of its own.
 package fencing
 
 import (
@@ -14,7 +25,7 @@ import (
 	"time"
 )
 
-// ErrSetup matches the errors that only a change of the set-up cures.
+// ErrSetup is wrapped by the errors that a retry can't cure, because the guard's set-up has to be changed.
 var ErrSetup = errors.New("the guard's set-up is wrong")
 
 var errClosed = errors.New("the fenced handle is closed")
@@ -24,12 +35,13 @@ const (
 	beginAttempts = 6
 	// CleanupTimeout limits each call that follows an error: a rollback, or finding out what has happened.
 	CleanupTimeout = 30 * time.Second
-	// Pause is the time after which a holder may have been replaced. A successor waits longer
-	// than this before it ends a session, so a transaction that commits sooner needs no check.
+	// Pause is how long a transaction may be idle before Commit first checks that its session is still alive. A new
+	// holder waits longer than this before it terminates a session, so a transaction that commits sooner needs no
+	// check.
 	Pause = 10 * time.Millisecond
 )
 
-// A Lease is guard.Lease.
+// A Lease is the lease that a scope is bound to. It has the methods of guard.Lease, which documents them.
 type Lease interface {
 	Name() string
 	Token() uint64
@@ -38,8 +50,8 @@ type Lease interface {
 	ReportStale()
 }
 
-// A DriverTx is an open transaction of a driver. Commit and Rollback give a broken connection
-// back to its pool, so that a pool of one connection has room for a new one.
+// A DriverTx is an open transaction of a driver. Commit and Rollback must return even a broken connection to its pool,
+// so that a pool of one connection can open a new one.
 type DriverTx interface {
 	Exec(ctx context.Context, query string, args ...any) error
 	Commit(ctx context.Context) error
@@ -54,27 +66,28 @@ type Config struct {
 	Lease     Lease
 	Resources []string // if there are none, the scope guards "lease:NAME"
 	Dialect   string   // postgres, mariadb or mysql
-	Outer     *Scope   // an enclosing scope on the same pool, whose guard and end also apply; may be nil
-	// Begin begins a transaction of the scope's own, at READ COMMITTED in PostgreSQL.
+	Outer     *Scope   // the enclosing scope on the same pool, or nil; its guard also runs, and closing it closes this scope
+	// Begin begins a transaction for the scope's own statements. In PostgreSQL, it must use READ COMMITTED.
 	Begin BeginFunc
 	// Refused turns the driver's error for a stale token or a wrong lease into the public type.
 	Refused func(resource string, cause error) error
-	// Discard keeps the pool from reusing the connections that the job has used so far. A nested scope calls that of the outermost.
+	// Discard keeps the pool from reusing the connections that the job has used so far. It is called when the job can
+	// no longer undo its session settings and locks. A nested scope calls the Discard of the outermost scope.
 	Discard func()
 }
 
 // A Scope is the time for which a pool is bound to a lease. It is safe for concurrent use.
 type Scope struct {
 	config  Config
-	call    string // the statement that guards a resource
-	life    context.Context
+	call    string          // the statement that guards a resource
+	life    context.Context // is cancelled when the scope is closed or the lease ends
 	end     context.CancelFunc
 	stale   atomic.Pointer[error] // the first refusal of the token
-	settled sync.Once
+	settled sync.Once             // makes Close call settle only once
 
 	// Nested scopes share these.
-	sessions *sessions
-	streams  *streams
+	sessions *sessions // decides when to call Config.Discard
+	streams  *streams  // the job's open streams
 }
 
 // Open starts a scope. From then on, the database refuses the lease's former holders.
@@ -94,10 +107,12 @@ func Open(ctx context.Context, config Config) (*Scope, error) {
 	s.life, s.end = context.WithCancel(lease.Context())
 	if config.Outer != nil {
 		s.streams = config.Outer.streams
+		// End this scope with the outer one, and stop watching the outer one once this scope has ended.
 		detach := context.AfterFunc(config.Outer.life, s.end)
 		context.AfterFunc(s.life, func() { detach() })
 	}
 	var err error
+	// Use the first form of the guard's call that this database has.
 	for _, call := range s.calls() {
 		s.call = call
 		err = s.fence(ctx)
@@ -109,14 +124,16 @@ func Open(ctx context.Context, config Config) (*Scope, error) {
 		s.Close()
 		return nil, err
 	}
-	if config.Outer != nil { // only now, because a failed Open refuses nothing of the outer job
+	// Share the sessions only now, so that a failed Open doesn't discard the outer job's connections.
+	if config.Outer != nil {
 		s.sessions = config.Outer.sessions
 	}
 	context.AfterFunc(s.life, s.Close)
 	return s, nil
 }
 
-// Close ends the scope. Its transactions can no longer commit.
+// Close ends the scope. Its transactions can no longer commit. If the lease was lost or a statement was refused, settle
+// discards the connections whose sessions the job may have changed.
 func (s *Scope) Close() {
 	s.end()
 	s.settled.Do(s.settle)
@@ -125,7 +142,8 @@ func (s *Scope) Close() {
 // Context returns a context that ends with the scope or the lease.
 func (s *Scope) Context() context.Context { return s.life }
 
-// Err returns why the scope may run no more statements, or nil. It checks the lease's deadline.
+// Err returns why the scope may run no more statements, or nil. Asking the lease's context for its error also checks
+// the lease's deadline.
 func (s *Scope) Err() error {
 	if outer := s.config.Outer; outer != nil {
 		if err := outer.Err(); err != nil {
@@ -151,20 +169,24 @@ func (s *Scope) Err() error {
 
 func (s *Scope) isPostgres() bool { return s.config.Dialect == "postgres" }
 
-// calls returns the statements that can guard a resource, the best one first. The second is for
-// a database that 0.1.0 has set up, and for a MySQL user who may call only that procedure.
+// calls returns the statements that can guard a resource, the preferred one first. The second is for a database that
+// was set up by version 0.1.0, and for a MySQL user who may call only that procedure.
 func (s *Scope) calls() []string {
 	if !s.isPostgres() {
 		return []string{"CALL fencepost_guard_concurrent(?, ?, ?)", "CALL fencepost_guard(?, ?, ?)"}
 	}
-	// Without an idle limit, the guard would set the takeover timeout as one. It still does so
-	// where a successor couldn't end the session, as with the SQL of 0.1.0.
+	// If the session has no idle timeout, the guard would set it to the takeover timeout (how long a new holder waits
+	// for a former holder's transaction). mayIdle prevents that by setting 24 hours. The guard still lowers the idle
+	// timeout where a new holder couldn't terminate the session, as with the SQL of 0.1.0.
 	const mayIdle = "CASE pg_catalog.current_setting('idle_in_transaction_session_timeout') WHEN '0' " +
 		"THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '24h', true) END"
-	// This is the body of fencepost_guard_concurrent. In a prepared statement, it saves a call of PL/pgSQL.
+	// This is the body of the SQL function fencepost_guard_concurrent; inlining it saves a call of PL/pgSQL. reenter is
+	// the fast path for a session that has made the same call before. The argument true lets transactions with the same
+	// token run concurrently.
 	const concurrent = "CASE WHEN NOT fencepost.reenter($1, $2, $3, current_user, pg_catalog.current_schemas(false)) " +
 		"THEN fencepost.guard($1, $2, $3, true) END"
-	// Behind a pooler, each transaction may have another backend.
+	// The call also returns the backend's process id, because behind a pooler each transaction may have another
+	// backend.
 	const backend = "SELECT pg_catalog.pg_backend_pid(), "
 	return []string{backend + mayIdle + ", " + concurrent, backend + "fencepost_guard($1, $2, $3)"}
 }
@@ -176,10 +198,10 @@ func (s *Scope) isMissingCall(err error) bool {
 	if s.isPostgres() {
 		return state == "42883" || state == "3F000" // no such function; no such schema
 	}
-	return state == "42000"
+	return state == "42000" // syntax error or access rule violation
 }
 
-// fence guards the resources in a transaction of its own.
+// fence calls the guard in a transaction of its own, which raises the resources' watermarks to the lease's token.
 func (s *Scope) fence(ctx context.Context) error {
 	tx, err := s.begin(ctx, s.config.Begin, Tx{fenceQueried: true})
 	if err != nil {
@@ -196,12 +218,16 @@ func (s *Scope) Begin(ctx context.Context, begin BeginFunc, readOnly bool) (*Tx,
 
 // BeginAutoCommit begins the transaction of one statement in auto-commit mode, which ends with Finish.
 func (s *Scope) BeginAutoCommit(ctx context.Context, begin BeginFunc, queries ...string) (*Tx, error) {
-	s.noteQueries(queries)
+	s.noteQueries(queries) // records whether they may change the session
 	return s.begin(ctx, begin, Tx{fenceQueried: true, autoCommit: true})
 }
 
+// begin begins a transaction, and sends its first statements. It retries after transient errors. template has the
+// initial fields of the new Tx: fenceQueried is true if the guard is to be called, and autoCommit is true if the
+// transaction is for a single statement.
 func (s *Scope) begin(ctx context.Context, begin BeginFunc, template Tx) (*Tx, error) {
 	for attempt := 1; ; attempt++ {
+		// Admit returns Err. With an error, it also discards the connections that the job may have changed.
 		if err := s.Admit(); err != nil {
 			return nil, err
 		}
@@ -212,12 +238,12 @@ func (s *Scope) begin(ctx context.Context, begin BeginFunc, template Tx) (*Tx, e
 		tx := template
 		tx.scope = s
 		tx.driver = driverTx
-		tx.Protect(ctx, func() { err = s.enter(ctx, &tx) })
+		tx.Protect(ctx, func() { err = s.enter(ctx, &tx) }) // rolls back if enter panics
 		if err == nil {
 			tx.lastUsed = time.Now()
 			return &tx, nil
 		}
-		err = tx.abort(ctx, err)
+		err = tx.abort(ctx, err) // rolls back
 		if !isTransient(SQLState(err)) || attempt == beginAttempts {
 			return nil, err
 		}
@@ -230,24 +256,28 @@ func isTransient(state string) bool {
 	return state == serializationFailure || state == unknownStatement
 }
 
-// enter sends a transaction's first statements.
+// enter sends a transaction's first statements: the guard's calls or, in a read-only transaction, setReadOnly.
 func (s *Scope) enter(ctx context.Context, tx *Tx) error {
-	if !tx.fenceQueried {
+	if !tx.fenceQueried { // the transaction is read-only
 		return s.setReadOnly(ctx, tx.driver)
 	}
+	// In MariaDB and MySQL, the guard's call overwrites the previous statement's warnings and row counts.
 	tx.replaced = warnings | rowCount | foundRows
+	// A numberer is a driver that can also return a query's first value, here the backend's process id.
 	driver, ok := tx.driver.(numberer)
 	if !ok || !tx.autoCommit || !s.isPostgres() {
 		return s.guard(ctx, tx.driver.Exec)
 	}
-	// If the result turns out to be a stream, it is too late to ask for its backend.
+	// Record the backend now. Once the result has turned out to be a stream, the connection is busy, and can't be
+	// asked.
 	return s.guard(ctx, func(ctx context.Context, query string, args ...any) (err error) {
 		tx.backend, err = driver.Number(ctx, query, args...)
 		return err
 	})
 }
 
-// setReadOnly makes sure that PostgreSQL enforces the option, whatever the driver has sent. It takes no snapshot.
+// setReadOnly makes sure that PostgreSQL treats the transaction as read-only, whatever the driver has sent. The
+// statement takes no snapshot.
 func (s *Scope) setReadOnly(ctx context.Context, tx DriverTx) error {
 	if !s.isPostgres() {
 		return nil
@@ -255,6 +285,7 @@ func (s *Scope) setReadOnly(ctx context.Context, tx DriverTx) error {
 	return tx.Exec(ctx, "SET TRANSACTION READ ONLY")
 }
 
+// guard uses exec to call the SQL guard for each resource, beginning with those of the enclosing scopes.
 func (s *Scope) guard(ctx context.Context, exec func(context.Context, string, ...any) error) error {
 	if outer := s.config.Outer; outer != nil {
 		if err := outer.guard(ctx, exec); err != nil {
@@ -266,21 +297,21 @@ func (s *Scope) guard(ctx context.Context, exec func(context.Context, string, ..
 		err := exec(ctx, query, args...)
 		switch {
 		case err == nil:
-		case isRefusal(SQLState(err)):
-			s.sessions.discard() // no clean-up can pass the guard
+		case isRefusal(SQLState(err)): // the guard has refused the call, as it does for a stale token
+			s.sessions.discard() // the guard would also refuse the job's clean-up of its sessions
 			return s.refused(resource, err)
 		case s.isMissingCall(err):
 			s.sessions.discard()
 			return s.notInstalled(err)
 		default:
-			return s.guardFailed(resource, err)
+			return s.guardFailed(resource, err) // adds the resource and advice to err
 		}
 	}
 	return nil
 }
 
-// statement returns the call that guards a resource. For a statement with parameters, MySQL's driver needs
-// a second round trip. So plain names are literals there.
+// statement returns the call that guards a resource. In MariaDB and MySQL it uses literals if the names are safe for
+// that, because the driver needs a second round trip for a statement with parameters.
 func (s *Scope) statement(resource string) (query string, args []any) {
 	lease := s.config.Lease
 	if s.isPostgres() || !isPlainName(resource) || !isPlainName(lease.Name()) {
@@ -316,14 +347,17 @@ func (s *Scope) refused(resource string, cause error) error {
 	case WrongLease:
 		return fmt.Errorf("%w: %w", ErrSetup, s.config.Refused(resource, cause))
 	}
+	// The remaining refusal is TokenRequired. Usually the job has tried to change a protected table that the scope
+	// doesn't guard.
 	return fmt.Errorf("%w: add the table to the handle's resources: %w", ErrSetup, cause)
 }
 
-// refusedStatement is refused for a statement of the job. That may have called the guard with another lease's
-// token, whose refusal says nothing about this lease.
+// refusedStatement is like refused, but for a refusal of one of the job's own statements. The job may have called the
+// guard itself with another lease's token, and that refusal must not end this lease.
 func (s *Scope) refusedStatement(cause error) error {
 	ownToken := fmt.Sprintf("stale_token: token %d ", s.config.Lease.Token())
 	switch {
+	// The refusal is this scope's if it is not about a stale token, or if it names this scope's token.
 	case SQLState(cause) != StaleToken || strings.Contains(cause.Error(), ownToken):
 		return s.refused(strings.Join(s.config.Resources, ", "), cause)
 	case s.config.Outer != nil:
@@ -340,7 +374,8 @@ func (s *Scope) errOr(err error) error {
 	return err
 }
 
-// explainEndedSession returns the refusal of the token if a successor has ended the session, and otherwise cause.
+// explainEndedSession finds out whether a new holder has terminated the session, by calling the guard in a new
+// transaction. It returns the refusal of the token if so, and otherwise cause.
 func (s *Scope) explainEndedSession(ctx context.Context, cause error) error {
 	if ctx.Err() != nil || s.Err() != nil {
 		return cause

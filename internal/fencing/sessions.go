@@ -5,16 +5,21 @@ import (
 	"sync/atomic"
 )
 
-// sessions decides when the connections that a job has used are discarded. A job may change a session, with SET or an
-// advisory lock, and undo that later. Once the fence has refused a statement, that clean-up may not have run.
+// sessions decides when the connections that a job has used are discarded. A job may change a database session, with
+// SET or an advisory lock, and undo that later. If the fence refuses a statement, that clean-up may never run, and the
+// pool's next user would inherit the change.
 type sessions struct {
-	discardUsed func()      // Config.Discard
+	discardUsed func()      // keeps the pool from reusing the connections that the job has used; may be nil
 	used        atomic.Bool // the job has sent a statement since the last discard
 	changed     atomic.Bool // the job may have changed a session, or has tried to undo that
-	refused     atomic.Bool // the fence has refused a statement of a job that may go on, and still needs its sessions
-	discarding  sync.Mutex  // held across the I/O, so that no refusal is reported while the pool still offers them
+	refused     atomic.Bool // the fence has refused a statement; the job may continue, so the discard waits until the scope closes
+	// discarding is held during discardUsed. So a second caller of discard waits, and doesn't report its refusal to the
+	// job while the pool still offers the connections.
+	discarding sync.Mutex
 }
 
+// discard discards the job's connections, if the job may have changed a session and has used any since the last
+// discard.
 func (s *sessions) discard() {
 	s.discarding.Lock()
 	defer s.discarding.Unlock()
@@ -23,21 +28,25 @@ func (s *sessions) discard() {
 	}
 }
 
+// noteRefusal records that the fence has kept a statement from running.
 func (t *Tx) noteRefusal() {
 	t.refused = true
 	t.scope.sessions.refused.Store(true)
 }
 
-// Refused reports whether the fence has refused what may have been a clean-up, although the job may go on.
+// Refused reports whether the fence has refused a statement of this transaction that may have been meant to undo a
+// change to the session. The job itself may still continue.
 func (t *Tx) Refused() bool { return t.refused && t.scope.sessions.changed.Load() }
 
-// NoteSessionChange records that the job may leave settings or locks, as it can through the driver's own connection.
+// NoteSessionChange records that the job may leave settings or locks behind. Adapters call it when they hand out the
+// driver's own connection, whose statements the fence can't see.
 func (t *Tx) NoteSessionChange() {
 	t.scope.sessions.used.Store(true)
 	t.scope.sessions.changed.Store(true)
 }
 
-// noteQueries comes before anything can refuse them: a RESET may be the only sign of a setting that a function has made.
+// noteQueries records whether the queries may change a session. It must be called even for queries that are then
+// refused: a RESET may be the only sign that a function has changed a setting earlier.
 func (s *Scope) noteQueries(queries []string) {
 	for _, query := range queries {
 		if !s.sessions.changed.Load() && changesSession(query, s.isPostgres()) {
@@ -46,7 +55,9 @@ func (s *Scope) noteQueries(queries []string) {
 	}
 }
 
-// Admit is Err for a call of the job, which the error refuses. It then discards the job's connections.
+// Admit decides whether the job may make a database call, whose SQL is in queries. It returns the same error as
+// [Scope.Err]. A refused call may have been a clean-up, so with an error Admit also discards the connections that the
+// job may have changed.
 func (s *Scope) Admit(queries ...string) error {
 	err := s.Err()
 	if err != nil {
@@ -56,15 +67,17 @@ func (s *Scope) Admit(queries ...string) error {
 	return err
 }
 
-// settle runs when the scope ends. After a loss it awaits no refusal: a clean-up that has
-// the job's context fails before it reaches the fence.
+// settle runs when the scope is closed. It calls sessions.discard if the lease was lost, or if this is the outermost
+// scope and a statement was refused. A lost lease suffices without a refusal, because a clean-up that uses the job's
+// cancelled context fails before the fence sees it.
 func (s *Scope) settle() {
 	if s.isLost() || s.config.Outer == nil && s.sessions.refused.Load() {
 		s.sessions.discard()
 	}
 }
 
-// isLost reports whether the lease has ended, unless it is known to be released.
+// isLost reports whether the lease has ended in another way than by a release. If the Lease lacks the methods Err and
+// Lost of a *client.Lease, any end counts as a loss.
 func (s *Scope) isLost() bool {
 	if s.config.Lease.Context().Err() == nil {
 		return false
@@ -73,7 +86,8 @@ func (s *Scope) isLost() bool {
 		Err() error
 		Lost() <-chan struct{}
 	})
-	// The context ends just before Lost is closed. Err waits for both.
+	// The lease's context is cancelled just before the channel Lost is closed. lease.Err waits for both, so the select
+	// below can't come too early.
 	if !ok || lease.Err() == nil {
 		return true
 	}

@@ -7,10 +7,16 @@ import (
 	"strings"
 )
 
-// Above READ COMMITTED, PostgreSQL takes a transaction's snapshot at its first query. A job runs LOCK before
-// that query, to see what was committed while it waited. After a query of the fence, it would read old data.
+// This file deals with PostgreSQL's transaction snapshots. Above READ COMMITTED, a transaction's first query takes the
+// snapshot. A job may run LOCK before that query, in order to see everything that was committed while it waited for
+// the lock. But the guard's call is a query and comes first, so the job would silently read old data. The fence
+// refuses such a LOCK.
+//
+// statements(text, true) yields the first words of each statement of a PostgreSQL text. isPlainStatement is a shortcut
+// that recognizes a single SELECT, INSERT, UPDATE or DELETE.
 
-// requireReadCommitted fails with activeTransaction above READ COMMITTED, because the level can't change after a query.
+// requireReadCommitted is a query that fails above READ COMMITTED, and otherwise does nothing. It tries to lower the
+// isolation level, which PostgreSQL refuses after a query, with the SQLSTATE activeTransaction.
 const requireReadCommitted = "SELECT pg_catalog.set_config('transaction_isolation', 'read committed', true) " +
 	"WHERE pg_catalog.current_setting('transaction_isolation') IN ('repeatable read', 'serializable')"
 
@@ -34,6 +40,7 @@ func openingOf(text string) opening {
 		switch words[0] {
 		case "LOCK":
 			return lockFirst
+		// These statements take no snapshot, so the next one decides.
 		case "SET", "RESET", "SHOW", "BEGIN", "START", "SAVEPOINT", "RELEASE", "ROLLBACK",
 			"LISTEN", "NOTIFY", "UNLISTEN", "FETCH", "MOVE", "CHECKPOINT":
 		default:
@@ -44,6 +51,7 @@ func openingOf(text string) opening {
 }
 
 // checkSnapshot refuses a LOCK that precedes the job's first query, but follows the fence's snapshot.
+// t.fenceQueried is true once the fence has taken that snapshot. t.mayLock is true once no more checks are needed.
 func (t *Tx) checkSnapshot(ctx context.Context, queries []string) error {
 	if err := t.keepReadOnly(ctx, queries); err != nil {
 		return err
@@ -61,7 +69,8 @@ func (t *Tx) checkSnapshot(ctx context.Context, queries []string) error {
 	return nil
 }
 
-// allowLocks fails above READ COMMITTED.
+// allowLocks asks the server for the isolation level. It returns errLockAfterSnapshot above READ COMMITTED, and
+// otherwise allows LOCK for the rest of the transaction.
 func (t *Tx) allowLocks(ctx context.Context) error {
 	err := t.driver.Exec(ctx, requireReadCommitted)
 	if SQLState(err) == activeTransaction {
@@ -71,8 +80,9 @@ func (t *Tx) allowLocks(ctx context.Context) error {
 	return err
 }
 
-// keepReadOnly keeps an unguarded transaction from becoming writable, which PostgreSQL allows until its first query.
-// A query also takes the snapshot, so it sends one only if the job is about to try.
+// keepReadOnly keeps a read-only transaction, which has no guard, from becoming writable. PostgreSQL allows that switch
+// only until the first query, so keepReadOnly sends a query. That query also takes the snapshot, so it is sent only if
+// the job is about to try the switch.
 func (t *Tx) keepReadOnly(ctx context.Context, queries []string) error {
 	if t.fenceQueried || !slices.ContainsFunc(queries, maySetReadWrite) {
 		return nil
@@ -81,6 +91,7 @@ func (t *Tx) keepReadOnly(ctx context.Context, queries []string) error {
 	return t.driver.Exec(ctx, "SELECT 1")
 }
 
+// maySetReadWrite reports whether a text has a SET that may make the transaction writable.
 func maySetReadWrite(text string) bool {
 	if isPlainStatement(text) {
 		return false
@@ -93,6 +104,8 @@ func maySetReadWrite(text string) bool {
 	return false
 }
 
+// namesAccessMode reports whether a word of a SET is the WRITE of READ WRITE, or the setting transaction_read_only,
+// perhaps in quotes.
 func namesAccessMode(word string) bool {
 	return word == "WRITE" || strings.Trim(word, quotes) == "TRANSACTION_READ_ONLY"
 }

@@ -5,24 +5,27 @@ import (
 	"strings"
 )
 
+// This file reads and classifies the SQLSTATE, the five-character code of a database error, without importing any
+// driver.
+
 // The SQLSTATEs of the guard's refusals.
 const (
-	StaleToken    = "LF001"
-	WrongLease    = "LF002"
-	TokenRequired = "LF003"
+	StaleToken    = "LF001" // the resource has accepted a newer token
+	WrongLease    = "LF002" // the resource belongs to another lease
+	TokenRequired = "LF003" // a valid call of the guard is missing, as before a write to a protected table
 )
 
 const (
 	serializationFailure  = "40001"
-	activeTransaction     = "25001"
+	activeTransaction     = "25001" // the statement can't run inside a transaction, or not this late in it
 	readOnlyTransaction   = "25006"
-	failedTransaction     = "25P02"
-	idleTimeout           = "25P03"
-	invalidTermination    = "2D000"
+	failedTransaction     = "25P02" // an earlier statement of the transaction has failed
+	idleTimeout           = "25P03" // the transaction was idle for too long
+	invalidTermination    = "2D000" // a procedure has tried to end the transaction
 	insufficientPrivilege = "42501"
 )
 
-// Find returns the first result of describe that is not zero, for err and then its causes.
+// Find calls describe on err and then on each error that it wraps, and returns the first result that is not zero.
 func Find[T comparable](err error, describe func(error) T) T {
 	var zero T
 	if err == nil {
@@ -53,7 +56,7 @@ func OwnSQLState(err error) string {
 	case interface{ SQLState() string }: // pgx, lib/pq
 		return e.SQLState()
 	case interface{ Field(byte) string }: // Bun's pgdriver
-		return e.Field('C')
+		return e.Field('C') // 'C' is the code's field in PostgreSQL's error message
 	}
 	// The error of go-sql-driver/mysql has no method for it, and we import no driver.
 	if state, ok := Field[[5]byte](err, "SQLState"); ok {
@@ -69,6 +72,7 @@ func Field[T any](err error, name string) (value T, ok bool) {
 		return value, false
 	}
 	field, ok := structure.Type().FieldByName(name)
+	// The field must exist, belong to the struct itself and not to an embedded one, and convert to T.
 	if !ok || len(field.Index) != 1 || !field.Type.ConvertibleTo(reflect.TypeFor[T]()) {
 		return value, false
 	}
@@ -85,9 +89,11 @@ func MayHaveEndedSession(err error) bool {
 	case "70100", "HY000": // MariaDB and MySQL report a killed connection with these
 		return true
 	}
+	// 57P: PostgreSQL has terminated the session, or is shutting down. 08: a connection error.
 	return strings.HasPrefix(state, "57P") || strings.HasPrefix(state, "08")
 }
 
+// isRefusal reports whether a SQLSTATE is one of the SQL guard's refusals.
 func isRefusal(state string) bool {
 	return state == StaleToken || state == WrongLease || state == TokenRequired
 }

@@ -5,8 +5,12 @@ import (
 	"strings"
 )
 
+// This file finds out whether a text of SQL would end the guarded transaction, after which statements would run
+// unguarded. It has a small tokenizer for that, which the package's other checks use, too. A parameter named postgres
+// selects PostgreSQL's syntax if true, and that of MariaDB and MySQL if false.
+
 const (
-	wordsKept = 5 // of a statement, which is enough to tell its effect
+	wordsKept = 5 // how many leading words of a statement are enough to tell its effect
 	quotes    = "'\"`"
 )
 
@@ -16,18 +20,18 @@ type effect int
 const (
 	keepsTransaction  effect = iota
 	mayEndTransaction        // only the server knows, as with a MySQL procedure
-	endsTransaction          // or begins one
+	endsTransaction          // ends the transaction, or begins a new one
 )
 
-// effectOf looks at the first words of each statement in a text. It guards against mistakes:
-// a program that wants to write unfenced has the original pool.
+// effectOf returns the effect of a text, judging by the first words of each statement. It only has to catch mistakes,
+// not evasion: a program that wants to write unfenced can use the original pool.
 func effectOf(text string, postgres bool) effect {
 	if isPlainStatement(text) {
 		return keepsTransaction
 	}
 	result := keepsTransaction
 	for words := range statements(text, postgres) {
-		if result != keepsTransaction { // this one might run after the transaction
+		if result != keepsTransaction { // an earlier statement may have ended the transaction, so this one might run unguarded
 			return endsTransaction
 		}
 		if postgres {
@@ -36,18 +40,21 @@ func effectOf(text string, postgres bool) effect {
 			result = mysqlEffect(words)
 		}
 	}
+	// If the statements can't be told apart for sure, the effect is at least mayEndTransaction.
 	if !postgres && isAmbiguous(text) {
 		return max(result, mayEndTransaction)
 	}
 	return result
 }
 
-// isAmbiguous reports whether MySQL's sql_mode may decide where the strings end, and so where the statements do.
+// isAmbiguous reports whether a text has both a semicolon and a backslash before a quote. MySQL's sql_mode decides
+// whether that backslash escapes the quote, and so where the strings and the statements end.
 func isAmbiguous(text string) bool {
 	return strings.Contains(text, ";") && (strings.Contains(text, `\'`) || strings.Contains(text, `\"`))
 }
 
-// isPlainStatement recognizes most of what ORMs send, without the cost of splitting it into words.
+// isPlainStatement reports whether a text is obviously a single SELECT, INSERT, UPDATE or DELETE. This fast path
+// covers most of what ORMs send, without tokenizing it.
 func isPlainStatement(text string) bool {
 	verb, _, _ := strings.Cut(text, " ")
 	switch verb {
@@ -57,7 +64,8 @@ func isPlainStatement(text string) bool {
 	return false
 }
 
-// postgresEffect knows the few statements that end a transaction. Procedures can't do so inside BEGIN.
+// postgresEffect returns the effect of one PostgreSQL statement. Only a few statements end a transaction, and a
+// procedure can't do so inside BEGIN.
 func postgresEffect(words []string) effect {
 	switch words[0] {
 	case "BEGIN", "START", "COMMIT", "END", "ABORT":
@@ -65,7 +73,9 @@ func postgresEffect(words []string) effect {
 	case "ROLLBACK":
 		return rollbackEffect(words)
 	case "PREPARE":
-		// A transaction's name is a string, such as 'a' or U&'a'. Other words make it a statement named "transaction".
+		// PREPARE TRANSACTION 'a' ends the transaction. words omits strings, so the third word is missing, or is the U
+		// of a Unicode string U&'a'. With any other third word, the text prepares a statement that is named
+		// "transaction".
 		third := wordAt(words, 2)
 		if wordAt(words, 1) == "TRANSACTION" && (third == "" || third == "U") {
 			return endsTransaction
@@ -74,8 +84,9 @@ func postgresEffect(words []string) effect {
 	return keepsTransaction
 }
 
-// mysqlEffect knows the statements that keep a transaction, since most others commit implicitly.
-// It leaves out USE, after which the connection would call the guard of another database.
+// mysqlEffect returns the effect of one MariaDB or MySQL statement. It lists the statements that keep the transaction,
+// since most others commit implicitly. USE is deliberately not listed: after it, the connection would call the guard
+// of another database.
 func mysqlEffect(words []string) effect {
 	second := wordAt(words, 1)
 	switch words[0] {
@@ -99,10 +110,11 @@ func mysqlEffect(words []string) effect {
 			return keepsTransaction
 		}
 	case "SET":
+		// Switching autocommit on, SET PASSWORD and SET DEFAULT ROLE all commit implicitly.
 		if maySetAutocommit(words) || second == "PASSWORD" || second == "DEFAULT" {
 			return endsTransaction
 		}
-		if second == "STATEMENT" { // MariaDB's SET STATEMENT ... FOR any other
+		if second == "STATEMENT" { // MariaDB's SET STATEMENT ... FOR can wrap any other statement
 			return mayEndTransaction
 		}
 		return keepsTransaction
@@ -110,7 +122,8 @@ func mysqlEffect(words []string) effect {
 	return endsTransaction
 }
 
-// createsTemporaryTable is false for a temporary sequence, whose creation commits.
+// createsTemporaryTable reports whether a CREATE makes a temporary table. A temporary sequence doesn't count, because
+// its creation commits.
 func createsTemporaryTable(words []string) bool {
 	at := 1
 	if wordAt(words, 1) == "OR" { // OR REPLACE
@@ -119,7 +132,8 @@ func createsTemporaryTable(words []string) bool {
 	return wordAt(words, at) == "TEMPORARY" && wordAt(words, at+1) == "TABLE"
 }
 
-// maySetAutocommit looks for the variable's name. In quotes, it counts only on the left of an assignment.
+// maySetAutocommit reports whether a SET names the variable autocommit. In quotes, the word may be a mere value, so it
+// then counts only before an equals sign.
 func maySetAutocommit(words []string) bool {
 	for i, word := range words {
 		if word == "AUTOCOMMIT" || strings.Trim(word, quotes) == "AUTOCOMMIT" && wordAt(words, i+1) == "=" {
@@ -129,6 +143,7 @@ func maySetAutocommit(words []string) bool {
 	return false
 }
 
+// rollbackEffect distinguishes ROLLBACK TO a savepoint from a rollback of the whole transaction.
 func rollbackEffect(words []string) effect {
 	if wordAt(words, 1) == "TO" || wordAt(words, 2) == "TO" {
 		return keepsTransaction
@@ -143,8 +158,8 @@ func wordAt(words []string, i int) string {
 	return ""
 }
 
-// statements yields the first words of each statement, in upper case. It skips comments and whatever is quoted.
-// A SET has all its words, and also its quoted texts and the signs @ and =.
+// statements yields, for each statement of a text, its first wordsKept words in upper case. It skips comments and
+// quoted text. For a SET it yields all words, and also the quoted texts and the signs @ and =.
 func statements(text string, postgres bool) iter.Seq[[]string] {
 	return func(yield func([]string) bool) {
 		var words []string
@@ -159,6 +174,7 @@ func statements(text string, postgres bool) iter.Seq[[]string] {
 					return
 				}
 				words = nil
+			// Keep the first words of any statement. In a SET, keep every word, quoted text, @ and =.
 			case isWord && len(words) < wordsKept, inSet && (isWord || strings.Contains(quotes+"@=", token[:1])):
 				words = append(words, strings.ToUpper(token))
 			}
@@ -169,12 +185,12 @@ func statements(text string, postgres bool) iter.Seq[[]string] {
 	}
 }
 
-// wordPairs yields each word of a text for PostgreSQL, after the word that precedes it.
+// wordPairs yields each word of a text for PostgreSQL together with the previous word, which is "" for the first.
 func wordPairs(text string) iter.Seq2[string, string] {
 	return func(yield func(previous, word string) bool) {
 		var previous string
 		for rest := text; rest != ""; {
-			length, isWord := nextToken(rest, true)
+			length, isWord := nextToken(rest, true) // true: PostgreSQL's syntax
 			word := rest[:length]
 			rest = rest[length:]
 			if !isWord {
@@ -190,7 +206,7 @@ func wordPairs(text string) iter.Seq2[string, string] {
 
 // nextToken returns the length of the comment, quoted text, word or other byte with which text starts.
 func nextToken(text string, postgres bool) (length int, isWord bool) {
-	var special int
+	var special int // the length of a leading comment or quoted text, or 0
 	if postgres {
 		special = postgresToken(text)
 	} else {
@@ -207,6 +223,7 @@ func nextToken(text string, postgres bool) (length int, isWord bool) {
 
 // postgresToken returns the length of the comment or quoted text with which text starts, or 0.
 // It assumes standard_conforming_strings, which is the default.
+// With that setting, a backslash escapes nothing in an ordinary string: hence the false for quoted.
 func postgresToken(text string) int {
 	switch {
 	case text[0] == '\'' || text[0] == '"':
@@ -223,16 +240,18 @@ func postgresToken(text string) int {
 	return 0
 }
 
-// mysqlToken is postgresToken for MariaDB and MySQL.
+// mysqlToken is like postgresToken, for MariaDB and MySQL. There, a backslash escapes the next character in a string,
+// but not in a name in backquotes.
 func mysqlToken(text string) int {
 	switch {
 	case text[0] == '\'' || text[0] == '"':
 		return quoted(text, true)
 	case text[0] == '`':
 		return quoted(text, false)
+	// A line comment starts with #, or with -- before white space or the end of the text.
 	case text[0] == '#' || strings.HasPrefix(text, "--") && (len(text) == 2 || text[2] <= ' '):
 		return through(text, 0, "\n")
-	case strings.HasPrefix(text, "/*!") || strings.HasPrefix(text, "/*M!"): // the server runs what is in these
+	case strings.HasPrefix(text, "/*!") || strings.HasPrefix(text, "/*M!"): // the server runs their contents, so skip only the opening
 		return through(text, 0, "!")
 	case strings.HasPrefix(text, "/*") && strings.Contains(text[2:], "*/"):
 		return through(text, 2, "*/")
@@ -240,13 +259,14 @@ func mysqlToken(text string) int {
 	return 0
 }
 
+// quoted returns the length of the quoted string or name with which text starts, including its quotes.
 func quoted(text string, backslashEscapes bool) int {
 	quote := text[0]
 	for i := 1; i < len(text); i++ {
 		switch {
 		case text[i] == '\\' && backslashEscapes:
 			i++
-		case text[i] == quote && i+1 < len(text) && text[i+1] == quote:
+		case text[i] == quote && i+1 < len(text) && text[i+1] == quote: // a doubled quote stands for one quote
 			i++
 		case text[i] == quote:
 			return i + 1
@@ -286,6 +306,7 @@ func lineComment(text string) int {
 	return span(text, func(c byte) bool { return c != '\n' && c != '\r' })
 }
 
+// nestedComment returns the length of the /* comment with which text starts. In PostgreSQL, such comments nest.
 func nestedComment(text string) int {
 	depth := 0
 	for i := 0; i+1 < len(text); i++ {
@@ -313,7 +334,7 @@ func dollarQuoted(text string) int {
 	return through(text, end+1, text[:end+1])
 }
 
-// through returns the length of text up to the end of the first delimiter after from, or all of it.
+// through returns the offset just after the first delimiter in text[from:], or len(text) if there is none.
 func through(text string, from int, delimiter string) int {
 	i := strings.Index(text[from:], delimiter)
 	if i < 0 {

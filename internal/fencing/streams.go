@@ -10,9 +10,13 @@ import (
 	"time"
 )
 
-// A job that updates the rows of a stream while it reads them waits for itself. The database sees no deadlock,
-// because one half of it is in the program. So in PostgreSQL, a statement that starts beside a stream is watched.
-// MariaDB and MySQL show locks only to administrators, but end the wait themselves.
+// This file detects a job that deadlocks with itself. A stream is a result too large for its Buffer, so its statement
+// stays uncommitted, and keeps its locks, until the job has read on. If the job updates those rows while it reads
+// them, the update waits for the stream, and the stream waits for the job. The database sees no deadlock, because one
+// half of it is in the program.
+//
+// So in PostgreSQL, a statement that starts while a stream is open is watched, and cancelled if it waits for that
+// stream. MariaDB and MySQL show locks only to administrators, but their lock waits time out.
 
 const (
 	// stallTime is how long a stream must go unread before a statement that waits for it fails.
@@ -21,14 +25,15 @@ const (
 	guessTime = 5 * time.Second
 )
 
-// blockedBy counts whether the first backend waits for the second, also behind others.
+// blockedBy is a query that returns more than 0 if the first backend waits for the second, directly or indirectly.
 const blockedBy = "WITH RECURSIVE chain (pid) AS (SELECT %d UNION SELECT pg_catalog.unnest(pg_catalog.pg_blocking_pids(pid)) FROM chain) " +
 	"SELECT pg_catalog.count(*) FROM chain WHERE pid = %d"
 
 var errWaitsForStream = errors.New("the statement is stuck behind a result of more than 16 MiB that this job is still reading, " +
 	"whose locks the fence holds until it is read: read and close those rows first, or fetch fewer at a time")
 
-// probablyLocks reports whether a text for PostgreSQL writes or locks rows, judging by its keywords.
+// probablyLocks reports whether a text for PostgreSQL writes or locks rows, judging by its keywords: a write or FOR
+// UPDATE, FOR SHARE or KEY SHARE, or CALL or EXECUTE as the text's first word.
 func probablyLocks(text string) bool {
 	for previous, word := range wordPairs(text) {
 		switch {
@@ -48,17 +53,18 @@ type numberer interface {
 
 // A stream is the open result of a statement in auto-commit mode that exceeds its Buffer.
 type stream struct {
-	backend int64 // PostgreSQL's process, or 0
-	locking bool  // by its text
-	reads   atomic.Int64
+	backend int64        // the process id of its PostgreSQL backend, or 0 if unknown
+	locking bool         // its SQL probably takes locks; see probablyLocks
+	reads   atomic.Int64 // grows whenever the job reads from the stream or closes it
 }
 
-// streams are those of one job.
+// streams lists the open streams of one job.
 type streams struct {
 	mu   sync.Mutex // guards open
 	open []*stream
 }
 
+// openStream registers the running statement's result as a stream, if the statement is in auto-commit mode.
 func (t *Tx) openStream() {
 	if !t.autoCommit {
 		return
@@ -81,7 +87,7 @@ func (t *Tx) closeStream() {
 	all.open = slices.DeleteFunc(all.open, func(s *stream) bool { return s == t.stream })
 }
 
-// positions returns how far each open stream has been read.
+// positions returns how far each open stream has been read, or nil if none is open.
 func (s *streams) positions() map[*stream]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,20 +103,22 @@ func (s *streams) positions() map[*stream]int64 {
 
 // A watch cancels one statement if it waits for a stream.
 type watch struct {
-	statement context.Context
-	cancel    context.CancelCauseFunc
-	stop      context.CancelFunc // ends the watching, but not the statement
-	running   sync.WaitGroup
+	statement context.Context         // the context in which the statement runs
+	cancel    context.CancelCauseFunc // cancels that context
+	stop      context.CancelFunc      // ends the watching, but not the statement
+	running   sync.WaitGroup          // the watching goroutine
 }
 
-// Watch returns the context for the statement that Before has allowed. After and Finish take the original one.
+// Watch returns the context in which to run a statement that Before has allowed. That context is cancelled if the
+// statement waits for one of the job's streams. Pass the original context to After and Finish.
 func (t *Tx) Watch(ctx context.Context) context.Context {
-	// A read-only transaction waits for no row, and a query would take its snapshot.
+	// No watch is needed outside PostgreSQL, if one is running already, or if no stream is open. Nor is one needed in a
+	// read-only transaction (fenceQueried is false): it waits for no row, and the query below would take its snapshot.
 	if !t.scope.isPostgres() || !t.fenceQueried || t.watch != nil || t.scope.streams.positions() == nil {
 		return ctx
 	}
 	if driver, ok := t.driver.(numberer); ok && t.backend == 0 {
-		t.backend, _ = driver.Number(ctx, "SELECT pg_catalog.pg_backend_pid()") // the statement will fail, too
+		t.backend, _ = driver.Number(ctx, "SELECT pg_catalog.pg_backend_pid()") // if this fails, the statement will fail, too
 	}
 	w := &watch{}
 	w.statement, w.cancel = context.WithCancelCause(ctx)
@@ -126,7 +134,8 @@ func (t *Tx) Watch(ctx context.Context) context.Context {
 	return w.statement
 }
 
-// StopWatching says that the statement has answered, although its rows are still open.
+// StopWatching stops the watch without cancelling the statement. Call it when the statement has answered, but its rows
+// are still open.
 func (t *Tx) StopWatching() {
 	if t.watch != nil {
 		t.watch.stop()
@@ -134,7 +143,7 @@ func (t *Tx) StopWatching() {
 	}
 }
 
-// endWatch reports whether the watch has cancelled the statement.
+// endWatch stops and removes the watch, if there is one, and reports whether it has cancelled the statement.
 func (t *Tx) endWatch() bool {
 	w := t.watch
 	if w == nil {
@@ -157,6 +166,7 @@ func (s *Scope) awaitDeadlock(ctx context.Context, backend int64) bool {
 		}
 		for open, position := range positions {
 			stalled := func() bool { return open.reads.Load() == position }
+			// waitsFor can take seconds, so check afterwards that the stream is still unread.
 			if stalled() && s.waitsFor(ctx, backend, open) && stalled() {
 				return ctx.Err() == nil
 			}
@@ -164,7 +174,8 @@ func (s *Scope) awaitDeadlock(ctx context.Context, backend int64) bool {
 	}
 }
 
-// waitsFor asks PostgreSQL. It has to guess if the pool has no connection to spare.
+// waitsFor reports whether backend waits for a lock of the stream. It asks PostgreSQL on another connection. If that
+// is impossible, as when the pool has none to spare, it waits for guessTime, and then guesses from the stream's SQL.
 func (s *Scope) waitsFor(ctx context.Context, backend int64, open *stream) bool {
 	ctx, cancel := context.WithTimeout(ctx, guessTime)
 	defer cancel()

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// A savepoint ends with its transaction. So MariaDB and MySQL can release it only if that still runs.
+// The marker is a savepoint that shows whether a transaction is still open. A savepoint disappears with its
+// transaction, so MariaDB and MySQL can release it only if the transaction has not ended.
 const (
 	setMarker     = "SAVEPOINT fencepost_statement"
 	releaseMarker = "RELEASE SAVEPOINT fencepost_statement"
@@ -23,30 +24,31 @@ var errRolledBack = errors.New("the transaction was rolled back")
 type Tx struct {
 	scope      *Scope
 	driver     DriverTx
-	failure    error // why it was rolled back; every later statement and the commit fail with this
-	lastUsed   time.Time
-	autoCommit bool        // it is there for one statement
-	refused    bool        // the fence has kept a statement from running
-	replaced   diagnostics // by a statement of the fence, since the job's last one
+	failure    error       // why it was rolled back; every later statement and the commit fail with this
+	lastUsed   time.Time   // when the guard's call or the latest statement finished
+	autoCommit bool        // the fence has begun the transaction for one statement in auto-commit mode
+	refused    bool        // the fence has kept a statement from running; set by noteRefusal
+	replaced   diagnostics // the warnings and row counts that the fence's SQL has overwritten since the job's last statement
 
 	// These describe the running statement.
-	queries []string
-	marked  bool // the marker is set
-	watch   *watch
-	stream  *stream
+	queries []string // its SQL
+	marked  bool     // the marker savepoint is set
+	watch   *watch   // cancels it if it waits for one of the job's own streams; nil if it is not watched
+	stream  *stream  // nil unless the result is a stream (buffer.go)
 
 	// These matter only in PostgreSQL.
 	fenceQueried bool  // the fence has sent a query of its own, which takes the snapshot
-	mayLock      bool  // a LOCK now works as it does without the fence
-	wasIdle      bool  // for longIdle, before the latest statement
-	backend      int64 // 0 if it is not known
+	mayLock      bool  // a LOCK needs no more check: the job has sent a query, or the level is READ COMMITTED
+	wasIdle      bool  // it was idle for over a second (longIdle) before the latest statement
+	backend      int64 // the process id of the backend, or 0 if unknown
 }
 
-// Before returns an error if the statements must not be sent. The transaction is then rolled back,
-// unless it is the program's own, and the statement only asks about the previous one.
+// Before returns an error if the statements must not be sent. It then also rolls the transaction back, with one
+// exception. If a statement such as SHOW WARNINGS is refused because the fence's own SQL has overwritten what it reads,
+// a transaction that the program has begun stays open.
 func (t *Tx) Before(ctx context.Context, queries ...string) error {
-	t.scope.noteQueries(queries)
-	ended := t.scope.Admit()
+	t.scope.noteQueries(queries) // records whether they may change the session
+	ended := t.scope.Admit()     // why the scope has ended, or nil
 	if t.failure != nil {
 		t.noteRefusal()
 		return t.failure
@@ -55,10 +57,11 @@ func (t *Tx) Before(ctx context.Context, queries ...string) error {
 		return t.abort(ctx, ended)
 	}
 	if len(queries) > 0 {
-		t.scope.sessions.used.Store(true)
+		t.scope.sessions.used.Store(true) // from now on, the job has connections that may need to be discarded
 	}
 	t.queries = queries
 	t.wasIdle = time.Since(t.lastUsed) > longIdle
+	// Refuse a statement whose result the fence would silently change.
 	if err := t.checkDifferences(queries); err != nil {
 		if t.autoCommit {
 			return t.abort(ctx, err)
@@ -68,7 +71,7 @@ func (t *Tx) Before(ctx context.Context, queries ...string) error {
 	for _, query := range queries {
 		switch effectOf(query, t.scope.isPostgres()) {
 		case endsTransaction:
-			if t.usesCurrentDatabase(ctx, query) {
+			if t.usesCurrentDatabase(ctx, query) { // a USE of the database that is already selected is harmless
 				continue
 			}
 			t.noteRefusal()
@@ -83,13 +86,17 @@ func (t *Tx) Before(ctx context.Context, queries ...string) error {
 	if !t.scope.isPostgres() {
 		return nil
 	}
+	// Refuse a LOCK that was meant to precede the transaction's snapshot, which the guard's call has already taken.
 	if err := t.checkSnapshot(ctx, queries); err != nil {
 		return t.abort(ctx, t.scope.errOr(err))
 	}
 	return nil
 }
 
-// Mark follows Before if what comes next may end the transaction. After then finds out whether it has.
+// Mark sets the marker savepoint. Call it between [Tx.Before] and a statement that may end the transaction. [Tx.After]
+// then uses the marker to find out whether the statement did.
+//
+// Here and below, scope.errOr(err) returns why the scope has ended if it has, and otherwise err.
 func (t *Tx) Mark(ctx context.Context) error {
 	if err := t.driver.Exec(ctx, setMarker); err != nil {
 		return t.abort(ctx, t.scope.errOr(err))
@@ -98,7 +105,8 @@ func (t *Tx) Mark(ctx context.Context) error {
 	return nil
 }
 
-// Protect rolls back if call panics, or exits its goroutine. It is for a transaction that the program can't end itself.
+// Protect runs call, and rolls back if call panics or exits its goroutine. It is for a transaction that the program
+// has no handle for, and so can't roll back itself.
 func (t *Tx) Protect(ctx context.Context, call func()) {
 	returned := false
 	defer func() {
@@ -110,13 +118,14 @@ func (t *Tx) Protect(ctx context.Context, call func()) {
 	returned = true
 }
 
-// After takes the outcome of a statement whose results have been read, and returns the error for its caller.
-// It rolls back after a refusal, and if the database has ended the transaction, as MySQL does after a deadlock:
-// the next statement would run unguarded.
+// After must be called with a statement's error, or nil, once its results have been read. It returns the error for the
+// program. It rolls back if the guard has refused the statement. It also does so if the database has ended the
+// transaction, as MySQL does after a deadlock, because the next statement would otherwise run unguarded.
 func (t *Tx) After(ctx context.Context, err error) error {
 	if t.failure != nil {
 		return t.failure
 	}
+	// endWatch reports whether the statement was cancelled because it waited for one of the job's streams.
 	if t.endWatch() && err != nil {
 		return t.abort(ctx, errWaitsForStream)
 	}
@@ -128,9 +137,11 @@ func (t *Tx) After(ctx context.Context, err error) error {
 		return nil
 	case isRefusal(SQLState(err)):
 		return t.abort(ctx, t.scope.refusedStatement(err))
+	// An ordinary error doesn't end a PostgreSQL transaction. explain adds advice if the fence may have caused it.
 	case t.scope.isPostgres() && !t.marked && !MayHaveEndedSession(err):
 		return t.explain(err)
 	}
+	// The transaction may have ended, so ask the database.
 	probeErr := t.probe(ctx)
 	switch {
 	case probeErr == nil:
@@ -143,15 +154,16 @@ func (t *Tx) After(ctx context.Context, err error) error {
 	return t.abort(ctx, errEndedByStatement)
 }
 
-// probe returns an error unless the transaction still runs.
+// probe returns nil if the transaction is still open, and otherwise an error.
 func (t *Tx) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CleanupTimeout)
 	defer cancel()
 	if t.scope.isPostgres() && !t.marked {
 		return t.ping(ctx)
 	}
+	// The savepoint statements below overwrite what the server remembers of the job's statement.
 	t.replaced = rowCount
-	if t.scope.config.Dialect == "mysql" { // MariaDB keeps them until a statement uses a table
+	if t.scope.config.Dialect == "mysql" { // MariaDB keeps the warnings until a statement uses a table
 		t.replaced |= warnings
 	}
 	if !t.marked {
@@ -161,7 +173,7 @@ func (t *Tx) probe(ctx context.Context) error {
 	}
 	t.marked = false
 	err := t.driver.Exec(ctx, releaseMarker)
-	if SQLState(err) == failedTransaction {
+	if SQLState(err) == failedTransaction { // PostgreSQL's transaction has had an error, but is still open
 		return nil
 	}
 	return err
@@ -176,9 +188,11 @@ func (t *Tx) ping(ctx context.Context) error {
 	return nil
 }
 
-// abort rolls back, and returns the error with which the transaction fails from now on.
+// abort rolls back, and returns the error with which the transaction fails from now on. If the rollback fails too, the
+// session may have been terminated, and abort tries to find out why.
 func (t *Tx) abort(ctx context.Context, cause error) error {
 	if err := t.rollBack(ctx, cause); err != nil {
+		// The reason may be a new holder, or PostgreSQL's idle timeout.
 		t.failure = t.explainIdle(t.scope.explainEndedSession(ctx, cause))
 	}
 	return t.failure
@@ -197,16 +211,17 @@ func (t *Tx) Commit(ctx context.Context) error {
 	if t.failure != nil {
 		return t.failure
 	}
-	if err := t.Before(ctx); err != nil {
+	if err := t.Before(ctx); err != nil { // without queries, it only checks that the scope has not ended
 		return err
 	}
-	// If the connection fails during COMMIT, the outcome is unknown. If it fails before, it is known.
+	// After an idle time of more than Pause, a new holder may have terminated the session. Check that first: if the
+	// connection fails during COMMIT, the outcome is unknown, whereas after a failed ping nothing was committed.
 	if time.Since(t.lastUsed) > Pause {
 		if err := t.ping(ctx); err != nil {
 			return t.abort(ctx, t.scope.errOr(err))
 		}
 	}
-	err := t.driver.Commit(t.Watch(ctx)) // a deferred constraint may wait for a row
+	err := t.driver.Commit(t.Watch(ctx)) // watched, because a deferred constraint may wait for a stream's row
 	cancelled := t.endWatch()
 	switch state := SQLState(err); {
 	case cancelled && err != nil:
@@ -227,6 +242,7 @@ func (t *Tx) Rollback(ctx context.Context) error {
 	t.failure = errRolledBack
 	t.endWatch()
 	err := t.driver.Rollback(ctx)
+	// A failed rollback is not reported once the scope has ended.
 	if err == nil || t.scope.Err() != nil {
 		return nil
 	}
@@ -239,9 +255,9 @@ func (t *Tx) Finish(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
 		return t.Commit(ctx)
-	case t.failure != nil:
+	case t.failure != nil: // After has rolled back
 		return err
-	case t.scope.isPostgres() || SQLState(err) == "":
+	case t.scope.isPostgres() || SQLState(err) == "": // without a SQLSTATE, the error is not the database's answer
 		return t.abort(ctx, err)
 	}
 	// MariaDB and MySQL have undone only the statement that failed. Those before it, in the same text or procedure, must stay.

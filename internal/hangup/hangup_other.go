@@ -4,5 +4,6 @@ package hangup
 
 import "net"
 
-// Closed needs POLLRDHUP. Without it, only the context of a request tells that its client is gone.
+// Closed always returns false, because the check needs Linux's POLLRDHUP. On other systems, only a request's context
+// shows that its client has disconnected.
 func Closed(net.Conn) bool { return false }

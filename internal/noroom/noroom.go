@@ -1,4 +1,5 @@
-// Package noroom says what a disk lacks. The system has the same words, "no space left on device", for bytes and for inodes.
+// Package noroom explains the errors of a full disk. The operating system reports "no space left on device" both when
+// it is out of bytes and when it is out of inodes, which misleads operators.
 package noroom
 
 import (
@@ -7,8 +8,8 @@ import (
 	"syscall"
 )
 
-// Describe returns what is wrong with a disk that has refused a write for lack of room, and what to do.
-// The state follows a subject such as "the disk".
+// Describe takes the error of a write that failed for lack of space, and returns what is wrong and what to do. state
+// completes a sentence that begins with a subject such as "the disk".
 func Describe(err error) (state, remedy string) {
 	switch {
 	case errors.Is(err, syscall.EDQUOT):
@@ -19,14 +20,16 @@ func Describe(err error) (state, remedy string) {
 	return "is full", "Make room, or enlarge it"
 }
 
-// refusedNewFile reports whether a disk had no room to create a file or directory. The count of free inodes
-// can't tell why: some file systems have none, and others make inodes out of free space.
+// refusedNewFile reports whether creating a file or directory failed with ENOSPC. The disk may be out of bytes or out
+// of inodes. The count of free inodes can't tell which: some file systems always report zero, and others make inodes
+// out of free space.
 func refusedNewFile(err error) bool {
 	p, ok := errors.AsType[*fs.PathError](err)
 	return ok && (p.Op == "open" || p.Op == "openat" || p.Op == "mkdir") && errors.Is(p, syscall.ENOSPC)
 }
 
-// Explain adds to an error that inodes may be lacking, if that is so, and only once. It returns other errors as they are.
+// Explain adds a hint about inodes to err if creating a file failed for lack of space, unless err has that hint
+// already. It returns other errors unchanged.
 func Explain(err error) error {
 	if _, explained := errors.AsType[inodeError](err); explained || !refusedNewFile(err) {
 		return err

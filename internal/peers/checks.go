@@ -8,10 +8,16 @@ import (
 	"time"
 )
 
-// A check is one question that a Monitor repeats.
+// This file defines the checks that a Monitor runs on other nodes, and decides which of them are needed and due. The
+// package's comment explains "cut off", "detour" and "recorded".
+//
+// The findings f have each check's latest result, and what this node knows by itself: its own ID, its ClusterID, the
+// Members, and the Leader (zero if it knows none). f.since is when the leader last changed.
+
+// A check is one test of another node that a Monitor repeats.
 type check struct {
 	kind   checkKind
-	target string
+	target string // a URL, a Raft address or a member's id, depending on kind
 }
 
 type checkKind int
@@ -27,18 +33,18 @@ const (
 // An outcome is what one run of a check has found.
 type outcome struct {
 	err    error
-	status Status // of askStatus
-	route  Route  // of tryDetour
+	status Status // set only by askStatus
+	route  Route  // set only by tryDetour
 }
 
-// A result is the latest outcome of a check.
+// A result is the latest outcome of a check, with some facts about its runs. The zero value means that it never ran.
 type result struct {
 	outcome
-	run          uint64    // that is under way; 0: none
-	firstBegan   time.Time // of its first run
-	ended        time.Time // zero: there is no outcome yet
-	failingSince time.Time // the end of the first of the failures in a row
-	hasWorked    bool
+	run          uint64    // the number of the run in progress, or 0 if there is none
+	firstBegan   time.Time // when the first run began
+	ended        time.Time // when the latest run finished, or zero if none has
+	failingSince time.Time // when the first of the consecutive failures finished; meaningful only if err is set
+	hasWorked    bool      // at least one run has succeeded
 }
 
 func (r result) started(run uint64) result {
@@ -51,7 +57,7 @@ func (r result) started(run uint64) result {
 
 func (r result) finished(o outcome) result {
 	r.ended = time.Now()
-	if r.err == nil {
+	if r.err == nil { // the previous run has not failed, so a series of failures would start now
 		r.failingSince = r.ended
 	}
 	r.outcome = o
@@ -60,12 +66,14 @@ func (r result) finished(o outcome) result {
 	return r
 }
 
+// ok reports whether a run has finished, and the latest one succeeded.
 func (r result) ok() bool { return !r.ended.IsZero() && r.err == nil }
 
-// at returns what is known of the API at a URL.
+// at returns the result of asking the API at url for its status.
 func (f *findings) at(url string) result { return f.results[check{askStatus, url}] }
 
-// answering returns the URLs at which nodes of this cluster answer, in order.
+// answering returns the sorted URLs at which nodes of this cluster answer. It leaves out nodes that report that they
+// were removed, or that their cluster was replaced.
 func (f *findings) answering() (urls []string) {
 	for c, r := range f.results {
 		if c.kind == askStatus && r.ok() && r.status.ClusterID == f.ClusterID && !r.status.Removed && r.status.ReplacedBy == "" {
@@ -81,7 +89,9 @@ func (f *findings) cutOff() bool {
 	return !f.Leader.IsSelf && (f.Leader.URL == "" || f.at(f.Leader.URL).err != nil)
 }
 
-// plan forgets the checks that are no longer wanted, and returns those that are due.
+// plan forgets the results of checks that are no longer needed, and returns the checks that are due. urls lists all
+// other APIs that the node has heard of. A check is due if it is not running, and a pause has passed since its last
+// run. That pause is shorter while this node is cut off. At other times, hurry skips it.
 func (f *findings) plan(urls func() []string, hurry bool) (due []check) {
 	wanted := f.wanted(urls)
 	maps.DeleteFunc(f.results, func(c check, _ result) bool { return !wanted[c] })
@@ -99,8 +109,8 @@ func (f *findings) plan(urls func() []string, hurry bool) (due []check) {
 	return due
 }
 
-// wanted returns the checks that this node needs now. While all is well, a follower checks only its
-// leader, and the leader its followers. Otherwise a node asks every API that it has heard of.
+// wanted returns the checks that this node needs now. While all is well, a follower checks only its leader, and the
+// leader checks its followers. If the leader or a member is missing, the node asks every API that it has heard of.
 func (f *findings) wanted(urls func() []string) map[check]bool {
 	wanted := map[check]bool{}
 	want := func(kind checkKind, targets ...string) {
@@ -114,16 +124,19 @@ func (f *findings) wanted(urls func() []string) map[check]bool {
 		want(askStatus, f.Leader.URL)
 		want(probeLeader, f.Leader.RaftAddr)
 	}
-	// By then an ordinary election may be over, and the APIs have told their Raft addresses.
+	// Locate members only after a short time (searchEvery) without a leader. By then an ordinary election may be over,
+	// and the APIs have reported their Raft addresses.
 	leaderless := f.Leader.ID == "" && time.Since(f.since) >= searchEvery
 	searching := f.cutOff()
 	for _, m := range f.others() {
 		if f.Leader.IsSelf {
 			want(askStatus, m.URL)
 		}
+		// If neither the leader's API nor its Raft address answers, find out whether the other voters could replace it.
 		if m.Voter && m.ID != f.Leader.ID && f.missesBothPorts() {
 			want(probeVoter, m.ID)
 		}
+		// A member is Missing if it doesn't answer this leader, or was last found at another Raft address.
 		if leaderless || m.Missing {
 			want(locateMember, m.ID)
 			searching = true
@@ -133,6 +146,7 @@ func (f *findings) wanted(urls func() []string) map[check]bool {
 		for _, url := range urls() {
 			want(askStatus, url)
 			if s := f.at(url).status; s.ClusterID == f.ClusterID && f.cutOff() {
+				// Also ask at the URL that this peer gives for the leader.
 				want(askStatus, s.LeaderURL)
 			}
 		}
@@ -143,16 +157,19 @@ func (f *findings) wanted(urls func() []string) map[check]bool {
 	return wanted
 }
 
+// others returns the members other than this node.
 func (v View) others() []Member {
 	return slices.DeleteFunc(slices.Clone(v.Members), func(m Member) bool { return m.ID == v.ID })
 }
 
+// perform runs one check.
 func (m *Monitor) perform(ctx context.Context, f *findings, c check) (o outcome) {
 	switch c.kind {
 	case askStatus:
 		o.status, o.err = m.cfg.Client.Status(ctx, c.target)
 		if o.err == nil && c.target == f.Leader.URL && !f.isLeader(o.status) {
-			m.cfg.Client.redial(hostOf(c.target))
+			// Another node answers at the leader's URL. The connection may stem from an outdated DNS answer.
+			m.cfg.Client.redial(hostOf(c.target)) // later requests use new connections
 			o.err = fmt.Errorf("node %s answers there", o.status.Name)
 		}
 	case tryDetour:
@@ -163,6 +180,7 @@ func (m *Monitor) perform(ctx context.Context, f *findings, c check) (o outcome)
 		voter, _ := f.member(c.target)
 		o.err = m.cfg.ProbeVoter(ctx, voter.ID, voter.RaftAddr)
 	case locateMember:
+		// Locate searches for the member's Raft address. Give it those that the member's APIs report.
 		var advertised []string
 		for _, url := range f.urlsOf(c.target) {
 			advertised = append(advertised, f.at(url).status.RaftAddr)
@@ -172,17 +190,19 @@ func (m *Monitor) perform(ctx context.Context, f *findings, c check) (o outcome)
 	return o
 }
 
-// isLeader is false for a node that can't be the leader which Raft knows.
+// isLeader reports whether the node with status s could be the leader: it belongs to this cluster, and has the
+// leader's id if Raft knows a leader.
 func (f *findings) isLeader(s Status) bool {
 	return s.ClusterID == f.ClusterID && (f.Leader.ID == "" || s.ID == f.Leader.ID)
 }
 
-// urlsOf returns where APIs with a member's id answer.
+// urlsOf returns the URLs at which a node with this member id answers.
 func (f *findings) urlsOf(id string) []string {
 	return slices.DeleteFunc(f.answering(), func(url string) bool { return f.at(url).status.ID != id })
 }
 
-// URLOf returns where a member's API answers while there is no leader to record it; "": unknown.
+// URLOf returns a URL at which the member's API answers, for use while there is no leader that could record it. It
+// returns "" if there is a leader, or if no such URL is known.
 func (m *Monitor) URLOf(id string) string {
 	f := m.latest.Load()
 	if urls := f.urlsOf(id); f.Leader.ID == "" && len(urls) > 0 {

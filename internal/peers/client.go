@@ -18,44 +18,49 @@ import (
 const (
 	// StatusPath is where a node describes itself to the others.
 	StatusPath = "/v1/cluster/formation"
-	// ReadIndexPath is a linearizable read that leaders of every version answer. The lease need not exist.
+	// ReadIndexPath reads a lease named "read-index", which need not exist. It serves as a linearizable read that
+	// leaders of every version answer.
 	ReadIndexPath = "/v1/leases/read-index"
 
 	maxAnswerBytes = 4 << 20
-	// minShortTimeout is the ShortTimeout of a network without latency.
+	// minShortTimeout is what ShortTimeout returns on a network without latency.
 	minShortTimeout = 500 * time.Millisecond
-	// coldRoundTrips are those of a request on a new connection with TLS.
+	// coldRoundTrips is how many round trips a request takes on a new TLS connection.
 	coldRoundTrips = 3
 )
 
 // A Client calls the other nodes' APIs. It is also the http.RoundTripper for forwarded requests.
 // It is safe for concurrent use.
 type Client struct {
-	*pool
-	// OnStatus, if set before the first call, is given each answer of Status. It must not block.
+	*pool // the connections, kept separately for each host
+	// OnStatus, if not nil, is called with each successful result of Status. It must be set before the Client is used,
+	// and must not block.
 	OnStatus func(url string, s Status)
 
-	sign    func(*http.Request)
+	sign    func(*http.Request) // adds this node's credentials to a request; may be nil
 	timeout time.Duration
 
 	mu        sync.Mutex            // guards latencies
 	latencies map[string]latencyLog // by host:port
 }
 
-// latencyLog has the durations of a node's last two answers. The shorter one counts, so that a single stall doesn't.
+// A latencyLog holds the durations of a node's last two status requests, with 0 for a failed one. ShortTimeout uses
+// the shorter duration, so that a single stall doesn't raise it.
 type latencyLog struct{ last, before time.Duration }
 
-// NewClient makes a Client whose connections are like those of transport, and follow the files of
-// secure. sign proves that a node sends a request. Both secure and sign may be nil.
+// NewClient returns a Client that gives each host its own copy of transport. If secure is not nil, new connections are
+// made whenever its certificate files are reloaded. If sign is not nil, it is called to add this node's credentials to
+// the requests of Send.
 func NewClient(transport http.RoundTripper, secure *certs.Source, sign func(*http.Request), timeout time.Duration) *Client {
 	return &Client{pool: &pool{template: transport, secure: secure}, sign: sign, timeout: timeout, latencies: map[string]latencyLog{}}
 }
 
-// Timeout is how long a node may take to answer a question before it counts as silent.
+// Timeout returns how long a node may take to answer before it counts as unresponsive.
 func (c *Client) Timeout() time.Duration { return c.timeout }
 
-// ShortTimeout is for a caller that would rather do without a silent node than keep a user waiting.
-// It grows with the latency of the most distant node.
+// ShortTimeout returns a timeout for callers that would rather skip an unresponsive node than keep a user waiting. It
+// is minShortTimeout plus the time that a request to the most distant node takes on a new connection, but at most
+// Timeout.
 func (c *Client) ShortTimeout() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,13 +74,13 @@ func (c *Client) ShortTimeout() time.Duration {
 func (c *Client) noteLatency(host string, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.latencies) >= maxHosts {
+	if len(c.latencies) >= maxHosts { // old hosts would otherwise pile up as members move
 		clear(c.latencies)
 	}
 	c.latencies[host] = latencyLog{last: took, before: c.latencies[host].last}
 }
 
-// Send sends a request in this node's own name. The body is JSON, or nil.
+// Send sends a request with this node's own credentials to the node at the URL base. The body is JSON, or nil.
 func (c *Client) Send(ctx context.Context, method, base, path string, header http.Header, body io.Reader) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(base, "/")+path, body)
 	if err != nil {
@@ -90,10 +95,12 @@ func (c *Client) Send(ctx context.Context, method, base, path string, header htt
 	if c.sign != nil {
 		c.sign(req)
 	}
-	return (&http.Client{Transport: c.ForLongRequests()}).Do(req) // it must not queue behind forwarded requests
+	// Use the connections for long requests, whose dials are never delayed, so that this request doesn't queue behind
+	// forwarded ones.
+	return (&http.Client{Transport: c.ForLongRequests()}).Do(req)
 }
 
-// get returns an answer, and its body.
+// get sends a GET request with the Client's timeout, and returns the response and its body.
 func (c *Client) get(ctx context.Context, base, path string, header http.Header) (*http.Response, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -106,27 +113,30 @@ func (c *Client) get(ctx context.Context, base, path string, header http.Header)
 	return resp, body, err
 }
 
-// Status is what this package reads of a node's description of itself, which is a cluster.PeerStatus.
+// Status is a node's description of itself, as served at StatusPath. It has the fields of cluster.PeerStatus that this
+// package needs.
 type Status struct {
 	Name            string       `json:"name"`
 	ID              string       `json:"id"`
 	RaftAddr        string       `json:"raft_addr"`
-	HTTPAddr        string       `json:"http_addr"`
-	ClusterID       string       `json:"cluster_id"`
-	LastContactMS   int64        `json:"last_contact_ms"`
-	Removed         bool         `json:"removed"`
-	LeaderCheck     *LeaderCheck `json:"leader_check"`
-	Problem         string       `json:"problem"`
-	FormerClusterID string       `json:"former_cluster_id"`
-	FormerID        string       `json:"former_id"`
-	ReplacedBy      string       `json:"replaced_by"`
+	HTTPAddr        string       `json:"http_addr"`         // the host:port that it advertises for its API
+	ClusterID       string       `json:"cluster_id"`        // "" if it is in no cluster
+	LastContactMS   int64        `json:"last_contact_ms"`   // how long ago it heard from the leader
+	Removed         bool         `json:"removed"`           // it was removed from its cluster
+	LeaderCheck     *LeaderCheck `json:"leader_check"`      // whether it reaches the leader's addresses, or nil
+	Problem         string       `json:"problem"`           // what is wrong with it, or ""
+	FormerClusterID string       `json:"former_cluster_id"` // on a recovered node, its cluster before the recovery
+	FormerID        string       `json:"former_id"`         // on a recovered node, its id before the recovery
+	ReplacedBy      string       `json:"replaced_by"`       // the new cluster's id, if a recovery has replaced its cluster
 
-	LeaderURL string `json:"-"` // "": it knows no leader
-	Document  []byte `json:"-"` // the whole description
+	LeaderURL string `json:"-"` // the leader's URL according to that node, or "" if it knows no leader
+	Document  []byte `json:"-"` // the complete JSON body
 }
 
-// Status asks the node at a URL to describe itself. The connections to that URL are kept only if a
-// node answers that advertises it.
+// Status asks the node at the URL base to describe itself.
+//
+// If the request fails, or the node that answers advertises another address, the connections to base may lead to the
+// wrong node. Status then drops them, so that later requests dial again.
 func (c *Client) Status(ctx context.Context, base string) (Status, error) {
 	host := hostOf(base)
 	began := time.Now()
@@ -137,11 +147,12 @@ func (c *Client) Status(ctx context.Context, base string) (Status, error) {
 		if c.OnStatus != nil {
 			c.OnStatus(base, s)
 		}
-	case ctx.Err() != nil: // the caller has given up, which says nothing about the node
+	case ctx.Err() != nil: // the caller has cancelled or timed out, which says nothing about the node
 		return s, err
 	default:
-		c.noteLatency(host, 0)
-		if c.answeredSince(host, began) { // the node is only slow, and new connections would slow it further
+		c.noteLatency(host, 0) // 0 stands for a failure
+		// A node that still answers forwarded requests is only slow, and new connections would slow it further.
+		if c.answeredSince(host, began) {
 			return s, err
 		}
 	}
@@ -168,8 +179,10 @@ func (c *Client) readStatus(ctx context.Context, base string) (Status, error) {
 	return s, nil
 }
 
-// Voters returns the ids of the voters in the member list of the node at a URL. Every version tells them this way.
+// Voters returns the ids of the voters in the member list of the node at the URL base. It reads /v1/cluster, because
+// nodes of every version list the voters there.
 func (c *Client) Voters(ctx context.Context, base string) (ids []string, err error) {
+	// With these options, the node answers from its own state, and doesn't probe the other members.
 	resp, body, err := c.get(ctx, base, "/v1/cluster?consistency=stale", http.Header{wire.HeaderPrefer: {wire.PreferMinimal}})
 	if err != nil {
 		return nil, err
@@ -189,6 +202,7 @@ func (c *Client) Voters(ctx context.Context, base string) (ids []string, err err
 	return ids, nil
 }
 
+// hostOf returns the host:port of a URL, or "" if the URL is invalid.
 func hostOf(base string) string {
 	u, err := url.Parse(base)
 	if err != nil {

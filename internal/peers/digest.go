@@ -5,7 +5,8 @@ import (
 	"strconv"
 )
 
-// MembersDigest is equal on nodes that know the same cluster with the same members' URLs. It is "" if none are known.
+// MembersDigest returns a hash of the cluster's id and its members' URLs, or "" if no members are known. Nodes that
+// know the same member list return the same digest, so a client can tell from it when the list has changed.
 func (m *Monitor) MembersDigest() string {
 	f := m.latest.Load()
 	if len(f.Members) == 0 {
@@ -13,7 +14,7 @@ func (m *Monitor) MembersDigest() string {
 	}
 	digest := fnv.New64a()
 	digest.Write([]byte(f.ClusterID))
-	for _, member := range f.Members { // in the order of Raft's configuration, which is replicated
+	for _, member := range f.Members { // the order is that of Raft's configuration, so it is the same on all nodes
 		digest.Write([]byte(" " + member.URL))
 	}
 	return strconv.FormatUint(digest.Sum64(), 36)

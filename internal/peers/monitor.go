@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// planEvery is how often a Monitor looks at its node, and starts the checks that are due.
+	// planEvery is how often a Monitor reads its node's View, and starts the checks that are due.
 	planEvery = 100 * time.Millisecond
-	// checkEvery is the pause before a check is repeated, and searchEvery that while the leader is out of reach.
+	// checkEvery is the pause before a check is repeated. searchEvery replaces it while the leader can't be reached.
 	checkEvery  = 500 * time.Millisecond
 	searchEvery = 200 * time.Millisecond
 )
@@ -19,73 +19,77 @@ const (
 // A Member is a node of Raft's configuration.
 type Member struct {
 	ID, Name string
-	URL      string // recorded; "": none is
-	RaftAddr string // recorded
+	URL      string // the recorded URL of its API, or "" if none is recorded
+	RaftAddr string // its recorded Raft address
 	Voter    bool
-	// Missing says that it doesn't answer this leader, or was last found at another address.
+	// Missing is true if this node leads and the member doesn't answer it, or if the member was last found at a Raft
+	// address other than the recorded one.
 	Missing bool
 }
 
-// A Leader is the one that a node's Raft knows. The zero value is none.
+// A Leader describes the leader that this node's Raft knows. The zero value means that it knows none.
 type Leader struct {
 	ID       string
 	Term     uint64
-	URL      string // recorded; "": none is
-	RaftAddr string // recorded
+	URL      string // the recorded URL of its API, or "" if none is recorded
+	RaftAddr string // its recorded Raft address
 	IsSelf   bool
 }
 
-// A View is what a node knows without asking anybody.
+// A View is what a node knows about its cluster without asking other nodes.
 type View struct {
-	Name, ID  string
-	ClusterID string // "": there is nothing to check
+	Name, ID  string // this node's name and Raft id
+	ClusterID string // "" if the node is in no cluster; the Monitor then checks nothing
 	Leader    Leader
 	Members   []Member // including this node
 }
 
-// Config has what a Monitor needs of its node. Any goroutine calls the functions.
+// Config is what a Monitor needs from its node. The functions must be safe for concurrent use.
 type Config struct {
 	Client *Client
 	View   func() View
 	// URLs lists all other APIs that the node has heard of.
 	URLs func() []string
-	// Probe checks that a member answers Raft at an address. It is called only if a View has a Raft address.
+	// Probe checks that the member with this id answers at a Raft address. It is called only if a View has a Raft
+	// address.
 	Probe func(ctx context.Context, id, address string) error
 	// ProbeVoter is like Probe, but also fails if the member says that it does not vote.
 	ProbeVoter func(ctx context.Context, id, address string) error
-	// Locate directs Raft's messages to where a member answers. advertised are the Raft addresses
-	// that APIs with its id have given. It is called only if a View has members.
+	// Locate searches for the Raft address at which a member answers, and directs Raft's messages there. advertised
+	// has the Raft addresses that APIs with the member's id have reported. It is called only if a View has members.
 	Locate func(ctx context.Context, id string, advertised []string) error
 	Log    interface{ Info(string, ...any) }
 }
 
-// A Monitor keeps checking the other nodes. Its methods may be called from any goroutine.
+// A Monitor keeps running checks on the other nodes (checks.go), and publishes the results as findings. It is safe for
+// concurrent use.
 type Monitor struct {
 	cfg      Config
 	latest   atomic.Pointer[findings]
-	requests atomic.Uint64 // see NoteRequest
-	recheck  atomic.Bool   // see Reroute
+	requests atomic.Uint64 // counts the requests to this node's API, to tell whether it is busy
+	recheck  atomic.Bool   // set by a request that has no route, to have the checks repeated early
 }
 
-// findings are the latest results of all checks. Published ones don't change.
+// findings are the node's View and the latest results of all checks. Once published in Monitor.latest they are
+// immutable, so readers need no lock.
 type findings struct {
 	View
-	since    time.Time // when the leader last changed, which voids all results
-	results  map[check]result
-	detour   Route
-	electing bool // see isElecting
-	load     requestRate
-	next     chan struct{} // closed when there are newer findings
+	since    time.Time        // when the leader or the cluster id last changed, which discards all results
+	results  map[check]result // a check is one test of one address or member
+	detour   Route            // the route to use instead of the leader's recorded URL, or zero if there is none
+	electing bool             // a majority of the voters answers and knows no leader
+	load     requestRate      // whether this node gets many requests
+	next     chan struct{}    // is closed when newer findings are published
 }
 
-// A report is how one run of a check has ended.
+// A report carries the outcome of one run of a check from its goroutine to Run.
 type report struct {
 	check check
-	run   uint64
+	run   uint64 // the number that Run gave this run of the check
 	outcome
 }
 
-// NewMonitor makes a Monitor, which checks nothing before Run is called.
+// NewMonitor returns a new Monitor, which checks nothing until Run is called.
 func NewMonitor(cfg Config) *Monitor {
 	m := &Monitor{cfg: cfg}
 	m.latest.Store(&findings{since: time.Now(), results: map[check]result{}, next: make(chan struct{})})
@@ -98,12 +102,13 @@ func (m *Monitor) Client() *Client { return m.cfg.Client }
 // URLs lists all other APIs that the node has heard of.
 func (m *Monitor) URLs() []string { return m.cfg.URLs() }
 
-// Run checks until ctx ends. Each check has its own goroutine, so a silent node delays no other.
+// Run runs the checks until ctx is done. Each check has its own goroutine, so an unresponsive node delays no other
+// check.
 func (m *Monitor) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	reports := make(chan report)
-	var runs uint64
+	var runs uint64 // numbers the runs, from 1
 	for ticks := time.Tick(planEvery); ; {
 		var ended report
 		select {
@@ -113,6 +118,7 @@ func (m *Monitor) Run(ctx context.Context) {
 		case <-ticks:
 		}
 		f := m.nextFindings(ended)
+		// plan drops the checks that are no longer needed, and returns those that should start now.
 		due := f.plan(m.cfg.URLs, m.recheck.Swap(false))
 		for _, c := range due {
 			runs++
@@ -131,7 +137,8 @@ func (m *Monitor) Run(ctx context.Context) {
 	}
 }
 
-// nextFindings copies the latest ones, and adds the node's present view and a report, which may be zero.
+// nextFindings returns a copy of the latest findings, updated with the node's current View and with the report of a
+// finished run. The report is zero if no run has finished.
 func (m *Monitor) nextFindings(ended report) *findings {
 	last := m.latest.Load()
 	f := &findings{View: m.cfg.View(), load: last.load.updated(m.requests.Load()), next: make(chan struct{})}
@@ -143,16 +150,19 @@ func (m *Monitor) nextFindings(ended report) *findings {
 	f.since = last.since
 	f.detour = last.detour
 	f.results = maps.Clone(last.results)
+	// Store the report only if its run is still the check's current one. The check may have been discarded meanwhile.
 	if r := f.results[ended.check]; ended.run != 0 && r.run == ended.run {
 		f.results[ended.check] = r.finished(ended.outcome)
 	}
 	return f
 }
 
+// publish chooses the detour, makes f the latest findings, and wakes the goroutines that wait for new findings.
 func (m *Monitor) publish(f *findings) {
 	before := f.detour
 	f.detour = f.chooseDetour()
 	f.electing = f.isElecting()
+	// Log a new detour, except while Raft knows a leader whose URL has not been recorded.
 	if f.detour.URL != before.URL && f.detour.URL != "" && (f.Leader.ID == "" || f.Leader.URL != "") {
 		m.cfg.Log.Info("forwarding by a detour", "leader", f.detour.Leader, "through", f.detour.URL)
 	}

@@ -9,18 +9,27 @@ import (
 	"time"
 )
 
-// ErrStaleCopy is wrapped by Config.Locate if the only process with a member's id lacks entries that the member had.
+// This file turns a Monitor's findings into "problems": messages that tell the operator why the cluster has no leader,
+// and what to do about it.
+//
+// f.at(url) is the latest result of asking the API at url for its status, and f.urlsOf(id) returns the URLs at which a
+// member answers. f.since is when this node's leader last changed, here when it was lost.
+
+// ErrStaleCopy is wrapped in the error of Config.Locate, the search for a member's Raft address. It means that the only
+// process with the member's id lacks entries that the member had, so it must be running on an outdated copy of the
+// member's data.
 var ErrStaleCopy = errors.New("a stale copy of its data")
 
-// Settings are those of a node that its problems refer to.
+// Settings are the node's own settings that the messages of Problems refer to.
 type Settings struct {
 	Peers         []string // --peers
-	URL, RaftAddr string   // as advertised
+	URL, RaftAddr string   // the addresses that this node advertises
 	// ElectionTime is how long a reachable majority may be without a leader before that is a problem.
 	ElectionTime time.Duration
 }
 
-// Problems says why no leader is elected, and what to do. It says nothing while an election can be expected.
+// Problems returns messages that explain why no leader is elected, and what to do. It returns nil if there is a
+// leader, or if an election can still be expected to succeed.
 func (m *Monitor) Problems(own Settings) (problems []string) {
 	f := m.latest.Load()
 	if f.Leader.ID != "" || f.ClusterID == "" {
@@ -28,11 +37,11 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 	}
 	voters, reached := f.countVoters()
 	switch {
-	case reached <= voters/2 && voters > 0:
+	case reached <= voters/2 && voters > 0: // no majority is reachable
 		if problems = f.emptiedProblems(voters); problems != nil {
-			return problems // the other advice would be to start or move nodes that run
+			return problems // the messages below would wrongly advise starting or moving nodes that are running
 		}
-	case time.Since(f.since) < own.ElectionTime:
+	case time.Since(f.since) < own.ElectionTime: // an election may still succeed
 		return nil
 	case voters == 0:
 		problems = append(problems, "no leader has sent this node the list of members yet. Check that the leader can reach its Raft address, "+own.RaftAddr)
@@ -57,24 +66,25 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 	return problems
 }
 
-// reportedProblems are what the other voters without a leader say of themselves.
+// reportedProblems returns the reasons that the other leaderless voters give for not leading.
 func (f *findings) reportedProblems() (problems []string) {
 	for _, m := range f.others() {
 		urls := f.urlsOf(m.ID)
 		if !m.Voter || len(urls) == 0 || f.at(urls[0]).status.LeaderURL != "" {
 			continue
 		}
-		var said struct {
+		var reported struct {
 			Name, Problem string
-			Unfit         bool
-			Condition     struct{ Problems []string }
+			Unfit         bool                        // the node considers itself unfit to lead
+			Condition     struct{ Problems []string } // what is wrong with its limits and files
 		}
-		_ = json.Unmarshal(f.at(urls[0]).status.Document, &said) // it has been decoded before
-		if said.Unfit && said.Problem == "" {
-			said.Problem = strings.Join(said.Condition.Problems, "; ")
+		// Document is the status as JSON. It has been decoded once before, so it is valid.
+		_ = json.Unmarshal(f.at(urls[0]).status.Document, &reported)
+		if reported.Unfit && reported.Problem == "" {
+			reported.Problem = strings.Join(reported.Condition.Problems, "; ")
 		}
-		if said.Problem != "" {
-			problems = append(problems, said.Name+" does not lead: "+said.Problem)
+		if reported.Problem != "" {
+			problems = append(problems, reported.Name+" does not lead: "+reported.Problem)
 		}
 	}
 	return problems
@@ -88,8 +98,10 @@ func (v View) member(id string) (Member, bool) {
 	return v.Members[i], true
 }
 
+// locateError returns why m could not be reached over Raft. It is nil if m was reached, or has not been checked.
 func (f *findings) locateError(m Member) error { return f.results[check{locateMember, m.ID}].err }
 
+// countVoters returns the number of voters, and how many of them are not known to be unreachable over Raft.
 func (f *findings) countVoters() (voters, reached int) {
 	for _, m := range f.Members {
 		if !m.Voter {
@@ -103,7 +115,8 @@ func (f *findings) countVoters() (voters, reached int) {
 	return voters, reached
 }
 
-// emptiedProblems points to recovery if so many voters run without their data that the others are no majority.
+// emptiedProblems returns advice on recovery if so many voters run with an empty data directory that the remaining
+// ones are no majority. Otherwise it returns nil.
 func (f *findings) emptiedProblems(voters int) []string {
 	var names []string
 	for _, m := range f.others() {
@@ -119,11 +132,12 @@ func (f *findings) emptiedProblems(voters int) []string {
 		"writes that the surviving node doesn't have are lost, and all leases end", len(names), voters, strings.Join(names, ", "))}
 }
 
-// emptyNodeFor finds a node without a cluster that has a member's name or Raft address.
-// One that also has its id has lost nothing: it has yet to enter a new cluster.
+// emptyNodeFor looks for a node that seems to be m with an emptied data directory: it has m's name or Raft address,
+// but belongs to no cluster. A node that still has m's id doesn't count: it has lost no data, and just has yet to
+// enter a newly formed cluster.
 func (f *findings) emptyNodeFor(m Member) (name string, found bool) {
 	for c, r := range f.results {
-		isEmpty := c.kind == askStatus && r.ok() && r.status.ClusterID == ""
+		isEmpty := c.kind == askStatus && r.ok() && r.status.ClusterID == "" // a node without a cluster answers
 		if isEmpty && r.status.ID != m.ID && (r.status.Name == m.Name || r.status.RaftAddr == m.RaftAddr) {
 			return r.status.Name, true
 		}
@@ -131,16 +145,16 @@ func (f *findings) emptyNodeFor(m Member) (name string, found bool) {
 	return "", false
 }
 
-// memberProblem explains a member that does not answer Raft.
+// memberProblem returns the message for a member that can't be reached over Raft. err is its locateError.
 func (f *findings) memberProblem(m Member, err error) string {
 	urls := f.urlsOf(m.ID)
 	if len(urls) > 0 {
 		m.Name = f.at(urls[0]).status.Name
 	}
 	switch {
-	case f.replacedProblem(m) != "":
+	case f.replacedProblem(m) != "": // m has stopped, because a recovery has replaced this cluster
 		return f.replacedProblem(m)
-	case len(urls) == 0 && f.otherClusterAt(m) != "":
+	case len(urls) == 0 && f.otherClusterAt(m) != "": // a node of another cluster has m's address
 		return m.Name + ": " + f.otherClusterAt(m)
 	case errors.Is(err, ErrStaleCopy):
 		return fmt.Sprintf("%s does not answer at its recorded Raft address %s, and %v. Bring back the real %s, or enough other members", m.Name, m.RaftAddr, err, m.Name)
@@ -150,13 +164,14 @@ func (f *findings) memberProblem(m Member, err error) string {
 	return fmt.Sprintf("%s does not answer at its recorded Raft address %s (%v), nor at any URL in --peers. If it is down, start it. If it has moved, restart this node with all new URLs in --peers", m.Name, m.RaftAddr, err)
 }
 
-// peerProblem says why a peer leads to no member; "": it does, or has not been asked.
+// peerProblem explains why a URL in --peers leads to no member, given the result of asking it for its status. It
+// returns "" if a member answers there, or if there is no result yet.
 func (f *findings) peerProblem(r result) string {
 	_, member := f.member(r.status.ID)
 	switch {
 	case r.err != nil:
 		return fmt.Sprintf("cannot be asked (%v)", r.err)
-	case r.ended.IsZero(), member && !r.status.Removed:
+	case r.ended.IsZero(), member && !r.status.Removed: // no result yet, or a current member answers
 		return ""
 	case r.status.ClusterID == "":
 		return fmt.Sprintf("is node %s with an empty data directory. If it has moved, its data has to move with it", r.status.Name)

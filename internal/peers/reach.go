@@ -7,19 +7,25 @@ import (
 	"time"
 )
 
-// Raft's leader only calls out. So it goes on leading with a wrong address or behind a firewall,
-// while nobody can send it a request. Each follower therefore keeps checking the leader's addresses,
-// and the leader keeps asking for the results.
+// This file detects a leader that its followers can't reach. Raft's leader opens all of its connections itself. So it
+// keeps leading with a wrong address or behind a firewall, although nobody can send it a request. Each follower
+// therefore keeps checking the leader's addresses, and the leader reads the results from the followers' status.
+//
+// f.at(url) is the latest result of asking the API at url for its status. The checks probeLeader and probeVoter test
+// the Raft addresses of the leader and of a voter.
 
 const (
-	// UnreachableAfter is how long an address must keep failing to count as unreachable. A node that
-	// is starting or busy misses an answer now and then.
+	// UnreachableAfter is how long an address must keep failing to count as unreachable. A single failure is not
+	// enough, because a node that is starting or busy misses an answer now and then.
 	UnreachableAfter = 2 * time.Second
-	// busyRequests within UnreachableAfter are far more than health probes and scrapes make.
+	// busyRequests is how many requests within UnreachableAfter make a node count as busy. It is far more than health
+	// probes and metrics scrapes send.
 	busyRequests = 100
 )
 
-// A LeaderCheck is a cluster.LeaderCheck.
+// A LeaderCheck is what a follower has found at the recorded addresses of the leader of a term. It has the same fields
+// as cluster.LeaderCheck. HTTPError is about the leader's API, and RaftError about its Raft address. Each is empty if
+// the address works, or has not yet failed for long enough. TimedOut is true if HTTPError is a timeout.
 type LeaderCheck struct {
 	Term      uint64 `json:"term"`
 	HTTPAddr  string `json:"http_addr"`
@@ -28,11 +34,13 @@ type LeaderCheck struct {
 	TimedOut  bool   `json:"timed_out"`
 }
 
+// keepsFailing reports whether the check has failed without a break for at least UnreachableAfter.
 func (r result) keepsFailing() bool {
 	return r.err != nil && r.ended.Sub(r.failingSince) >= UnreachableAfter
 }
 
-// LeaderCheck returns what this follower has found at the leader's recorded addresses, or nil if it can't tell yet.
+// LeaderCheck returns what this follower has found at the leader's recorded addresses. It returns nil on the leader,
+// and while the leader's API has neither answered nor failed for long enough.
 func (m *Monitor) LeaderCheck() *LeaderCheck {
 	f := m.latest.Load()
 	api := f.at(f.Leader.URL)
@@ -46,14 +54,16 @@ func (m *Monitor) LeaderCheck() *LeaderCheck {
 		found.TimedOut = ok && network.Timeout()
 	}
 	raft := f.results[check{probeLeader, f.Leader.RaftAddr}]
+	// Report the Raft address if it keeps failing. If the API keeps failing too, one failure is enough.
 	if raft.keepsFailing() || (raft.err != nil && api.keepsFailing()) {
 		found.RaftError = fmt.Sprintf("%s (%v)", f.Leader.RaftAddr, raft.err)
 	}
 	return found
 }
 
-// HasMajority reports whether this follower reaches a majority of the voters without its leader.
-// It finds that out only while it reaches neither of the leader's addresses, and returns nil otherwise.
+// HasMajority reports whether this follower and the voters that it reaches form a majority without the leader. The
+// voters are probed only while neither of the leader's addresses answers. At other times, it returns nil for
+// "unknown".
 func (m *Monitor) HasMajority() *bool {
 	f := m.latest.Load()
 	if !f.missesBothPorts() {
@@ -72,15 +82,16 @@ func (m *Monitor) HasMajority() *bool {
 	return new(reached > voters/2)
 }
 
+// missesBothPorts reports whether this follower reaches neither the leader's API nor its Raft address.
 func (f *findings) missesBothPorts() bool {
 	return f.cutOff() && f.results[check{probeLeader, f.Leader.RaftAddr}].err != nil
 }
 
-// Unreached says why no follower reaches this leader's API, and why none reaches its Raft address.
-// Each is "" if one does, or none has told.
+// Unreached returns a message for each of this leader's two addresses that no follower reaches. A message is "" if
+// some follower reaches the address, if no follower has reported yet, or if this node does not lead.
 //
-// A leader that gets many requests is not unreachable just because its answers come too late. It is
-// overloaded, and its successor would be, too.
+// While the leader gets many requests, timeouts of its API don't count as failures. The leader is then overloaded
+// rather than unreachable, and its successor would be overloaded, too.
 func (m *Monitor) Unreached() (api, raft string) {
 	f := m.latest.Load()
 	if !f.Leader.IsSelf {
@@ -88,14 +99,16 @@ func (m *Monitor) Unreached() (api, raft string) {
 	}
 	var apiWorks, raftWorks bool
 	for _, member := range f.others() {
-		c := f.at(member.URL).status.LeaderCheck
-		if c == nil || c.Term != f.Leader.Term || c.HTTPAddr != hostOf(f.Leader.URL) {
+		reported := f.at(member.URL).status.LeaderCheck
+		// Skip a follower that has reported nothing, or whose report is about another term or address.
+		if reported == nil || reported.Term != f.Leader.Term || reported.HTTPAddr != hostOf(f.Leader.URL) {
 			continue
 		}
-		apiWorks = apiWorks || c.HTTPError == "" || (c.TimedOut && f.load.busy)
-		raftWorks = raftWorks || c.RaftError == ""
-		api = fmt.Sprintf("no follower reaches its API at %s (%s). Check its --advertise-http and the firewall", c.HTTPAddr, c.HTTPError)
-		raft = fmt.Sprintf("no follower reaches its Raft address %s. Check its --advertise-raft and the firewall", c.RaftError)
+		apiWorks = apiWorks || reported.HTTPError == "" || (reported.TimedOut && f.load.busy)
+		raftWorks = raftWorks || reported.RaftError == ""
+		// Prepare both messages. They are cleared below if any follower reaches the address.
+		api = fmt.Sprintf("no follower reaches its API at %s (%s). Check its --advertise-http and the firewall", reported.HTTPAddr, reported.HTTPError)
+		raft = fmt.Sprintf("no follower reaches its Raft address %s. Check its --advertise-raft and the firewall", reported.RaftError)
 	}
 	if apiWorks {
 		api = ""
@@ -109,13 +122,15 @@ func (m *Monitor) Unreached() (api, raft string) {
 // NoteRequest counts a request that has arrived at this node's API.
 func (m *Monitor) NoteRequest() { m.requests.Add(1) }
 
-// requestRate tells whether many requests have arrived lately.
+// A requestRate tracks whether this node is busy, by counting requests in windows of up to UnreachableAfter.
 type requestRate struct {
-	since time.Time
-	total uint64 // at that time
-	busy  bool
+	since time.Time // when the current window began
+	total uint64    // the count of all requests at that time
+	busy  bool      // the previous window reached busyRequests
 }
 
+// updated returns r, given the current count of all requests. It starts a new window once the current one has reached
+// busyRequests, or has lasted for UnreachableAfter.
 func (r requestRate) updated(total uint64) requestRate {
 	busy := total-r.total >= busyRequests
 	if busy || time.Since(r.since) >= UnreachableAfter {

@@ -11,28 +11,38 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// This file decides where a follower forwards the requests that only the leader can answer. Normally that is the
+// leader's recorded URL. If that URL is unknown or doesn't answer, the Monitor looks for a detour: another URL of the
+// leader, or a relay, which is a peer that forwards the request to the leader.
+//
+// It reads the Monitor's latest findings, f. f.Leader is the leader that this node's Raft knows, f.since is when that
+// last changed, and f.electing is the result of isElecting. f.at(url) is the latest result of asking the API at url for
+// its status: its err is set if that failed, and its ended is when it finished (zero if it never has).
+
 const (
-	// rerouteWait is how long requests wait for a detour, from the start of the search. A node that
-	// reaches nobody must not keep its clients from trying another one.
+	// rerouteWait is how long requests wait for a detour, counted from the start of the search. It is short, because a
+	// node that reaches no peer must not keep its clients from trying another node.
 	rerouteWait = 300 * time.Millisecond
-	// electionWait is how long each request waits for an election. It ends before a renewal of a lease
-	// with a TTL of five seconds is overdue.
+	// electionWait is how long each request waits for an election. It is short, so that the wait doesn't make a renewal
+	// late, even for a lease with a TTL of only five seconds.
 	electionWait = 500 * time.Millisecond
 	// directHeadStart is how long the leader itself may take to answer before relays are tried.
 	directHeadStart = 100 * time.Millisecond
-	// clockRefresh is how long a reading of the cluster clock is counted on from.
+	// clockRefresh is how long a reading of the leader's cluster clock is reused before it is fetched again.
 	clockRefresh = 10 * time.Second
 )
 
-// A Route is where a node sends what only the leader can answer. The zero value is nowhere.
+// A Route says where a node sends the requests that only the leader can answer. The zero value means no route.
 //
-// A request takes two hops at most: to a relay, and from there to the leader. Each hop has a header of
-// its own. A node of version 0.1.0 ignores that of the first, and forwards the request as it would a client's.
+// A request takes two hops at most: to a relay, and from there to the leader. The first hop is marked with
+// wire.HeaderRelay, and the hop to the leader with wire.HeaderForwarded. A node of version 0.1.0 ignores HeaderRelay,
+// and forwards the request as it would a client's.
 type Route struct {
-	URL    string // of the leader, or of a peer that relays to it
-	Leader string // URL
+	URL    string // where to send the request: to the leader, or to a relay
+	Leader string // the leader's URL
 
-	// ClockMS is the cluster clock at ClockAt. Zero: this node's own reading is current.
+	// ClockMS is the leader's cluster clock, as read at the local time ClockAt. It is zero if the node should use its
+	// own reading of the cluster clock.
 	ClockMS uint64
 	ClockAt time.Time
 }
@@ -43,7 +53,8 @@ func Direct(leader string) Route { return Route{URL: leader, Leader: leader} }
 // Relayed reports whether the route leads through another node.
 func (r Route) Relayed() bool { return r.URL != r.Leader }
 
-// Mark says in a request which node sends it, and whether the receiver may pass it on.
+// Mark sets HeaderRelay if the receiver may forward the request, and otherwise HeaderForwarded. The header's value is
+// from, the name of the sending node.
 func (r Route) Mark(header http.Header, from string) {
 	delete(header, wire.HeaderForwarded)
 	delete(header, wire.HeaderRelay)
@@ -54,7 +65,8 @@ func (r Route) Mark(header http.Header, from string) {
 	}
 }
 
-// Route returns the route for a request now. leaderURL is the one that the node knows, or "".
+// Route returns the current detour if there is one, and otherwise the direct route. leaderURL is the leader's URL as
+// the node knows it now, or "". A detour that was found for another leader URL is not used.
 func (m *Monitor) Route(leaderURL string) Route {
 	f := m.latest.Load()
 	if f.detour.URL != "" && f.Leader.URL == leaderURL {
@@ -63,7 +75,7 @@ func (m *Monitor) Route(leaderURL string) Route {
 	return Direct(leaderURL)
 }
 
-// CutOffSince reports whether this node has no way to a leader, and sees no election either.
+// CutOffSince reports whether this node has no route to a leader and sees no election in progress, and since when.
 func (m *Monitor) CutOffSince() (since time.Time, cutOff bool) {
 	f := m.latest.Load()
 	switch {
@@ -76,7 +88,8 @@ func (m *Monitor) CutOffSince() (since time.Time, cutOff bool) {
 	return leader.failingSince, leader.err != nil
 }
 
-// LeaderURL returns where the leader of a term answers if its recorded URL doesn't; "": nowhere else.
+// LeaderURL returns another URL at which the leader with this id and term answers directly, if its recorded URL
+// doesn't answer. It returns "" if there is none.
 func (m *Monitor) LeaderURL(id string, term uint64) string {
 	f := m.latest.Load()
 	if id == "" || f.Leader.ID != id || f.Leader.Term != term || f.detour.Relayed() {
@@ -85,8 +98,9 @@ func (m *Monitor) LeaderURL(id string, term uint64) string {
 	return f.detour.URL
 }
 
-// Reroute is for a request that has no route, or whose route has failed. It has the leader checked
-// early, and waits briefly until found returns true.
+// Reroute waits briefly for a new route, on behalf of a request that has none, or whose route has failed. It makes the
+// Monitor repeat its checks early, and calls found whenever there are new findings. It returns when found returns
+// true, or when further waiting is pointless.
 func (m *Monitor) Reroute(ctx context.Context, found func() bool) {
 	began := time.Now()
 	wait := rerouteWait
@@ -98,14 +112,14 @@ func (m *Monitor) Reroute(ctx context.Context, found func() bool) {
 	m.recheck.Store(true)
 	for f := m.latest.Load(); !found() && !f.searchIsOver(began); f = m.latest.Load() {
 		select {
-		case <-f.next:
+		case <-f.next: // newer findings have been published
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// searchIsOver reports whether a request that began to wait at some time has nothing to wait for.
+// searchIsOver reports whether a request that has waited for a route since began should stop waiting.
 func (f *findings) searchIsOver(began time.Time) bool {
 	leader := f.at(f.Leader.URL)
 	switch {
@@ -114,12 +128,14 @@ func (f *findings) searchIsOver(began time.Time) bool {
 	case leader.err != nil:
 		return time.Since(leader.failingSince) >= rerouteWait
 	}
+	// The leader's recorded URL works. Once a newer check has confirmed that, no detour will be found.
 	return leader.ended.After(began)
 }
 
-// isElecting reports whether a majority of the voters, with this node, answers and has no leader. Another node
-// would then be of no use to a client. Each request waits for the election instead, since thousands of
-// clients that are refused at once are back at once, and take the processor from it.
+// isElecting reports whether an election seems to be in progress: a majority of the voters, counting this node,
+// answers and knows no leader. A client would then gain nothing from trying another node. So requests wait for the
+// election instead of being refused: thousands of refused clients would retry immediately, and take the processor that
+// the election needs.
 func (f *findings) isElecting() bool {
 	if f.Leader.ID != "" {
 		return false
@@ -130,7 +146,8 @@ func (f *findings) isElecting() bool {
 			continue
 		}
 		voters++
-		urls := f.urlsOf(m.ID)
+		urls := f.urlsOf(m.ID) // the URLs at which m answers
+		// Count this node, and each voter that answers and names no leader.
 		if m.ID == f.ID || len(urls) > 0 && f.at(urls[0]).status.LeaderURL == "" {
 			leaderless++
 		}
@@ -138,14 +155,16 @@ func (f *findings) isElecting() bool {
 	return leaderless > voters/2
 }
 
-// advertisedURL returns the URL that the node at a URL gives as its own. With permissions, a node
-// takes forwarded requests only there.
+// advertisedURL returns the URL that the node at url advertises as its own. If permissions are enabled, a node accepts
+// forwarded requests only at that URL.
 func (f *findings) advertisedURL(url string) string {
 	scheme, _, _ := strings.Cut(url, "://")
 	return scheme + "://" + f.at(url).status.HTTPAddr
 }
 
-// leadsAt reports whether the node at a URL says that it leads.
+// leadsAt reports whether the node at a URL says that it leads: it answers, belongs to this cluster, and has the
+// leader's id if that is known. It also names itself as the leader, and reports 0 as the time since it heard from the
+// leader.
 func (f *findings) leadsAt(url string) bool {
 	r := f.at(url)
 	return r.ok() && f.isLeader(r.status) && r.status.LeaderURL == f.advertisedURL(url) && r.status.LastContactMS == 0
@@ -154,14 +173,17 @@ func (f *findings) leadsAt(url string) bool {
 // detourCandidates returns the URLs through which a request may reach the leader. The leader's
 // advertised URL comes first. Relays and its other URLs are tried only if that doesn't answer.
 func (f *findings) detourCandidates() (urls []string) {
-	for _, url := range f.answering() {
-		named := f.at(url).status.LeaderURL
-		direct := f.at(named)
+	for _, url := range f.answering() { // the URLs at which nodes of this cluster answer
+		// The peer at url names a URL for the leader. Use that URL if the leader answers there. Otherwise use the peer:
+		// directly if it is the leader itself, or else as a relay.
+		namedLeader := f.at(url).status.LeaderURL
+		direct := f.at(namedLeader)
+		// The named URL has had its chance if a check of it has finished, or has been running for directHeadStart.
 		outOfReach := !direct.ended.IsZero() || (direct.run != 0 && time.Since(direct.firstBegan) >= directHeadStart)
 		switch {
-		case f.leadsAt(named):
-			urls = append(urls, named)
-		case !outOfReach:
+		case f.leadsAt(namedLeader):
+			urls = append(urls, namedLeader)
+		case !outOfReach: // wait for the check of the named URL
 		case f.leadsAt(url):
 			urls = append(urls, url)
 		default:
@@ -169,15 +191,17 @@ func (f *findings) detourCandidates() (urls []string) {
 		}
 	}
 	if f.detour.Relayed() {
-		urls = append(urls, f.detour.URL) // until a direct route has replaced it
+		urls = append(urls, f.detour.URL) // keep checking the relay in use until a direct route has replaced it
 	}
 	return urls
 }
 
-// tryDetour returns the route through a URL, if that is the leader's or a linearizable read gets through.
+// tryDetour returns the route through url. It fails unless the node there is the leader, or relays a linearizable read
+// to the leader.
 func (m *Monitor) tryDetour(ctx context.Context, f *findings, url string) (Route, error) {
 	route := Direct(url)
 	if !f.leadsAt(url) {
+		// A Route without a Leader counts as relayed. ReadIndexPath is a linearizable read, so it needs the leader.
 		resp, _, err := m.getThrough(ctx, f, Route{URL: url}, ReadIndexPath)
 		if err != nil {
 			return Route{}, err
@@ -187,7 +211,9 @@ func (m *Monitor) tryDetour(ctx context.Context, f *findings, url string) (Route
 	if f.Leader.ID != "" {
 		return route, nil
 	}
-	// Without a leader this node's reading of the cluster clock stands still.
+	// While this node's Raft knows no leader, its own reading of the cluster clock is stopped. So the route carries
+	// the leader's reading, which is fetched again after clockRefresh.
+	// last is the route that the previous check of this detour has returned.
 	if last := f.results[check{tryDetour, url}].route; time.Since(last.ClockAt) < clockRefresh {
 		route.ClockMS = last.ClockMS
 		route.ClockAt = last.ClockAt
@@ -201,7 +227,8 @@ func (m *Monitor) tryDetour(ctx context.Context, f *findings, url string) (Route
 	return route, nil
 }
 
-// getThrough fails unless this cluster answers the read.
+// getThrough sends a GET request along route. It fails unless the answer is 200 or 404, comes from this cluster, and
+// names a leader. 404 is fine because the lease that ReadIndexPath reads need not exist.
 func (m *Monitor) getThrough(ctx context.Context, f *findings, route Route, path string) (*http.Response, []byte, error) {
 	header := http.Header{}
 	route.Mark(header, f.Name)
@@ -216,8 +243,10 @@ func (m *Monitor) getThrough(ctx context.Context, f *findings, route Route, path
 	return resp, body, nil
 }
 
-// chooseDetour prefers a direct route, and then the one in use: a change ends the requests in flight.
+// chooseDetour returns the best working detour, or the zero Route. It prefers a direct route to a relay. Otherwise it
+// keeps the detour in use, because a change aborts the requests in flight.
 func (f *findings) chooseDetour() Route {
+	// Start with the detour in use. Its route is zero if there is none, or if its latest check has failed.
 	best := f.results[check{tryDetour, f.detour.URL}].route
 	for c, r := range f.results {
 		better := best.URL == "" || (best.Relayed() && !r.route.Relayed())

@@ -6,8 +6,10 @@ import (
 	"time"
 )
 
-// LateAt returns from when the job of a record is late. Only the newest run that counts can say that.
-// The result is zero if it doesn't, or if its field is malformed.
+// LateAt takes a job's record as JSON, and returns the time from which the job counts as late, because a whole period
+// has passed without a success. Each run may store that time in its field late_at. LateAt skips the runs in the state
+// "trying" (still running, or failed), and reads the newest other run. It returns the zero time if there is no such
+// run, or if the field is missing or malformed.
 func LateAt(value []byte) time.Time {
 	var record struct {
 		Runs []struct {

@@ -11,8 +11,10 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// explainInvisible names the first invisible character without which the text would mean something else.
-// One in a comment, or a no-break space between words, changes nothing.
+// explainInvisible takes a text that failed to load with err, and returns an error that names the first invisible
+// character that changes the text's meaning. It finds that character by parsing the text with and without such
+// characters. If none of them matters, it returns err. For example, a character in a comment doesn't matter, nor does a
+// no-break space between words.
 func explainInvisible(text string, err error) error {
 	if !utf8.ValidString(text) {
 		return explainEncoding(text, err)
@@ -20,7 +22,8 @@ func explainInvisible(text string, err error) error {
 	if !strings.ContainsFunc(text, isInvisible) {
 		return err
 	}
-	// A character without width may be surplus, or stand in place of a space.
+	// A zero-width character may be surplus, or may stand in place of a space, so try both repairs. With the first
+	// repair that yields valid YAML, look for a character that changes the document's structure.
 	for _, zeroWidth := range []string{"", " "} {
 		repair := func(text string) string { return withoutInvisible(text, zeroWidth) }
 		if syntaxError([]string{repair(text)}) != "" {
@@ -31,7 +34,8 @@ func explainInvisible(text string, err error) error {
 		}
 		break
 	}
-	// The character only changes a value, or the text has a second mistake. So the reader's error may have another cause.
+	// No character changes the structure, or the text has a second mistake. Look for a character that changes a value.
+	// It need not be the cause of err, so it is only mentioned after err.
 	repair := func(text string) string { return withoutInvisible(text, "") }
 	if found := firstThatMatters(text, repair, contents); found != "" {
 		return fmt.Errorf("%w (%s)", err, found)
@@ -41,7 +45,7 @@ func explainInvisible(text string, err error) error {
 
 // explainEncoding names the first line that is not UTF-8, because the parser doesn't.
 func explainEncoding(text string, err error) error {
-	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") { // the parser reads UTF-16, too
+	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") { // a byte order mark of UTF-16, which the parser reads, too
 		return err
 	}
 	lines := strings.Split(text, "\n")
@@ -52,8 +56,9 @@ func explainEncoding(text string, err error) error {
 	return fmt.Errorf("%w (line %d is not UTF-8)", err, index+1)
 }
 
-// firstThatMatters describes the first character that changes the outline of the repaired text; "": none does.
-// It bisects, because each try parses the whole text.
+// firstThatMatters finds the first invisible character that, if left unrepaired, changes how the text is parsed.
+// describe selects what is compared of each YAML node. The result is a phrase such as "line 3 has …", or "" if no
+// character matters. It uses binary search, because each try parses the whole text.
 func firstThatMatters(text string, repair func(string) string, describe func(*yaml.Node) string) string {
 	var offsets []int
 	for offset, r := range text {
@@ -65,6 +70,7 @@ func firstThatMatters(text string, repair func(string) string, describe func(*ya
 	first := sort.Search(len(offsets), func(i int) bool {
 		_, size := utf8.DecodeRuneInString(text[offsets[i]:])
 		end := offsets[i] + size
+		// Leave the characters up to number i unrepaired, repair the rest, and compare with the fully repaired text.
 		return outline(text[:end]+repair(text[end:]), describe) != repaired
 	})
 	if first == len(offsets) {
@@ -75,7 +81,8 @@ func firstThatMatters(text string, repair func(string) string, describe func(*ya
 	return fmt.Sprintf("line %d has %s", line, invisibleName(r))
 }
 
-// outline describes each node of a text, or returns its syntax error.
+// outline parses a text, and concatenates the results of describe for all YAML nodes, so that two texts can be
+// compared. If the text doesn't parse, it returns the error's message.
 func outline(text string, describe func(*yaml.Node) string) string {
 	var doc yaml.Node
 	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
@@ -93,8 +100,11 @@ func outline(text string, describe func(*yaml.Node) string) string {
 	return out.String()
 }
 
+// structure describes a node for outline by its kind and number of children, ignoring its value.
 func structure(n *yaml.Node) string { return fmt.Sprintln(n.Kind, len(n.Content)) }
 
+// contents is like structure, but includes the node's value, with all kinds of spaces made plain.
+// Zs is Unicode's category of spaces.
 func contents(n *yaml.Node) string {
 	plainSpaces := func(r rune) rune {
 		if unicode.Is(unicode.Zs, r) {
@@ -105,6 +115,7 @@ func contents(n *yaml.Node) string {
 	return structure(n) + strings.Map(plainSpaces, n.Value) + "\n"
 }
 
+// withoutInvisible replaces invisible white space with plain spaces, and other invisible characters with zeroWidth.
 func withoutInvisible(text, zeroWidth string) string {
 	var out strings.Builder
 	for _, r := range text {
@@ -120,6 +131,8 @@ func withoutInvisible(text, zeroWidth string) string {
 	return out.String()
 }
 
+// isInvisible reports whether r is a separator (Z), a control character (Cc), a format character (Cf), or another
+// character that is not displayed. The ordinary space, tab and line ends don't count.
 func isInvisible(r rune) bool {
 	return !strings.ContainsRune(" \t\r\n", r) &&
 		unicode.In(r, unicode.Z, unicode.Cc, unicode.Cf, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point)

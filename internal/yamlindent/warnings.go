@@ -15,12 +15,14 @@ import (
 // maxWarnings bounds the warnings about one file.
 const maxWarnings = 10
 
-// Warnings names the invisible characters that give a valid YAML text another meaning than an editor shows: those in
-// names and values, and line ends that look like nothing. It quotes nothing, since the text may have secrets.
+// Warnings returns warnings about invisible characters that make a valid YAML text mean something other than what an
+// editor shows: characters in names and values, and invisible line ends. It never quotes the text, which may have
+// secrets.
 func Warnings(raw []byte) (all []error) {
-	text := strings.TrimLeft(asUTF8(raw), "\uFEFF")
+	text := strings.TrimLeft(asUTF8(raw), "\uFEFF") // drop the byte order mark
 	if !strings.Contains(text, "\n") {
-		text = strings.ReplaceAll(text, "\r", "\n") // editors show a carriage return as a line end if all lines end so
+		// In a text without line feeds, editors show carriage returns as ordinary line ends.
+		text = strings.ReplaceAll(text, "\r", "\n")
 	}
 	inValue := invisibleInValues(text)
 	line := 1
@@ -29,6 +31,7 @@ func Warnings(raw []byte) (all []error) {
 		switch {
 		case r == '\n':
 			line++
+		// YAML ends the line at these characters, and at a carriage return in the middle of a line.
 		case isHiddenLineEnd(r) || r == '\r' && isInsideLine(text[offset+1:]):
 			warning = fmt.Errorf("line %d has %s that ends the line for YAML, even in a comment: delete it, or begin a new line", line, invisibleName(r))
 		case inValue[offset]:
@@ -45,15 +48,17 @@ func Warnings(raw []byte) (all []error) {
 	return all
 }
 
+// isHiddenLineEnd reports whether r is Unicode's next line, line separator or paragraph separator.
 func isHiddenLineEnd(r rune) bool { return r == '\u0085' || r == '\u2028' || r == '\u2029' }
 
-// isInsideLine reports whether text follows a carriage return on the same line.
+// isInsideLine takes the text after a carriage return, and reports whether the line continues there.
 func isInsideLine(rest string) bool { return rest != "" && rest[0] != '\n' && rest[0] != '\r' }
 
-// invisibleInValues returns the offsets of the invisible characters that are not in comments. To the parser they are
-// letters. So it gets their offsets in their place, which tells them from characters that were written as escapes.
+// invisibleInValues returns the offsets of the invisible characters in names and values, as opposed to comments. It
+// replaces each such character with a marker that holds its offset, parses the text, and collects the markers from the
+// values. A character that was written as an escape gets no marker, and so is not reported.
 func invisibleInValues(text string) map[int]bool {
-	const mark = "\uE000" // for private use
+	const mark = "\uE000" // a character from Unicode's private use area
 	if !strings.ContainsFunc(text, isInvisible) {
 		return nil
 	}
@@ -65,6 +70,8 @@ func invisibleInValues(text string) map[int]bool {
 			marked.WriteRune(r)
 		}
 	}
+	// outline parses the text, and joins the values of all YAML nodes. AsYAML11 rewrites a "%YAML 1.2" directive, which
+	// the parser would refuse.
 	values := outline(AsYAML11(marked.String()), func(n *yaml.Node) string { return n.Value + "\n" })
 	offsets := make(map[int]bool)
 	for _, match := range regexp.MustCompile(mark+`(\d+)`+mark).FindAllStringSubmatch(values, -1) {
@@ -75,7 +82,8 @@ func invisibleInValues(text string) map[int]bool {
 	return offsets
 }
 
-// asUTF8 decodes UTF-16, which the parser reads if it has a byte order mark.
+// asUTF8 converts raw from UTF-16 if it starts with that encoding's byte order mark, as the parser does. It returns any
+// other text unchanged.
 func asUTF8(raw []byte) string {
 	var order binary.ByteOrder
 	switch text := string(raw); {

@@ -1,6 +1,6 @@
-// Package yamlindent finds characters that look like spaces or like nothing, but are not. Editors insert tabs, and text
-// from a web page often has no-break spaces. The parser's error then names another cause, or another line.
-// If there is no error, the text may mean something else than its author sees.
+// Package yamlindent explains YAML errors that are caused by characters that look like spaces or are invisible.
+// Editors insert tabs, and text from a web page often has no-break spaces. The parser's error then names the wrong
+// cause or line, or the text parses but means something other than what its author sees.
 package yamlindent
 
 import (
@@ -15,19 +15,21 @@ import (
 // maxTabsTried bounds the work for a large file, which is parsed again for each line with a tab.
 const maxTabsTried = 20
 
-// Explain takes the error of reading a YAML text, and names a Markdown fence, a wrong indent or an invisible character
-// that may have caused it. It never refuses a text that was read without an error. It quotes nothing, since the text may have secrets.
+// Explain takes the error from reading a YAML text, and returns a better one if a Markdown code fence (```), a wrong
+// indent or an invisible character may be the cause. It returns nil if err is nil. It never quotes the text, which may
+// have secrets.
 func Explain(text []byte, err error) error {
 	if err == nil {
 		return nil
 	}
-	lines := strings.SplitAfter(strings.TrimPrefix(string(text), "\uFEFF"), "\n")
+	lines := strings.SplitAfter(strings.TrimPrefix(string(text), "\uFEFF"), "\n") // without the byte order mark
 	if index := firstFence(lines); index >= 0 {
 		return fmt.Errorf("line %d is the fence of a Markdown code block, which is not YAML: delete it", index+1)
 	}
 	tabsTried := 0
 	for i, line := range lines {
 		indent := strings.TrimSuffix(line, strings.TrimLeftFunc(line, isBlank))
+		// odd has what remains of the indent after trimming plain spaces and tabs, so it starts with a special space.
 		if odd := []rune(strings.Trim(indent, " \t")); len(odd) > 0 {
 			return wrongIndent(i, spaceName(odd[0]))
 		}
@@ -38,11 +40,12 @@ func Explain(text []byte, err error) error {
 			}
 		}
 	}
+	// The indents are fine. Look for an invisible character that changes the text's meaning.
 	return explainInvisible(strings.Join(lines, ""), err)
 }
 
-// firstFence returns the index of the first line that begins or ends a block of Markdown.
-// It is -1 unless the parser stumbles over such lines, since they may be part of a value.
+// firstFence returns the index of the first line that is a Markdown code fence, or -1. Such a line may also be part of
+// a value, so it counts only if blanking all fences cures or changes a syntax error.
 func firstFence(lines []string) int {
 	first := slices.IndexFunc(lines, isFence)
 	if first < 0 {
@@ -69,6 +72,7 @@ func wrongIndent(index int, with string) error {
 	return fmt.Errorf("line %d is indented with %s, which YAML does not allow: use plain spaces", index+1, with)
 }
 
+// isBlank reports whether r is a tab or any kind of space (Unicode's category Zs).
 func isBlank(r rune) bool { return r == '\t' || unicode.Is(unicode.Zs, r) }
 
 func spaceName(r rune) string {
@@ -78,7 +82,8 @@ func spaceName(r rune) string {
 	return fmt.Sprintf("a special space (%U)", r)
 }
 
-// tabMatters reports whether the parser stumbles over the tabs of a line. YAML allows some, such as between brackets.
+// tabMatters reports whether replacing a line's tabs cures or changes a syntax error. YAML allows some tabs, such as
+// between brackets.
 func tabMatters(lines []string, index int) bool {
 	before := syntaxError(lines)
 	repaired := slices.Clone(lines)
