@@ -1,3 +1,24 @@
+"""Leases of a fencepost cluster, and writes that only their holder can make.
+
+    with Lease("nightly", ttl=10, wait=60) as lease:
+        lease.put("report", build())  # raises LeaseLost
+
+    async with AsyncLease("nightly", ttl=10, wait=60) as lease:
+        await lease.put("report", await build())  # losing the lease cancels this
+
+    with Lease("payroll") as lease, fenced(lease, engine, "orders"):
+        run_payroll()  # the database refuses these transactions once there is a newer holder
+
+To guard other storage, pass it lease.token. A lease finds the nodes in the environment variable FENCEPOST_ENDPOINTS,
+unless you give it a Client. This package needs only the standard library, and Python 3.9 or newer.
+
+The protocol is written once, as coroutines. They sleep and wait for sockets only through an object called the "driver".
+The driver of the blocking API (_sync) blocks the thread, and that of the asyncio API (_async) uses the event loop.
+
+Each subpackage imports only earlier ones in this list: _runtime, _http, _credentials, _cluster, _lease, _client, _once, _sql.
+A pickle names the module of its class, so moving a public class such as Entry would break stored values.
+"""
+
 from ._async import AsyncClient, AsyncLease, AsyncWatch
 from ._errors import Compacted, Error, GuardSetupError, Held, LeaseLost, NotRecorded, OutcomeUnknown, Refused, StaleToken, Unavailable
 from ._hooks import Hooks

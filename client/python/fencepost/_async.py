@@ -1,4 +1,13 @@
-"""The client for asyncio."""
+"""The asyncio API: AsyncClient, AsyncLease and AsyncWatch. _sync.py has their blocking twins, and documents the
+arguments.
+
+A Block (_client/block.py) runs one `async with` block from acquire to release. An Interrupter (_lease/interrupter.py)
+cancels the block's task when the lease is lost. A Turn (_once) reads and writes the job's record for one call of
+once().
+
+From the base classes: self._nodes is the client's view of the cluster, with its connections and its "driver", which
+owns its background tasks. self._terms holds the options of a lease's acquire. The "default client" is shared by all
+leases that were given no client."""
 
 from __future__ import annotations
 
@@ -26,12 +35,13 @@ from ._runtime.driver import T
 from ._runtime.eventloop import EventLoop
 from ._watch import Event, Follower
 
-# The blocks that use the default client. Nobody calls its aclose, so the last block of an event loop ends its tasks.
+# For each event loop, the running blocks that use the default client. Nobody calls aclose on that client, so the last
+# block to end in a loop cancels the client's background tasks.
 _default_blocks: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, weakref.WeakSet[Block]] = weakref.WeakKeyDictionary()
 
 
 class AsyncClient(BaseClient):
-    """Is Client for asyncio. The tasks of one event loop can share it."""
+    """The asyncio version of Client. The tasks of one event loop can share it."""
 
     def _new_driver(self) -> EventLoop:
         return EventLoop()
@@ -43,18 +53,19 @@ class AsyncClient(BaseClient):
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Ends a search for nodes that is under way, as asyncio.run does, and closes the connections that it
-        keeps between requests, as the garbage collector does. The client stays usable."""
+        """Cancels the client's background search for nodes, and closes its idle connections. The client stays usable.
+
+        Without this call, asyncio.run cancels the search, and the garbage collector closes the connections."""
         await self._nodes.driver.close()
         self._nodes.close_idle()
 
     async def get(self, key: str) -> bytes | None:
-        """The newest value of a key, or None."""
+        """Returns the current value of a key, or None if it has none."""
         entry = await self.read(key)
         return entry.value if entry else None
 
     async def read(self, key: str) -> _keys.Entry | None:
-        """The newest value of a key with its version, or None."""
+        """Returns the current value of a key with its version, or None if it has no value."""
         return await _keys.read(self._nodes, key)
 
     async def read_lease(self, name: str) -> _reads.LeaseInfo | None:
@@ -69,7 +80,7 @@ class AsyncClient(BaseClient):
                 yield key
 
     async def txn(self, writes: Mapping[AsyncLease, Sequence[_keys.Op]]) -> int:
-        """See Client.txn. A transaction that is cancelled may have been made."""
+        """See Client.txn. If the call is cancelled, the transaction may still have been applied."""
         request = txn_under_several(AsyncLease, writes)
         return await _noting_unknown(list(writes), write(self._nodes, list(writes), request))
 
@@ -98,13 +109,16 @@ class AsyncClient(BaseClient):
         lease = AsyncLease(name, ttl, wait=turn.patience() if wait is None else wait, holder=holder, client=self, grace=grace, metadata=metadata)
         if not callable(job):
             raise TypeError(f"job must be a coroutine function, not {type(job).__name__}")
+        # Check whether the job still has to run, first without the lease, and then again under it (begin).
         if await turn.due():
-            with turn.settling():
+            with turn.settling():  # suppresses LeaseLost once a run is on the job's record
                 async with lease:
-                    if await turn.begin(lease):
-                        if inspect.isawaitable(work := job(lease, turn.run())):  # a plain function has run by now
+                    if await turn.begin(lease):  # also records the start of the run
+                        # If job is a plain function, this call has already run it.
+                        if inspect.isawaitable(work := job(lease, turn.run())):  # turn.run() only describes the run
                             await work
-                        check_has_run(work)
+                        check_has_run(work)  # raises for a generator, whose code has not run
+                        # Record the success. Unless the user has set a patience, retry that for longer in an outage.
                         await turn.record(lease, extend=not self._patience_given)
         return turn.run()
 
@@ -121,41 +135,46 @@ class AsyncClient(BaseClient):
         metadata: Mapping[str, str] | None = None,
         hooks: Hooks | None = None,
     ) -> T:
-        """See Client.lead. Losing the lease cancels the job. To stop the call, cancel its task.
-        Once the job has ended, the call then raises CancelledError, or the exception of that term."""
+        """See Client.lead. Losing the lease cancels the job.
+
+        To stop the call, cancel its task. The call waits for the job to end, and then raises CancelledError, or the
+        error with which the job or its lease has ended."""
         if not callable(job):
             raise TypeError(f"job must be a coroutine function, not {type(job).__name__}")
         while True:
             lease = AsyncLease(name, ttl, wait=math.inf, holder=holder, client=self, slots=slots, take=take, grace=grace, metadata=metadata, hooks=hooks)
-            # A loss cancels only the term's own task. So a cancellation of this one is a stop, whatever the job makes of it.
+            # A "term" is one round of acquiring the lease and running the job. Each term has a task of its own, and a
+            # loss of the lease cancels only that task. So a cancellation of the calling task always means "stop",
+            # however the job handles it.
             term = asyncio.create_task(_term(lease, job), name=f"fencepost leads {name}")
             try:
                 await asyncio.gather(term, return_exceptions=True)
             except asyncio.CancelledError:
-                await term
+                await term  # gather has passed the cancellation on to the term, so wait for its end
                 raise
             try:
                 return term.result()
             except Exception as error:
                 if not _lead.should_retry(lease, error):
                     raise
-                await asyncio.sleep(_lead.announce_retry(lease, error))
+                await asyncio.sleep(_lead.announce_retry(lease, error))  # logs the error, and returns the pause
 
 
 async def _term(lease: AsyncLease, job: Callable[[AsyncLease], Awaitable[T]]) -> T:
+    """Runs one term of lead(): waits for the lease, runs the job, and releases the lease."""
     async with lease:
         try:
             return await job(lease)
         finally:
-            _lead.end_if_replaced(lease)
+            _lead.end_if_replaced(lease)  # if a new cluster has replaced ours, the lease is lost and must not be released
 
 
 class AsyncLease(BaseLease):
-    """Holds a lease from the beginning of an async with block to its end. The arguments are those of Lease.
+    """Holds a lease from the beginning of an `async with` block to its end. The arguments are those of Lease.
 
     Losing the lease cancels the task that entered the block, and the block then raises LeaseLost. Any other
-    cancellation stays a CancelledError. Renewals run on the event loop, so a blocked loop loses the lease.
-    """
+    cancellation stays a CancelledError. Renewals run on the event loop, so code that blocks the loop can lose the
+    lease."""
 
     def __init__(
         self,
@@ -175,8 +194,8 @@ class AsyncLease(BaseLease):
             raise TypeError("an AsyncLease needs an AsyncClient: with a Client, use Lease")
         super().__init__(name, Terms(ttl, wait, holder, slots, take, grace, metadata), hooks, client or default_client(AsyncClient))
         self._has_default_client = client is None
-        self._interrupter: Interrupter | None = None  # during the block
-        self._write_unknown = False  # the loss has left the outcome of a write unknown
+        self._interrupter: Interrupter | None = None  # set while the block runs
+        self._write_unknown = False  # the loss of the lease has interrupted a write, whose outcome is unknown
 
     def __getstate__(self) -> dict[str, Any]:
         return {**super().__getstate__(), "_interrupter": None}
@@ -189,11 +208,14 @@ class AsyncLease(BaseLease):
         if self._has_default_client:
             _default_blocks.setdefault(task.get_loop(), weakref.WeakSet()).add(block)
         try:
-            grant = await self._begin(block)  # nothing below suspends, so no cancellation falls between the grant and the block
+            # Nothing after this await suspends, so no cancellation can arrive between the grant and the start of the
+            # block.
+            grant = await self._begin(block)  # acquires the lease, and starts its renewals
             self._write_unknown = False
             self._interrupter = Interrupter(grant, task)
             return self
-        except GeneratorExit:  # no loop is left to clean up
+        except GeneratorExit:  # the coroutine is being closed, so it can't await any clean-up
+            # Only unregister the block, so that this object can be entered again.
             self._forget(block)
             raise
         except BaseException:
@@ -201,25 +223,30 @@ class AsyncLease(BaseLease):
             raise
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        block = self._blocks.get(os.getpid())
+        block = self._blocks.get(os.getpid())  # the running block, which is stored by process id
         interrupter, self._interrupter = self._interrupter, None
         if block is None or interrupter is None:
-            return  # the lease is the parent's
-        only_by_loss = interrupter.stop()
+            return  # this is a forked child, and the lease belongs to its parent
+        only_by_loss = interrupter.stop()  # the task was cancelled by the loss, and by nobody else
         if isinstance(error, GeneratorExit) and interrupter.loop.is_closed():
             block.stop()
-            return  # no loop is left to release it
+            return  # the event loop is closed, so the lease can't be released
         lost = await self._end(block)
+        # Raise the loss if the block ended normally, or only by our own cancellation. Any other exception passes
+        # through.
         if lost and (error is None or only_by_loss and isinstance(error, asyncio.CancelledError)):
             raise (_LostWhileWriting(f"{lost}; a write was under way, and may have been made") if self._write_unknown else lost) from error
 
     async def _end(self, block: Block) -> LeaseLost | None:
+        """Stops the renewals and releases the lease, even if the task is cancelled meanwhile. Returns the loss, if
+        there was one."""
         driver = block.session.nodes.driver
 
         async def release() -> LeaseLost | None:
             try:
                 return await block.release(self._terms.cleanup_seconds())
             finally:
+                # The keeper is the task that renews this event loop's leases. retire stops it if none is left.
                 if block.keeper:
                     await block.session.retire(block.keeper)
                 others = _default_blocks.get(asyncio.get_running_loop(), weakref.WeakSet())
@@ -229,6 +256,8 @@ class AsyncLease(BaseLease):
 
         lost = block.stop()
         try:
+            # finish postpones a cancellation until release has returned. The result is a loss that only the release has
+            # discovered.
             lost_unnoticed = await driver.finish(release)
         finally:
             self._forget(block)
@@ -238,7 +267,7 @@ class AsyncLease(BaseLease):
         return await _noting_unknown([self], super()._write(request))
 
     async def put(self, key: str, value: _keys.Value, *, if_version: int | None = None) -> int:
-        """See Lease.put. A write that is cancelled may have been made."""
+        """See Lease.put. If the call is cancelled, the write may still have been applied."""
         return await self._write(_keys.put(self.token, key, value, if_version))
 
     async def delete(self, key: str, *, if_version: int | None = None) -> None:
@@ -251,6 +280,8 @@ class AsyncLease(BaseLease):
 
 
 async def _noting_unknown(leases: Sequence[AsyncLease], writing: Awaitable[int]) -> int:
+    """Awaits a write. If the write is cancelled or its outcome is unknown, it marks those of the leases that are lost.
+    The LeaseLost at the end of their blocks then says that a write may have been made."""
     try:
         return await writing
     except (asyncio.CancelledError, OutcomeUnknown):
@@ -260,10 +291,10 @@ async def _noting_unknown(leases: Sequence[AsyncLease], writing: Awaitable[int])
 
 
 class AsyncWatch:
-    """Is Watch for async with and async for. A cancelled wait for the next event loses none."""
+    """The asyncio version of Watch, for `async with` and `async for`. Cancelling the wait for an event loses no event."""
 
     def __init__(self, follower: Follower) -> None:
-        self._follower = follower
+        self._follower = follower  # reads the events, and reconnects after a failure
 
     async def __aenter__(self) -> AsyncWatch:
         await self._follower.begin()
@@ -281,7 +312,7 @@ class AsyncWatch:
         raise StopAsyncIteration
 
     async def aclose(self) -> None:
-        """Ends the iteration, also that of another task."""
+        """Closes the watch. That ends the iteration, even if another task is iterating."""
         self._follower.close()
 
     def __del__(self) -> None:

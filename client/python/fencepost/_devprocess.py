@@ -1,4 +1,6 @@
-"""A node in a child process, 'fencepost dev --control', and the requests that it takes on its stdin."""
+"""Runs a node for fencepost.testing as a child process, `fencepost dev --control`.
+
+The node takes control requests on its stdin, and answers on its stdout, with one line of JSON each."""
 
 from __future__ import annotations
 
@@ -12,8 +14,8 @@ import tempfile
 import threading
 from typing import Any
 
-_ANSWER_SECONDS = 120  # ends a test that hangs; a busy machine stays far below it
-_EXIT_USAGE = 2
+_ANSWER_SECONDS = 120  # a timeout that ends a hung test; even a busy machine needs far less
+_EXIT_USAGE = 2  # the program's exit status for a wrong command line
 _HOW_TO_GET_IT = (
     "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. "
     "Then put the program on the PATH, or set FENCEPOST_BIN to its path."
@@ -21,7 +23,7 @@ _HOW_TO_GET_IT = (
 
 
 def is_setting(variable: str) -> bool:
-    """Whether an environment variable could configure a client or a node."""
+    """Reports whether the environment variable of this name could configure a client or a node."""
     return variable.startswith("FENCEPOST_") and variable != "FENCEPOST_BIN"
 
 
@@ -34,11 +36,11 @@ def _find_program() -> str:
 
 
 class DevProcess:
-    """The node ends, and removes its data, when this process does."""
+    """The node's process. The node exits and removes its data when stop is called, or when this process exits."""
 
     def __init__(self) -> None:
         self.program = _find_program()
-        self._lock = threading.Lock()  # held from a request to its answer
+        self._lock = threading.Lock()  # held from sending a request until its answer is read
         self._files = contextlib.ExitStack()
         self._log = self._files.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
         try:
@@ -48,7 +50,7 @@ class DevProcess:
                 stdout=subprocess.PIPE,
                 stderr=self._log,
                 env={name: value for name, value in os.environ.items() if not is_setting(name)},
-                start_new_session=True,  # so that it can clean up after our process group is killed
+                start_new_session=True,  # so that the node can still clean up if our process group is killed
             )
         except OSError as e:
             self._files.close()
@@ -56,17 +58,21 @@ class DevProcess:
         assert self._process.stdin and self._process.stdout
         self._requests, self._answers = self._process.stdin, self._files.enter_context(self._process.stdout)
         try:
-            self.endpoint: str = self._read()["endpoints"][0]
+            self.endpoint: str = self._read()["endpoints"][0]  # the node's first line lists its URLs
         except BaseException:
             self.stop()
             raise
 
     def ask(self, op: str, name: str, token: int | None) -> Any:
+        """Sends the operation op for the lease `name`, and returns the node's answer.
+
+        op is "revoke", which takes the lease away, or "replace", which prepares its hand-over to a successor without
+        telling the holder. token selects one holder, and None selects all."""
         request = json.dumps({"op": op, "name": name, "token": token or 0}).encode() + b"\n"
         with self._lock:
             if self._requests.closed:
                 raise RuntimeError(f"{op}: the test's server has been stopped")
-            with contextlib.suppress(BrokenPipeError):  # _read says why
+            with contextlib.suppress(BrokenPipeError):  # the node has exited, and _read raises an error with its log
                 self._requests.write(request)
                 self._requests.flush()
             answer = self._read()
@@ -77,7 +83,7 @@ class DevProcess:
     def stop(self) -> None:
         with contextlib.suppress(BrokenPipeError):
             self._requests.close()
-        self._process.terminate()  # a child of os.fork() may keep the pipe open
+        self._process.terminate()  # closing stdin is not enough: a forked child may keep the pipe open
         try:
             self._process.wait(_ANSWER_SECONDS)
         finally:
@@ -85,6 +91,7 @@ class DevProcess:
             self._files.close()
 
     def _read(self) -> Any:
+        """Returns the node's next line of JSON. Raises RuntimeError if the node has exited, or doesn't answer in time."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._answers, selectors.EVENT_READ)
             if not selector.select(_ANSWER_SECONDS):

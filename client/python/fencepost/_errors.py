@@ -1,4 +1,4 @@
-"""The exceptions, and the logger for failures that raise none."""
+"""The package's exceptions, and its logger for failures that raise no exception."""
 
 from __future__ import annotations
 
@@ -11,25 +11,25 @@ log = logging.getLogger("fencepost")
 
 
 class Error(Exception):
-    """Every error of this package."""
+    """The base class of this package's public exception classes."""
 
     def __init_subclass__(cls) -> None:
         if cls.__module__ == __name__ and not cls.__name__.startswith("_"):
-            cls.__module__ = __name__.rpartition(".")[0]  # tracebacks show the name to import
+            cls.__module__ = __name__.rpartition(".")[0]  # so that tracebacks show the public name, fencepost.X
 
 
 class Refused(Error):
-    """The cluster said no, and nothing was changed. The code says why, such as "wrong_lease"."""
+    """The cluster has refused the request, and nothing was changed. `code` says why, such as "wrong_lease"."""
 
     def __init__(self, status: int, problem: Mapping[str, Any]) -> None:
-        self.status = status
-        self.problem = problem  # the whole Problem document of the HTTP API
+        self.status = status  # the HTTP status
+        self.problem = problem  # the whole JSON body of the error, which the HTTP API calls a Problem
         self.code = str(problem.get("code", ""))
-        self.reason = str(problem.get("reason", ""))
+        self.reason = str(problem.get("reason", ""))  # refines the code; "" if the answer has no reason
         super().__init__(f"{self.code or status}: {problem.get('detail') or problem.get('title') or 'no details'}")
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (self.status, self.problem)
+        return type(self), (self.status, self.problem)  # lets pickle and copy call the constructor
 
 
 class Held(Refused):
@@ -47,14 +47,14 @@ class LeaseLost(Error):
 class StaleToken(LeaseLost):
     """The SQL guard has refused the token, because a newer holder has guarded the resource."""
 
-    sqlstate = "LF001"
+    sqlstate = "LF001"  # the SQLSTATE with which the SQL guard refuses a stale token
 
 
 class GuardSetupError(Error):
-    """The SQL guard is missing or set up for something else. The lease is still held, and a retry won't help.
+    """The SQL guard is missing, or its setup doesn't fit the job. The lease is still held, and a retry won't help.
 
-    sqlstate is "LF002" if the resource belongs to another lease, "LF003" if a protected table was
-    not guarded, and empty if the guard can't be called."""
+    sqlstate is "LF002" if the resource belongs to another lease, "LF003" if a protected table was written without
+    calling the guard, and empty if the guard can't be called."""
 
     def __init__(self, message: str, sqlstate: str = "") -> None:
         super().__init__(message)

@@ -1,4 +1,7 @@
-"""The program's hooks, and the threads that call them."""
+"""Hooks are the program's callbacks for the events of its leases. This file calls them in background threads (C23).
+
+Each `with` block of a lease has a HookQueue, which keeps its calls in order. One _Runner per process provides the
+threads."""
 
 from __future__ import annotations
 
@@ -17,22 +20,25 @@ from ._errors import Error, LeaseLost, log
 from ._runtime.clock import monotonic
 from ._runtime.process import PerProcess
 
-_MAX_THREADS = 16  # in a process
-_MAX_QUEUED = 10_000  # calls in a process; beyond that, new leases get no hooks
-_EXIT_SECONDS = 2.0  # that the end of the process waits for them
+_MAX_THREADS = 16  # the most threads that call hooks, per process
+_MAX_QUEUED = 10_000  # with this many calls queued in a process, new leases get no hooks
+_EXIT_SECONDS = 2.0  # how long an exiting process waits for the queued calls
 
 
 @dataclasses.dataclass(frozen=True)
 class Hooks:
-    """Functions that are told what becomes of leases. The first argument is the Lease or AsyncLease;
-    waiting gets the name. Each lease gets acquired, and then exactly one of lost and released.
+    """Callbacks for the events of a lease.
 
-    They run in a background thread, also with asyncio, and those of one lease run in order.
-    A hook that raises is logged. One that raises or blocks costs no lease."""
+    The first argument is the Lease or AsyncLease, except that `waiting` gets the lease's name. For each lease that is
+    acquired, `acquired` is called, and later exactly one of `lost` and `released`.
 
-    waiting: Callable[[str], object] | None = None  # once for each acquire that has to queue
-    acquired: Callable[[Any, float], object] | None = None  # with the seconds that the acquire took
-    renewal_failed: Callable[[Any, Error], object] | None = None  # left out while an earlier hook of the lease is queued
+    Hooks run in a background thread, even with asyncio, and those of one lease run in order. An exception in a hook is
+    logged. A hook that raises or blocks never causes the loss of a lease."""
+
+    waiting: Callable[[str], object] | None = None  # called once for each acquire that has to queue
+    acquired: Callable[[Any, float], object] | None = None  # also gets the seconds that the acquire took
+    # Called after a failed renewal attempt, but skipped while any other hook call of the same lease is still queued.
+    renewal_failed: Callable[[Any, Error], object] | None = None
     lost: Callable[[Any, LeaseLost], object] | None = None
     released: Callable[[Any], object] | None = None
 
@@ -51,25 +57,33 @@ def check_hooks(hooks: Hooks | None) -> Hooks | None:
 
 
 class HookQueue:
-    """The calls of hooks for one block. They see the context variables of the code that entered it."""
+    """The pending hook calls of one `with` block. The hooks see the context variables of the code that entered the
+    block."""
 
     def __init__(self, sets: Sequence[Hooks]) -> None:
+        # The Hooks objects to call: the client's, then the lease's. It is empty if the process has too many queued
+        # calls.
         self._sets = sets if sets and _runner.get().has_room() else ()
         self._context = contextvars.copy_context()
-        self._calls: collections.deque[tuple[str, tuple[object, ...]]] = collections.deque()
-        self._running = threading.Lock()  # nobody waits for it
-        self._over = False  # lost or released has had its turn
+        self._calls: collections.deque[tuple[str, tuple[object, ...]]] = collections.deque()  # (the hook's name, its arguments)
+        self._running = threading.Lock()  # held by the thread in run; nobody waits for it
+        self._over = False  # True once the hook `lost` or `released` has been called; no hook follows those
 
     def has(self, name: str) -> bool:
         return any(getattr(hooks, name) for hooks in self._sets)
 
     def call(self, name: str, *arguments: object) -> None:
+        """Queues a call of the named hook, and returns without waiting for it."""
+        # Skip a hook that is not set. Also skip renewal_failed while calls are queued, so that they can't pile up.
         if not self.has(name) or name == "renewal_failed" and self._calls:
             return
         self._calls.append((name, arguments))
         _runner.get().add(self)
 
     def run(self) -> None:
+        """Makes the queued calls in order, unless another thread is already making them.
+
+        The outer loop picks up a call that is queued just before the lock is unlocked."""
         while self._calls and self._running.acquire(blocking=False):
             try:
                 while self._calls:
@@ -78,7 +92,7 @@ class HookQueue:
                 self._running.release()
 
     def _run_one(self, name: str, arguments: tuple[object, ...]) -> None:
-        if self._over:  # a failed renewal has crossed the end of its lease
+        if self._over:  # a renewal_failed can be queued just after the lease's end
             return
         self._over = name in ("lost", "released")
         for hooks in self._sets:
@@ -90,17 +104,21 @@ class HookQueue:
 
 
 class _Runner:
-    """Starts threads when there are calls. A thread claims its slot itself, so an interrupt of the caller can't leak one."""
+    """Runs HookQueues in threads that it starts on demand.
+
+    A thread must hold one of the locks in _slots, which limits their number. The thread takes the lock itself, so an
+    interrupt of the code that starts it can't leak a slot."""
 
     def __init__(self) -> None:
-        self._ready: collections.deque[HookQueue] = collections.deque()
+        self._ready: collections.deque[HookQueue] = collections.deque()  # a queue appears once for each of its calls
         self._slots = [threading.Lock() for _ in range(_MAX_THREADS)]
-        self._full = False
+        self._full = False  # the limit was reached at the last call of has_room
         atexit.register(_flush)
-        if util := sys.modules.get("multiprocessing.util"):  # its children exit without atexit
+        if util := sys.modules.get("multiprocessing.util"):  # the children of multiprocessing exit without running atexit
             util.Finalize(None, _flush, exitpriority=0)
 
     def has_room(self) -> bool:
+        """Reports whether new leases still get hooks. It logs a warning when the limit is reached."""
         was_full = self._full
         self._full = len(self._ready) >= _MAX_QUEUED
         if self._full and not was_full:
@@ -113,10 +131,11 @@ class _Runner:
             return
         try:
             threading.Thread(target=self._work, name="fencepost calls hooks", daemon=True).start()
-        except RuntimeError:  # out of threads, or the interpreter exits: the next thread makes the call
+        except RuntimeError:  # no thread can be started now, so a later thread makes the call
             pass
 
     def _work(self) -> None:
+        """Runs ready queues until none is left. The thread exits early if all slots are taken."""
         while self._ready:
             slot = next((slot for slot in self._slots if slot.acquire(blocking=False)), None)
             if slot is None:
@@ -133,9 +152,10 @@ class _Runner:
 
 
 def _flush() -> None:
+    """Waits up to _EXIT_SECONDS for the queued calls, when the process exits."""
     end = monotonic() + _EXIT_SECONDS
     while _runner.get().is_busy() and monotonic() < end:
         time.sleep(0.005)
 
 
-_runner = PerProcess(_Runner)
+_runner = PerProcess(_Runner)  # get() returns this process's _Runner; a forked child gets a new one

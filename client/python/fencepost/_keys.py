@@ -1,4 +1,9 @@
-"""Reads of keys, and the requests of guarded writes."""
+"""Reads keys, and builds the requests for guarded writes and transactions. The callers send those requests.
+
+The functions named is_* and _is_* tell a node's answer from the JSON of another server, such as a proxy (C2).
+
+A Request's third argument is a function that returns its body. Its `expect` is one of the is_* functions, or the name
+of a field that the answer must have. A Call sends a Request with all its retries, to the nodes that Nodes knows."""
 
 from __future__ import annotations
 
@@ -18,17 +23,17 @@ Value = Union[bytes, bytearray, memoryview, str]
 
 @dataclasses.dataclass(frozen=True)
 class Entry:
-    """A key that has a value."""
+    """A key's value, with its metadata."""
 
     value: bytes
     version: int
-    token: int  # of the write
-    lease: str  # that owns the key; "": any lease can write it
+    token: int  # the fencing token of the write
+    lease: str  # the lease that owns the key; "" if any lease may write it
 
 
 @dataclasses.dataclass(frozen=True)
 class Put:
-    """Writes a key in a transaction. if_version=0: only if it has no value."""
+    """Writes a key in a transaction. With if_version=0, the transaction succeeds only if the key has no value."""
 
     key: str
     value: Value
@@ -45,7 +50,7 @@ class Delete:
 
 @dataclasses.dataclass(frozen=True)
 class Check:
-    """Lets a transaction depend on the version of a key, which may be another lease's."""
+    """Makes a transaction conditional on the version of a key. The key may belong to another lease."""
 
     key: str
     if_version: int
@@ -55,19 +60,24 @@ Op = Union[Put, Delete, Check]
 
 
 async def get_document(nodes: Nodes, path: str, expect: Expect) -> Mapping[str, Any] | None:
-    """None: there is no such key or lease."""
+    """Sends a GET request, and returns the answer's JSON body, or None if there is no such key or lease."""
     request = Request("GET", path, headers={"Accept": "application/json"}, expect=expect)
-    await nodes.await_lookups()
+    await nodes.await_lookups()  # waits briefly for DNS
     try:
         return (await Call(nodes, request).run()).response.document
     except Refused as e:
-        if e.code == "not_found" and "no such path" not in str(e):  # only the text tells a wrong sub-path
+        # A wrong path, as from an endpoint with a wrong prefix, gets not_found too. Only the message tells the two
+        # apart.
+        if e.code == "not_found" and "no such path" not in str(e):
             return None
         raise
 
 
 def _is_ours(answer: Mapping[str, Any], *fields: str) -> bool:
-    """Whether an answer has an uncommon name of the API, or only these fields. A test's fake node may leave some out."""
+    """Reports whether an answer looks like a node's. It does if it has a field whose name is typical of our API, or if
+    all its fields are among `fields`.
+
+    It need not have all of `fields`, because a test's fake node may leave some out."""
     uncommon = answer.keys() & {"watermark", "value_base64", "expires_in_ms"}
     return bool(uncommon) or answer.keys() <= set(fields)
 
@@ -77,8 +87,10 @@ def _is_key(answer: Mapping[str, Any]) -> bool:
 
 
 def is_page(answer: Mapping[str, Any]) -> bool:
+    """Reports whether an answer looks like one page of a list of keys."""
     keys = answer.get("keys")
     has_key = isinstance(keys, list) and any(isinstance(found, dict) and "key" in found for found in keys)
+    # It must have "keys", and also one more sign: a next page, an item with a "key", or no foreign fields.
     return "keys" in answer and ("next" in answer or has_key or _is_ours(answer, "keys"))
 
 
@@ -100,6 +112,7 @@ def delete(token: int, key: str, if_version: int | None) -> Request:
 
 def _is_txn(answer: Mapping[str, Any]) -> bool:
     complete = isinstance(answer.get("version"), int) and bool(answer.get("results"))
+    # It must have "results", and either be complete or have no foreign fields.
     return "results" in answer and (complete or _is_ours(answer, "version", "results"))
 
 
@@ -109,21 +122,26 @@ def txn(token: int, ops: Sequence[Op]) -> Request:
 
 
 def txn_by_lease(writes: Mapping[str, tuple[int, Sequence[Op]]]) -> Request:
-    """Takes the token and the operations of each lease, by its name."""
+    """Returns the request for a transaction under several leases. writes maps each lease's name to (its token, its
+    operations)."""
     tokens = {name: token for name, (token, _) in writes.items()}
+    # Each put or delete names the lease that makes it. A Check writes nothing, so it needs no lease.
     fields = [_op(op) if isinstance(op, Check) else {**_op(op), "lease": name} for name, (_, ops) in writes.items() for op in ops]
     body = json.dumps({"tokens": tokens, "guard": "held", "ops": fields}).encode()
     return Request("POST", "/v1/txn", lambda: body, expect=_is_txn)
 
 
 def _guard(token: int, if_version: int | None) -> dict[str, str]:
+    """Returns the headers of a guarded write. An if_version of 0 requires that the key has no value."""
     headers = {"Fencing-Token": str(token), "Fencing-Guard": "held"}
     if if_version is not None:
+        # check_index validates the version and returns it, so a version of 0 selects If-None-Match.
         headers.update({"If-Match": f'"{if_version}"'} if check_index("if_version", if_version) else {"If-None-Match": "*"})
     return headers
 
 
 def _op(op: Op) -> dict[str, Any]:
+    """Validates an operation of a transaction, and returns its JSON fields."""
     if not isinstance(op, (Put, Delete, Check)):
         raise TypeError(f"each operation of txn() must be a Put, Delete or Check, not {type(op).__name__}")
     check_name(op.key)

@@ -1,4 +1,10 @@
-"""What Client.lead and AsyncClient.lead do at the end of a term."""
+"""What Client.lead and AsyncClient.lead do at the end of a term.
+
+A "term" is one round of lead(): it waits for the lease, and runs the job under it. If a term ends with an error that
+may be temporary, such as a lost lease or an outage, lead() pauses and starts another term.
+
+lease._grant is the client's record of the lease's latest acquisition, or None. nodes.answered_by is the id of the
+cluster that last answered a call, or None if none has. The cluster was "replaced" if that id has changed."""
 
 from __future__ import annotations
 
@@ -10,39 +16,49 @@ from ._client.lease import BaseLease
 from ._errors import LeaseLost, OutcomeUnknown, Refused, Unavailable, log
 from ._lease.interrupter import _chain
 
-_MAX_PAUSE_SECONDS = 1.0  # the next term may fail at once, too
+_MAX_PAUSE_SECONDS = 1.0  # the longest pause between terms, since the next one may fail immediately too
 
 
 def end_if_replaced(lease: BaseLease) -> None:
-    """Ends the lease if a new cluster has answered. Its token may be another holder's there, so it must not be released."""
+    """Marks the lease as lost if the client's latest answer came from another cluster than the one that granted the
+    lease.
+
+    In that new cluster, the token may belong to another holder, so the lease must not be released."""
     if grant := lease._grant:
         grant.check_cluster(grant.nodes.answered_by or "")
 
 
 def should_retry(lease: BaseLease, error: BaseException) -> bool:
-    """Whether another term should follow the one that has ended with this error."""
+    """Reports whether another term should follow the one that has ended with this error."""
+    # _chain yields the error, and the exceptions that were being handled when it was raised.
     if any(isinstance(earlier, (KeyboardInterrupt, SystemExit)) for earlier in _chain(error)):
-        return False  # the job was stopped, and then its cleanup failed
+        return False  # the job was told to stop, and this error comes from its clean-up
     if members := _members(error):
         return all(should_retry(lease, member) for member in members)
     if not isinstance(error, Refused):
         return isinstance(error, (LeaseLost, OutcomeUnknown, Unavailable))
+    # A 404 without an error code comes from a proxy. It is temporary if the client has reached the cluster before.
+    # Otherwise the endpoint is probably wrong.
     if error.status == 404 and not error.code:
         return lease._client._nodes.answered_by is not None
+    # Retry any refusal if the cluster was replaced. Also retry token_not_issued, which is a sign of a new cluster, and
+    # a rate limit.
     replaced = lease._grant is not None and lease._grant.cluster_replaced
     return replaced or error.code in ("token_not_issued", "too_many_requests")
 
 
 def _members(error: BaseException) -> tuple[BaseException, ...]:
-    """The members of an exception group; none for another error. Before Python 3.11, anyio and others raise the groups of a backport."""
+    """Returns the exceptions in an exception group, or () for any other error.
+
+    Before Python 3.11, libraries such as anyio raise the groups of the backport `exceptiongroup`."""
     module = builtins if sys.version_info >= (3, 11) else sys.modules.get("exceptiongroup")
     is_group = isinstance(error, getattr(module, "BaseExceptionGroup", ()))
     return getattr(error, "exceptions", ()) if is_group else ()
 
 
 def announce_retry(lease: BaseLease, error: BaseException) -> float:
-    """Logs the next try, and returns the seconds to pause before it."""
-    while members := _members(error):  # a group's own text names no cause
+    """Logs that another term follows, and returns the seconds to pause before it."""
+    while members := _members(error):  # a group's own message doesn't name the cause
         error = members[0]
     log.warning("the candidate for %s tries again: %s", lease.name, error, extra={"lease": lease.name})
     return random.uniform(_MAX_PAUSE_SECONDS / 2, _MAX_PAUSE_SECONDS)

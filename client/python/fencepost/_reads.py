@@ -1,4 +1,7 @@
-"""Reads of a lease, and lists of keys."""
+"""Reads the state of a lease, and lists keys.
+
+get_document sends a GET request to the cluster (Nodes), and returns the JSON body, or None if nothing was found. Its
+last argument tells a node's answer from a proxy's: it is a field that the answer must have, or a check function."""
 
 from __future__ import annotations
 
@@ -12,46 +15,46 @@ from ._arguments import path_of
 from ._cluster.nodes import Nodes
 from ._keys import get_document, is_page
 
-_PAGE_SIZE = 1000  # the most that a node allows
+_PAGE_SIZE = 1000  # the most keys per page that a node allows
 
 
 @dataclasses.dataclass(frozen=True)
 class Holder:
     """One holder of a lease."""
 
-    holder: str  # its label
+    holder: str  # the holder's label
     token: int
-    take: int  # how many slots it has
-    ttl: float
-    expires_in: float  # seconds, unless it is renewed
+    take: int  # how many of the lease's slots it holds
+    ttl: float  # in seconds
+    expires_in: float  # the seconds until it expires, unless it is renewed
     metadata: Mapping[str, str]
 
 
 @dataclasses.dataclass(frozen=True)
 class LeaseInfo:
-    """A lease that is held, or has ended recently. It may have changed since it was read."""
+    """The state of a lease that is held, or has ended recently. It may have changed since it was read."""
 
     name: str
     held: bool
-    holder: str  # with several holders, the one whose lease ends first
-    token: int  # of that holder; 0: nobody holds it
-    metadata: Mapping[str, str]  # of that holder
+    holder: str  # the holder's label; with several holders, that of the one who expires first
+    token: int  # that holder's token; 0 if nobody holds the lease
+    metadata: Mapping[str, str]  # that holder's metadata
     holders: tuple[Holder, ...]
     slots: int
     free: int  # how many slots can be acquired now
     queue_length: int
-    fields: Mapping[str, Any]  # the whole Lease document of the HTTP API
+    fields: Mapping[str, Any]  # the whole JSON body, which the HTTP API calls a Lease
 
 
 @dataclasses.dataclass(frozen=True)
 class KeyInfo:
-    """A key in a list."""
+    """One key in the result of list_keys."""
 
     key: str
     version: int
-    token: int  # of the write
-    lease: str  # that owns the key; "": any lease can write it
-    value: bytes | None  # only if the list was asked for values
+    token: int  # the fencing token of the write
+    lease: str  # the lease that owns the key; "" if any lease may write it
+    value: bytes | None  # None unless list_keys was called with values=True
 
 
 async def read_lease(nodes: Nodes, name: str) -> LeaseInfo | None:
@@ -77,7 +80,7 @@ def _holder(found: Mapping[str, Any]) -> Holder:
 
 
 class KeyPages:
-    """Reads a list of keys, one page at a time."""
+    """Reads a list of keys one page at a time. Call next while `more` is true."""
 
     def __init__(self, nodes: Nodes, prefix: str, values: bool) -> None:
         if not isinstance(prefix, str):
@@ -89,7 +92,7 @@ class KeyPages:
     async def next(self) -> list[KeyInfo]:
         query = urllib.parse.urlencode({name: value for name, value in self._query.items() if value})
         page = await get_document(self._nodes, "/v1/kv?" + query, is_page) or {}
-        self._query["after"] = page.get("next", "")
+        self._query["after"] = page.get("next", "")  # where the next page begins; "" after the last page
         self.more = bool(self._query["after"])
         return [self._key(found) for found in page.get("keys") or ()]
 

@@ -1,4 +1,12 @@
-"""The client whose calls block."""
+"""The blocking API: Client, Lease and Watch.
+
+The logic is shared with the asyncio API, and is written as coroutines. Here they never suspend, so `run` executes them
+without an event loop. A Block (_client/block.py) runs one `with` block from acquire to release. A Turn (_once) reads
+and writes the job's record for one call of once(). A Follower (_watch.py) reads the events of a watch.
+
+From the base classes: self._nodes is the client's view of the cluster, with its connections. self._terms holds the
+options of a lease's acquire, and its cleanup_seconds() is how long to retry a release. self._blocks has the running
+Block by process id, and _forget removes it. self._write sends a guarded write, and returns its version."""
 
 from __future__ import annotations
 
@@ -38,41 +46,47 @@ class Client(BaseClient):
         self.close()
 
     def close(self) -> None:
-        """Closes the connections that it keeps between requests, as the garbage collector does. The client stays usable."""
+        """Closes the client's idle connections, which the garbage collector would otherwise do. The client stays
+        usable."""
         self._nodes.close_idle()
 
     def get(self, key: str) -> bytes | None:
-        """The newest value of a key, or None."""
+        """Returns the current value of a key, or None if it has none."""
         _warn_in_event_loop("Client")
         entry = run(_keys.read(self._nodes, key))
         return entry.value if entry else None
 
     def read(self, key: str) -> _keys.Entry | None:
-        """The newest value of a key with its version, or None."""
+        """Returns the current value of a key with its version, or None if it has no value."""
         _warn_in_event_loop("Client")
         return run(_keys.read(self._nodes, key))
 
     def read_lease(self, name: str) -> _reads.LeaseInfo | None:
-        """Who holds a lease. None: it is not held, and has not been in the last minutes."""
+        """Returns the state of a lease, with its holders. Returns None if it is not held, and has not been held in the
+        last few minutes."""
         _warn_in_event_loop("Client")
         return run(_reads.read_lease(self._nodes, name))
 
     def list_keys(self, prefix: str = "", *, values: bool = False) -> Iterator[_reads.KeyInfo]:
-        """The keys with a prefix, in order. It reads them page by page, so a long list is not a snapshot."""
+        """Yields the keys with a prefix, in order. It reads them page by page, so a long list is not a consistent
+        snapshot."""
         _warn_in_event_loop("Client")
         pages = _reads.KeyPages(self._nodes, prefix, values)
         while pages.more:
             yield from run(pages.next())
 
     def txn(self, writes: Mapping[Lease, Sequence[_keys.Op]]) -> int:
-        """Applies the operations of several leases, all or none, if every lease is still held. Returns the version of what it put."""
+        """Applies the operations of several leases atomically, if every lease is still held. Returns the new version of
+        the keys that it put."""
         _warn_in_event_loop("Client")
         request = txn_under_several(Lease, writes)
         return run(write(self._nodes, list(writes), request))
 
     def watch(self, prefix: str = "", *, kinds: Sequence[str] = (), start: int = 0, renewals: bool = False) -> Watch:
-        """The events of the leases and keys with a prefix, from the index start or from now on.
-        kinds can be "lease", "kv" and "refused"."""
+        """Returns a Watch for the events of the leases and keys whose names have a prefix.
+
+        It begins at the log index `start`, or now if that is 0. kinds limits it to some of "lease", "kv" and "refused".
+        With renewals, it also delivers the renewals of leases."""
         _warn_in_event_loop("Client")
         return Watch(Follower(self._nodes, prefix, kinds, start, renewals))
 
@@ -92,23 +106,32 @@ class Client(BaseClient):
         grace: float = 0.0,
         metadata: Mapping[str, str] | None = None,
     ) -> Run:
-        """Calls job under the lease name, unless it has run in this period, or for this value, on any machine.
+        """Calls job under the lease `name`, unless the job has already run on any machine in this period, or for this
+        value.
 
-        While it runs elsewhere, this waits for up to one period (a day for a value), and calls job if that run fails.
-        A run counts if job returns while the lease is held; with at_most_once, as soon as it starts.
-        Jobs that share a lease each need a job_name, which gives them a record of their own. A new name starts an empty record."""
+        Give either per, the length of the periods in the time zone `zone`, or value. Returns the Run that counts. A run
+        counts if job returns while the lease is held. With at_most_once, it counts as soon as it starts.
+
+        While the job runs on another machine, this waits for the lease, by default for one period (a day for a value).
+        If that run fails, this calls job.
+
+        Jobs that share a lease each need a job_name, which gives each its own record of runs. A new job_name starts
+        with an empty record."""
         _warn_in_event_loop("Client")
         turn = Turn(self._nodes, name, per, zone, value, at_most_once, job_name)
         lease = Lease(name, ttl, wait=turn.patience() if wait is None else wait, holder=holder, client=self, grace=grace, metadata=metadata)
         if not callable(job) or inspect.iscoroutinefunction(job):
             raise TypeError("job must be a plain function: for a coroutine function, use AsyncClient")
+        # Check whether the job still has to run, first without the lease, and then again under it (begin).
         if run(turn.due()):
-            with turn.settling(), lease:
-                if run(turn.begin(lease)):
-                    result = job(lease, turn.run())
+            with turn.settling(), lease:  # settling suppresses LeaseLost once a run is on the job's record
+                if run(turn.begin(lease)):  # also records the start of the run
+                    result = job(lease, turn.run())  # turn.run() only describes the run
                     if inspect.iscoroutine(result):
                         raise TypeError("job has returned a coroutine, so it has not run: use AsyncClient")
+                    # This raises for a generator, whose code has not run either.
                     check_has_run(result)
+                    # Record the success. Unless the user has set a patience, retry that for longer in an outage.
                     run(turn.record(lease, extend=not self._patience_given))
         return turn.run()
 
@@ -125,12 +148,15 @@ class Client(BaseClient):
         metadata: Mapping[str, str] | None = None,
         hooks: Hooks | None = None,
     ) -> T:
-        """Waits for the lease name without a limit, calls job under it, and returns its result. The options are those of Lease.
+        """Waits for the lease `name` without a time limit, calls job under it, and returns the job's result. The
+        options are those of Lease.
 
-        After a loss, an outage, a rate limit, a proxy's 404 or a new cluster, it logs the cause, and waits again.
-        So job can run many times, also after it has returned, but never twice at once. Any other exception passes through,
-        and so does an exception group that contains one.
-        Nothing interrupts job, so it has to call check() or write. Only an exception in this thread stops the call."""
+        After a lost lease, an outage, a rate limit, a proxy's 404 or the replacement of the cluster, it logs the cause,
+        and waits for the lease again. So job can run many times, even after it has returned once, but never twice at
+        the same time. Any other exception is raised to the caller, and so is an exception group that contains one.
+
+        Nothing interrupts job when the lease is lost, so job must call check() or write to find out. Only an exception
+        in this thread stops the call."""
         if not callable(job) or inspect.iscoroutinefunction(job):
             raise TypeError("job must be a plain function: for a coroutine function, use AsyncClient")
         while True:
@@ -140,15 +166,16 @@ class Client(BaseClient):
             except Exception as error:
                 if not _lead.should_retry(lease, error):
                     raise
-                time.sleep(_lead.announce_retry(lease, error))
+                time.sleep(_lead.announce_retry(lease, error))  # logs the error, and returns the pause
 
 
 def _term(lease: Lease, job: Callable[[Lease], T]) -> T:
+    """Runs one round ("term") of lead(): waits for the lease, runs the job, and releases the lease."""
     with lease:
         try:
             result = job(lease)
         finally:
-            _lead.end_if_replaced(lease)
+            _lead.end_if_replaced(lease)  # if a new cluster has replaced ours, the lease is lost and must not be released
         if inspect.iscoroutine(result):
             raise TypeError("job has returned a coroutine, so it has not run: use AsyncClient")
         check_has_run(result)
@@ -156,18 +183,19 @@ def _term(lease: Lease, job: Callable[[Lease], T]) -> T:
 
 
 class Lease(BaseLease):
-    """Holds a lease from the beginning of a with block to its end, and renews it in a thread.
+    """Holds a lease from the beginning of a `with` block to its end, and renews it in a thread. Create a new Lease for
+    each block.
 
-    ttl is how many seconds others wait if this process dies, and how long the lease is kept while no
-    node answers. wait is how long to stand in the queue; without it, a lease that somebody else holds
-    raises Held. math.inf waits for ever. Make a new Lease for each block.
+    ttl is how many seconds others have to wait if this process dies, and how long the lease lasts while no node
+    answers. wait is how many seconds to wait in the lease's queue, and may be math.inf. Without a wait, the block
+    raises Held if somebody else holds the lease.
 
-    slots makes it a shared lease, of which this holder takes so many. For grace seconds after the lease
-    has expired, nobody gets it. metadata is shown to whoever reads the lease. hooks run after the client's.
+    slots lets several holders share the lease, and take is how many of the slots this holder needs. For grace seconds
+    after the lease has expired, nobody else gets it. metadata is shown to anyone who reads the lease. hooks run after
+    the client's hooks.
 
-    Nothing interrupts the block when the lease is lost: check(), writes and the end of the block raise
-    LeaseLost. A child process neither holds nor releases its parent's lease.
-    """
+    Nothing interrupts the block when the lease is lost. Instead, check(), writes and the end of the block raise
+    LeaseLost. A child process neither holds nor releases its parent's lease."""
 
     def __init__(
         self,
@@ -191,7 +219,7 @@ class Lease(BaseLease):
         _warn_in_event_loop("Lease")
         block = self._new_block()
         try:
-            run(self._begin(block))
+            run(self._begin(block))  # acquires the lease, and starts its renewals
             return self
         except BaseException:
             self._abandon(block, self._terms.cleanup_seconds())
@@ -200,22 +228,26 @@ class Lease(BaseLease):
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         try:
             lost = self._end(self._blocks.get(os.getpid()), self._terms.cleanup_seconds())
-        except BaseException:  # from a signal handler. Ask each node once more, so that Ctrl-C still ends the program soon.
-            self._abandon(self._blocks.get(os.getpid()), 0.0)
+        # A signal handler has interrupted the release. Try each node only once more, so that Ctrl-C still stops the
+        # program soon.
+        except BaseException:
+            self._abandon(self._blocks.get(os.getpid()), 0.0)  # a patience of 0
             raise
         if lost and error is None:
             raise lost
 
     def _end(self, block: Block | None, patience: float) -> LeaseLost | None:
+        """Stops the renewals, and releases the lease, retrying for patience seconds. Returns the loss, if there was
+        one."""
         if block is None:
-            return None  # the lease is the parent's
+            return None  # this is a forked child, and the lease belongs to its parent
         lost = block.stop()
-        lost_unnoticed = run(block.release(patience))
+        lost_unnoticed = run(block.release(patience))  # a loss that only the release discovers
         self._forget(block)
         return lost or lost_unnoticed
 
     def _abandon(self, block: Block | None, patience: float) -> None:
-        """Cleans up after an exception. A second interrupt ends that, and leaves the lease to its TTL."""
+        """Ends the block after an exception. If a second interrupt stops the release, the lease is left to expire."""
         try:
             self._end(block, patience)
         finally:
@@ -224,8 +256,9 @@ class Lease(BaseLease):
                 self._forget(block)
 
     def put(self, key: str, value: _keys.Value, *, if_version: int | None = None) -> int:
-        """Writes a key, if the lease is still held, and returns its version. Text is stored as UTF-8.
-        if_version=0 writes only if the key has no value."""
+        """Writes a key if the lease is still held, and returns the key's new version.
+
+        A str is stored as UTF-8. With if_version=0, it writes only if the key has no value."""
         return run(self._write(_keys.put(self.token, key, value, if_version)))
 
     def delete(self, key: str, *, if_version: int | None = None) -> None:
@@ -233,12 +266,15 @@ class Lease(BaseLease):
         run(self._write(_keys.delete(self.token, key, if_version)))
 
     def txn(self, *ops: _keys.Op) -> int:
-        """Applies all operations or none, if the lease is still held. Returns the version of what it put."""
+        """Applies the operations atomically, if the lease is still held. Returns the new version of the keys that it
+        put."""
         return run(self._write(_keys.txn(self.token, ops)))
 
 
 class Watch:
-    """Iterates over events, without missing or repeating one. It begins with its with block, or else its iteration."""
+    """Iterates over events, without missing or repeating any.
+
+    The watch starts when its `with` block is entered or, without such a block, when the iteration begins."""
 
     def __init__(self, follower: Follower) -> None:
         self._follower = follower
@@ -259,13 +295,14 @@ class Watch:
         raise StopIteration
 
     def close(self) -> None:
-        """Ends the iteration, also that of another thread."""
+        """Closes the watch. That ends the iteration, even if another thread is iterating."""
         self._follower.close()
 
     __del__ = close
 
 
 def _warn_in_event_loop(kind: str) -> None:
+    """Warns if the blocking API is called in a running event loop. kind is the name of the class that was used."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:

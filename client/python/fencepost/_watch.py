@@ -1,4 +1,10 @@
-"""A watch, over as many streams of server-sent events as it takes."""
+"""Implements a watch for both Watch and AsyncWatch.
+
+A node sends the events as a "stream" of server-sent events. If the stream breaks, the Follower opens another one at any
+node, and resumes without missing or repeating an event (C13). Its position is the index of a log entry, and one entry
+can have several events. A watch has "begun" once a message has arrived and the position is known.
+
+Nodes is the client's view of the cluster, and a Call sends a Request to its nodes with all retries."""
 
 from __future__ import annotations
 
@@ -25,20 +31,22 @@ from ._runtime.clock import monotonic
 class Event:
     """Something that happened to a lease or a key."""
 
-    index: int  # of its entry in the log, which may have several events
+    index: int  # the index of its log entry; one entry may have several events
     kind: str  # such as "granted" or "put"
-    name: str  # of the lease, or ""
-    key: str  # or ""
-    last: bool  # of its entry: a later watch can start at index + 1
-    fields: Mapping[str, Any]  # the whole Event document of the HTTP API
+    name: str  # the lease's name, or ""
+    key: str  # the key's name, or ""
+    last: bool  # True for the last event of its entry: a later watch can then start at index + 1
+    fields: Mapping[str, Any]  # the event's whole JSON, which the HTTP API calls an Event
 
 
+# Raised to stop the retries of opening a stream when the watch is closed.
 class _Closed(Exception):
     pass
 
 
 class Follower:
-    """Keeps its place through broken streams, and through cancelled calls of next()."""
+    """Reads the events of one watch. It keeps its position when a stream breaks, and when a call of next() is
+    cancelled."""
 
     def __init__(self, nodes: Nodes, prefix: str, kinds: Sequence[str], start: int, renewals: bool) -> None:
         kinds = [kinds] if isinstance(kinds, str) else list(kinds)
@@ -47,21 +55,26 @@ class Follower:
         query = [("prefix", prefix), *(("kind", kind) for kind in kinds), ("renewals", "true" if renewals else "")]
         self._path = "/v1/watch?" + urllib.parse.urlencode([pair for pair in query if pair[1]])
         self._nodes = nodes
-        self._done = start - 1 if check_index("start", start) else None  # all events up to this index have come
-        self._entry = self._had = self._repeats = 0  # the last entry, how many of its events came, and how many will again
-        self._events: collections.deque[Event] = collections.deque()
+        # The position: all events up to this index have been received. With start=0, which means "from now", it is None
+        # until the node reports it. check_index validates start and returns it.
+        self._done = start - 1 if check_index("start", start) else None
+        # These three skip the duplicates when a stream resumes in the middle of an entry. _entry is the index of the
+        # latest entry. _had is how many of its events have been received. _repeats is how many of those the current
+        # stream has yet to send again.
+        self._entry = self._had = self._repeats = 0
+        self._events: collections.deque[Event] = collections.deque()  # received, and not yet returned by next
         self._stream: Connection | None = None
-        self._heard = 0.0  # when the stream last said something
-        self._begun = self._reading = self._closed = False
+        self._heard = 0.0  # when the stream last delivered data
+        self._begun = self._reading = self._closed = False  # _reading: a thread or task is in _advance
 
     async def begin(self) -> None:
-        """Returns once no later event can be missed."""
+        """Returns once the watch has begun, so that no later event can be missed."""
         give_up = monotonic() + self._nodes.patience
         while not (self._begun or self._closed):
             await self._advance(give_up)
 
     async def next(self) -> Event | None:
-        """None: the watch was closed."""
+        """Waits for the next event, and returns it. Returns None once the watch is closed."""
         give_up = monotonic() + self._nodes.patience
         while not (self._events or self._closed):
             await self._advance(give_up)
@@ -69,11 +82,13 @@ class Follower:
 
     def close(self) -> None:
         self._closed = True
-        if not self._reading:  # else the reader closes the stream
+        if not self._reading:  # otherwise the thread or task that is reading closes the stream
             self._drop()
 
     async def _advance(self, give_up: float) -> None:
-        """give_up is when the patience ends. It only counts until the watch has begun."""
+        """Reads once from the stream, which it opens first if necessary.
+
+        give_up is the monotonic time at which the patience ends. It applies only until the watch has begun."""
         if self._reading:
             raise RuntimeError("two threads or tasks read one watch")
         self._reading = True
@@ -86,12 +101,15 @@ class Follower:
                 self._drop()
 
     async def _open(self, give_up: float) -> Connection:
-        """Once the watch has begun, it sits out outages. Nodes keep different events, so each is asked before Compacted."""
+        """Opens a stream that resumes at the current position. Once the watch has begun, it retries through any outage.
+
+        Nodes differ in which old events they still have, so it raises Compacted only after as many such answers as
+        there are nodes."""
         nodes, compacted = self._nodes, 0
         headers = {"Accept": "text/event-stream", **({} if self._done is None else {"Last-Event-ID": str(self._done)})}
         await nodes.await_lookups()
         while True:
-            patience = None if self._begun else max(0.0, give_up - monotonic())
+            patience = None if self._begun else max(0.0, give_up - monotonic())  # None: the client's full patience
             request = Request("GET", self._path, headers=headers, stream=True, patience=patience, before=self._check_open)
             try:
                 answer = await Call(nodes, request).run()
@@ -100,9 +118,11 @@ class Follower:
                 if compacted >= len(nodes.all()):
                     raise
             except (Refused, Unavailable) as e:
+                # Before the watch has begun, these errors are final. Afterwards, only a node's refusal is final, unless
+                # it is a rate limit (429). A node's refusal has a code, and a proxy's has none.
                 if not self._begun or isinstance(e, Refused) and e.code and e.status != 429:
                     raise
-                nodes.waiters.get().warn("a watch is interrupted, and will resume", str(e))
+                nodes.waiters.get().warn("a watch is interrupted, and will resume", str(e))  # a rate-limited warning
                 await nodes.driver.sleep(random.uniform(0.5, 1.5) * limits.CONNECT_SECONDS)
             else:
                 self._stream, self._heard, self._repeats = answer.connection, monotonic(), self._had
@@ -113,22 +133,27 @@ class Follower:
             raise _Closed
 
     async def _read(self, stream: Connection, give_up: float) -> None:
-        self._nodes.refresh()
-        await self._nodes.credentials.refresh()
-        if self._begun and stream.tls is not self._nodes.credentials.tls:  # its CA may have been removed
+        """Waits briefly for data, and processes the complete messages. It closes a stream that has broken or is silent
+        for too long."""
+        self._nodes.refresh()  # starts DNS lookups and polls for members, if they are due
+        await self._nodes.credentials.refresh()  # rereads the auth token and TLS files, if that is due
+        # If the TLS files have changed, reconnect: the new ones may no longer trust this stream's CA.
+        if self._begun and stream.tls is not self._nodes.credentials.tls:
             self._drop()
             return
         body = stream.response.body
         try:
             if b"\n\n" not in body:
-                await stream.read(Timeout(stream.driver, limits.PROBE_SECONDS))  # so that close() is noticed
+                await stream.read(Timeout(stream.driver, limits.PROBE_SECONDS))  # a short timeout, so that close() is noticed
                 self._heard = monotonic()
-            *messages, body[:] = bytes(body).split(b"\n\n")
+            *messages, body[:] = bytes(body).split(b"\n\n")  # an incomplete last message stays in body
             for message in messages:
+                # Each line of a message is "name: value".
                 self._take({name: value.strip() for name, _, value in (line.partition(b":") for line in message.split(b"\n"))})
         except NetworkError as e:
             silent = isinstance(e, TimedOut)
             if not silent or monotonic() >= self._heard + limits.SILENCE_SECONDS:
+                # Switch to another node. The second argument, if positive, makes the client avoid this one for a while.
                 self._nodes.failed(stream.address, limits.SILENCE_SECONDS if silent else 0.0)
                 self._drop()
                 if not (self._begun or self._closed) and monotonic() >= give_up:
@@ -136,13 +161,17 @@ class Follower:
                 await back_off(self._nodes)
 
     def _take(self, message: Mapping[bytes, bytes]) -> None:
-        """Only the last event of an entry has an id, so a new stream repeats an entry that was cut."""
+        """Processes one server-sent message, given as its fields. It queues the event, unless that is a duplicate.
+
+        Only the last event of an entry has an id, from which a stream can resume. So if a stream breaks in the middle
+        of an entry, the next stream repeats that entry's first events."""
         position, fields = message.get(b"id"), document(message.get(b"data", b""))
         if message.get(b"event") == b"compacted":
-            raise NetworkError("the watch fell behind")  # another node may keep more
+            raise NetworkError("the watch fell behind")  # reconnect: another node may still have the events
+        # A node's id is a number, and its data has an index.
         if position is not None and not position.isdigit() or b"data" in message and not isinstance(fields.get("index"), int):
             raise NetworkError("the stream is not fencepost's")
-        if fields and (self._done is None or fields["index"] > self._done):
+        if fields and (self._done is None or fields["index"] > self._done):  # an event beyond our position
             if fields["index"] != self._entry:
                 self._entry, self._had, self._repeats = fields["index"], 0, 0
             if self._repeats:

@@ -1,4 +1,9 @@
-"""A client's settings, from its arguments and the environment."""
+"""Builds a client from its arguments and the FENCEPOST_* environment variables.
+
+BaseClient is the base class of Client and AsyncClient. A "driver" is the object through which a client waits: it either
+blocks the thread, or uses asyncio. See _runtime/driver.py.
+
+A Secret is a str whose repr hides it from tracebacks. A PerProcess holds a value that a forked child creates afresh."""
 
 from __future__ import annotations
 
@@ -23,26 +28,32 @@ from .._runtime.process import PerProcess
 
 _Path = Union[str, "os.PathLike[str]", None]
 _C = TypeVar("_C", bound="BaseClient")
-_FILE_VARIABLES = ("AUTH_TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY")
+_FILE_VARIABLES = ("AUTH_TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY")  # the FENCEPOST_ variables that name files
 
+# Incremented by reread_environment. A client compares it with its own copy to see whether its settings are outdated.
 _environment_version = 0
-_defaults: dict[type[BaseClient], tuple[object, BaseClient]] = {}  # with the settings that each was made from
+# The default client of each client class, as (the settings that it was built from, the client).
+_defaults: dict[type[BaseClient], tuple[object, BaseClient]] = {}
 
 
 class Session:
-    """A client's nodes, and the keepers of its leases: one for each process and event loop."""
+    """A client's view of the cluster (Nodes), and the Keepers that renew its leases.
+
+    There is one Keeper for each process and, with asyncio, for each event loop."""
 
     def __init__(self, nodes: Nodes) -> None:
         self.nodes = nodes
         self._keepers: PerProcess[dict[object, Keeper]] = PerProcess(dict)
 
     def keeper(self) -> Keeper:
+        """Returns the Keeper of this process and event loop. A new Keeper gets a driver of its own."""
         keepers = self._keepers.get()
-        scope = self.nodes.driver.scope()
+        scope = self.nodes.driver.scope()  # the running event loop, or None for the blocking client
         return keepers.get(scope) or keepers.setdefault(scope, Keeper(self.nodes, type(self.nodes.driver)()))
 
     async def retire(self, keeper: Keeper) -> None:
-        """Ends the tasks of a keeper without leases, since the program may now close its event loop."""
+        """Drops the keeper and cancels its tasks if it has no leases left, because the program may now close its event
+        loop."""
         keepers = self._keepers.get()
         scope = self.nodes.driver.scope()
         if keeper.is_empty() and keepers.get(scope) is keeper:
@@ -52,6 +63,8 @@ class Session:
 
 @dataclasses.dataclass(frozen=True, repr=False)
 class _Arguments:
+    """The arguments of BaseClient as the caller gave them. None means that an argument was not given."""
+
     endpoints: str | Sequence[str] | None
     auth_token: Secret | None
     auth_token_file: _Path
@@ -62,7 +75,8 @@ class _Arguments:
     patience: float | None
 
     def tls_paths(self) -> dict[str, str | os.PathLike[str]]:
-        """By the names of the arguments. Those that were not given come from the environment."""
+        """Returns the paths of the TLS files by argument name. A path that was not given comes from the environment, or
+        is empty."""
         paths = {"tls_ca": self.tls_ca, "tls_cert": self.tls_cert, "tls_key": self.tls_key}
         return {name: _variable(name.upper()) if path is None else path for name, path in paths.items()}
 
@@ -86,20 +100,29 @@ class BaseClient:
         patience: float | None = None,
         hooks: Hooks | None = None,
     ) -> None:
-        """endpoints are URLs, in a list or separated by commas. What is not given comes from the
-        variables that the fencepost program reads: FENCEPOST_ENDPOINTS, _AUTH_TOKEN, _AUTH_TOKEN_FILE,
-        _TLS_CA, _TLS_CERT and _TLS_KEY. The files are reread when they change; tls replaces the TLS
-        files. patience is for how many seconds a call is retried; 30 by default. hooks are told
-        what becomes of the client's leases."""
+        """Creates a client.
+
+        endpoints are the nodes' URLs, in a list or separated by commas. A bare host:port means https if the client has
+        TLS settings or another endpoint is https, and http otherwise.
+
+        Arguments that are not given come from the variables that the fencepost program reads: FENCEPOST_ENDPOINTS,
+        FENCEPOST_AUTH_TOKEN, FENCEPOST_AUTH_TOKEN_FILE, FENCEPOST_TLS_CA, FENCEPOST_TLS_CERT and FENCEPOST_TLS_KEY. The
+        files are reread when they change. tls is an alternative to the three TLS files.
+
+        patience is how many seconds a call is retried, 30 by default. hooks are notified of the events of the client's
+        leases."""
         if isinstance(auth_token, str):
             auth_token = Secret(auth_token)
         elif auth_token is not None:
+            # Clear the variable, so that a traceback with local variables doesn't show the auth token.
             kind, auth_token = type(auth_token).__name__, None
             raise TypeError(f"auth_token must be str, not {kind}")
         self._hooks = check_hooks(hooks)
-        self._patience_given = patience is not None
+        self._patience_given = patience is not None  # if not, once() retries its record of a success for longer
         arguments = _Arguments(endpoints, auth_token, auth_token_file, tls, tls_ca, tls_cert, tls_key, patience)
-        self._arguments = arguments if endpoints is None else None  # for reread_environment
+        # A client that takes its endpoints from the environment keeps its arguments, so that _session can rebuild it
+        # after reread_environment. For any other client, this is None.
+        self._arguments = arguments if endpoints is None else None
         self._environment_version = _environment_version
         self._current = Session(_connect(self._new_driver(), arguments))
         _warn_of_clear_text(self._current.nodes.endpoints, arguments)
@@ -108,6 +131,8 @@ class BaseClient:
         raise NotImplementedError
 
     def _session(self) -> Session:
+        """Returns the client's Session. If the client takes its endpoints from the environment, and reread_environment
+        has been called since the Session was built, it builds a new one first."""
         if self._arguments and self._environment_version < _environment_version:
             self._current = Session(_connect(self._current.nodes.driver, self._arguments))
             self._environment_version = _environment_version
@@ -119,54 +144,67 @@ class BaseClient:
 
 
 def default_client(kind: type[_C]) -> _C:
-    """The client that leases without one share, so that they share connections and renewals. It follows the environment."""
+    """Returns the client of class kind that a lease uses if it was given no client.
+
+    Such leases share the client, and so its connections and renewals. A new client is built whenever the settings in
+    the environment have changed."""
     paths = [os.path.abspath(path) if (path := _variable(name)) else "" for name in _FILE_VARIABLES]
     others = [os.environ.get(name) for name in ("FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "SSL_CERT_FILE", "SSL_CERT_DIR")]
+    # settings is a fingerprint of all that a new client would depend on, including the default patience and endpoints.
     settings = Secret(repr((paths, others, limits.PATIENCE_SECONDS, limits.LOCAL_CLUSTER)))
-    del paths, others  # a traceback must not show the token
-    known = _defaults.get(kind)
+    del paths, others  # a traceback with local variables must not show the auth token
+    known = _defaults.get(kind)  # (settings, client)
     if known is None or known[0] != settings:
         known = _defaults[kind] = settings, kind()
     return cast(_C, known[1])
 
 
 def reread_environment() -> None:
-    """Has each client that took its endpoints from the environment read it again before its next call. For test fixtures."""
+    """Makes every client that took its endpoints from the environment reread it before its next call. Test fixtures use
+    this."""
     global _environment_version
     _environment_version += 1
 
 
 def _connect(driver: Driver, given: _Arguments) -> Nodes:
+    """Validates the settings, fills in the missing ones from the environment, and returns the Nodes. It opens no
+    connection."""
     token, token_file = given.auth_token or Secret(""), given.auth_token_file
     if given.auth_token is None and token_file is None:
         token, token_file = Secret(os.environ.get("FENCEPOST_AUTH_TOKEN", "")), _variable("AUTH_TOKEN_FILE")
-    token = Secret(token.lstrip("\ufeff").strip())
+    token = Secret(token.lstrip("\ufeff").strip())  # drop a byte order mark and white space
     if not token.isprintable():
         raise ValueError("the auth token contains a line break or another unprintable character")
     if token and token_file:
         raise ValueError("give an auth token (FENCEPOST_AUTH_TOKEN) or a token file (FENCEPOST_AUTH_TOKEN_FILE), not both")
     patience = check_seconds("patience", limits.PATIENCE_SECONDS if given.patience is None else given.patience)
-    if patience > limits.LONGEST_WAIT_SECONDS:  # a retry must reach the cluster while it remembers the Idempotency-Key
+    # A retry must reach the cluster while the cluster still remembers its idempotency key. So the patience has the same
+    # limit as one request's wait.
+    if patience > limits.LONGEST_WAIT_SECONDS:
         raise ValueError(f"patience is at most {limits.LONGEST_WAIT_SECONDS:g} seconds, not {patience}")
     listed = os.environ.get("FENCEPOST_ENDPOINTS", limits.LOCAL_CLUSTER) if given.endpoints is None else given.endpoints
     endpoints = parse_endpoints(driver, listed, given.has_tls_settings())
     tls: ssl.SSLContext | TLSFiles | None = given.tls
-    if tls is not None and not hasattr(tls, "wrap_bio"):
+    if tls is not None and not hasattr(tls, "wrap_bio"):  # the only method of the context that the client calls
         raise TypeError(f"tls must be an ssl.SSLContext, not {type(tls).__name__}")
     if tls is not None and (given.tls_ca or given.tls_cert or given.tls_key):
         raise ValueError("give tls or the paths of TLS files, not both")
     if tls is None and any(endpoint.scheme == "https" for endpoint in endpoints):
+        # TLSFiles builds an SSLContext from the three files, and rebuilds it when they change. absolute makes a path
+        # absolute; its first argument is for error messages.
         tls = TLSFiles(*(absolute(name, path) for name, path in given.tls_paths().items()))
     source: Secret | TokenFile = TokenFile(absolute("the token file", token_file)) if token_file else token
     return Nodes(driver, endpoints, Credentials(driver, source, tls), patience)
 
 
 def _variable(name: str) -> Secret:
-    return Secret(os.environ.get("FENCEPOST_" + name, "").strip())  # in case it is a token or key, and not its path
+    """Returns the variable FENCEPOST_<name>, which should hold a file's path, or "" if it is not set."""
+    # Hide the value, in case the user has put the auth token or private key itself there.
+    return Secret(os.environ.get("FENCEPOST_" + name, "").strip())
 
 
 def _warn_of_clear_text(endpoints: Sequence[Endpoint], given: _Arguments) -> None:
-    """An auth token alone is no sign that TLS was meant: a sidecar may add TLS."""
+    """Warns about http:// endpoints if the other settings suggest that the user wants TLS (C26)."""
     plain = dict.fromkeys(endpoint.url for endpoint in endpoints if endpoint.scheme == "http")
     if plain and (given.has_tls_settings() or any(endpoint.scheme == "https" for endpoint in endpoints)):
         log.warning("endpoint %s does not use TLS, so requests and any auth token travel in clear text; write it with https://", ", ".join(plain))

@@ -1,4 +1,15 @@
-"""Which node to ask next."""
+"""Chooses the node for each attempt, and discovers the cluster's members in the background.
+
+- A "configured" address comes from the user's endpoints. A "discovered" one comes from a "poll": a request for the
+  cluster's list of members. Only discovered members have Address.cluster set.
+- A "spare" is another node with TLS that the client could fail over to. To "warm" it is to connect to it ahead of time,
+  which pacing.py schedules.
+- The "digest" is a hash of the member list. Renewals return it too, which saves polls while it stays the same (C10).
+- A "discovery" is one background round: it polls if necessary, updates the members, and warms a spare.
+- An address's "target" is its IP address and port.
+- limits.MEMBERS_SECONDS (5 s) is the usual pause between discoveries. After a change, the pause is a fifth of that.
+- pool.addresses() returns the addresses with an idle connection. pool.busy holds those with a connection in use.
+- A PerProcess holds a value, returned by get(), that a forked child creates afresh."""
 
 from __future__ import annotations
 
@@ -26,11 +37,16 @@ from .members import Failure, Roster
 from .pacing import Pacing
 from .waiters import Waiters
 
-_RETURN_SECONDS = 10.0  # after each failure in a row, before the client goes back to a leader that has failed it
-_RECONNECT_SECONDS = 1.0  # at least, between new connections for error answers: without a majority, all clients get those
-_POLL_DELAY_SECONDS = 0.1  # a client that is gone by then needs no members
-_MAX_POLL_DELAYS = 50  # while the node's connection is busy, so that a slow node gets no handshake for a poll
-# Parts of the process's descriptors. The gap keeps a spare from being opened and closed in turn.
+_RETURN_SECONDS = 10.0  # how long to avoid a leader that has failed this client, per consecutive failure
+# The least time between two reconnects that error answers cause. When the cluster has no majority, all clients get such
+# answers.
+_RECONNECT_SECONDS = 1.0
+_POLL_DELAY_SECONDS = 0.1  # the delay before a poll, so that a short-lived client never polls
+# How many such delays a poll waits for the node's busy connection, so that a slow node gets no extra handshake for a
+# poll.
+_MAX_POLL_DELAYS = 50
+# Fractions of the process's file descriptors in use. Spares are warmed below the first, and closed from the second. The
+# gap between the two keeps a connection from being opened and closed over and over.
 _WARM_BELOW = 0.5
 _CLOSE_SPARES_FROM = 0.75
 
@@ -39,31 +55,38 @@ class _Listing(NamedTuple):
     """The answer to a poll."""
 
     cluster: Mapping[str, Any]
-    digest: str | None  # an older node sends none
+    digest: str | None  # None from an older node, which sends no digest
 
 
 class Nodes:
-    """Chooses the leader if it is a configured address, else the one that last answered, else the one that
-    failed longest ago. Discovered members are asked once all configured addresses have failed.
+    """A client's view of the cluster: the nodes' addresses, their recent failures, and the pool of connections.
 
-    Threads share it without a lock. A race costs at most an attempt at a bad address."""
+    Callers get an address from pick, and report the result with answered, refused, broke or failed. pick prefers the
+    leader if it is at a configured address, then the address that answered last, and then the one that failed longest
+    ago. It picks a discovered member only once all configured addresses have failed.
+
+    Threads share this object without a lock. A race costs at most one attempt at a bad address."""
 
     def __init__(self, driver: Driver, endpoints: Sequence[Endpoint], credentials: Credentials, patience: float) -> None:
         self.driver, self.endpoints, self.credentials, self.patience = driver, endpoints, credentials, patience
-        self.members: tuple[Address, ...] = ()
-        self.answered_by: str | None = None  # the id of the cluster that last decided a call; empty: it was not told; None: none has
-        self._at: Address | None = None
-        self._failures: dict[Address, Failure] = {}  # since each last answered
-        self._reconnect_from = -math.inf
-        self._leader: str | None = None  # as the last answer named it; None: no cluster has answered
+        self.members: tuple[Address, ...] = ()  # the discovered addresses
+        # The id of the cluster that last decided a call. It is "" if that answer had no id, and None before the first
+        # such answer.
+        self.answered_by: str | None = None
+        self._at: Address | None = None  # the address in use; None if pick has to choose one
+        self._failures: dict[Address, Failure] = {}  # each address's failures since it last answered
+        self._reconnect_from = -math.inf  # the earliest time at which `refused` may close connections again
+        self._leader: str | None = None  # the leader's URL in the latest answer; None until a node has answered
+        # The pause between discoveries is short after a change, and doubles up to limits.MEMBERS_SECONDS.
         self._discovery, self._discovery_pause = Background(driver), 0.0
-        self._roster = Roster(driver, credentials)
-        self._listing: _Listing | None = None
+        self._roster = Roster(driver, credentials)  # checks new members, and lists in `former` the configured ones that have left
+        self._listing: _Listing | None = None  # the result of the latest successful poll
         self._pool = PerProcess(Pool)
-        self.waiters = PerProcess(Waiters)
-        self.pacing = PerProcess(Pacing)
+        self.waiters = PerProcess(Waiters)  # the probes and warnings that all waiters share
+        self.pacing = PerProcess(Pacing)  # decides when to poll and when to warm
 
     def connection(self, address: Address, seconds: float, priority: Priority = Priority.NORMAL) -> Connection:
+        """Returns a pooled connection that the caller still has to open. seconds is the timeout of its requests."""
         return PooledConnection(self.driver, address, self.credentials.tls, seconds, self._pool.get(), priority, self.all)
 
     def close_idle(self) -> None:
@@ -73,27 +96,34 @@ class Nodes:
         return [address for endpoint in self.endpoints for address in endpoint.addresses]
 
     def unresolved(self) -> list[str]:
-        """Says of each endpoint without an address why it has none."""
+        """Returns one message for each endpoint that DNS has not resolved, with the reason."""
         return [f"{endpoint.url}: {endpoint.problem}" for endpoint in self.endpoints if not endpoint.addresses]
 
     def all(self) -> list[Address]:
+        """Returns the configured addresses, followed by the discovered ones that are not among them."""
         configured = self.configured()
         targets = {address.target for address in configured}
         return configured + [member for member in self.members if member.target not in targets]
 
     def pick(self) -> Address | None:
-        """None: no name has an address yet."""
+        """Returns the address for the next attempt, or None if no endpoint has been resolved yet."""
         at, among, failures = self._at, self.all(), self._failures
         if at and at in among:
             return self._replace_if_restarted(at)
+        # While some configured address has not failed, ignore the discovered members.
         if any(not address.cluster and address not in failures for address in among):
             among = [address for address in among if not address.cluster]
+        # Failure.until is the time until which an address is avoided. It is lowest for an address without failures.
         return min(among, key=lambda address: failures.get(address, Failure()).until) if among else None
 
     def _replace_if_restarted(self, at: Address) -> Address:
-        """A node closes all its connections when it restarts, and then rarely leads. So a spare that is connected takes over."""
+        """Returns `at`, the address in use, unless its node has closed our idle connections. It then switches to a
+        connected spare, if any.
+
+        A node closes all its connections when it restarts, and is rarely the leader afterwards."""
         pool = self._pool.get()
         idle = pool.addresses()
+        # Stay if we had no idle connection to `at`, have none to another node, or the one to `at` is still open.
         if at not in idle or len(idle) == 1 or pool.is_connected(at):
             return at
         for spare in self._spares(at):
@@ -103,7 +133,10 @@ class Nodes:
         return at
 
     def _spares(self, at: Address) -> list[Address]:
-        """The other addresses with TLS, in the order of a failover. A client that was given a proxy stays away from the members."""
+        """Returns the spares for the address `at`, in the order in which a failover would try them.
+
+        Discovered members are included only if `at` is a discovered member itself, or is the only configured address
+        and belongs to a member. So a client that was given a proxy doesn't connect to the members behind it."""
         candidates = self.configured()
         given_one_member = len(candidates) == 1 and any(member.target == at.target for member in self.members)
         if given_one_member or at.cluster:
@@ -112,11 +145,13 @@ class Nodes:
         return sorted(spares, key=lambda spare: self._failures.get(spare, Failure()).until)
 
     def answered(self, address: Address, response: Response, *, background: bool = False) -> None:
-        """Keeps using an address, or goes on to the leader that it names, which saves a hop.
+        """Records that an address has answered. The client keeps using it, or switches to the leader that it names,
+        which saves a hop.
 
-        After a renewal or a poll, that is not worth a handshake, which all holders would make at once."""
+        background is true for a renewal or a poll. The client then switches only if that needs no TLS handshake,
+        because all holders would make that handshake at the same time."""
         self._failures.pop(address, None)
-        self._pool.get().forget_check()
+        self._pool.get().forget_check()  # the next timeout must check afresh whether the network works
         best = self._leader_instead(address, response.headers.get("fencepost-leader", ""))
         if background and best != address and best.endpoint.scheme == "https" and not self._pool.get().is_connected(best):
             best = address
@@ -125,42 +160,55 @@ class Nodes:
         self.heard(response)
 
     def _leader_instead(self, address: Address, url: str) -> Address:
-        """Only a configured address counts: whoever gave the address of a proxy wants it to be used."""
+        """Returns the address of the leader at url, if that address is configured and has not failed recently.
+        Otherwise it returns address.
+
+        Discovered addresses don't qualify, because a user who configures a proxy wants the proxy to be used."""
         leader = _host_and_port(url)
         if not leader or address.is_at(*leader):
             return address
         for candidate in self.configured():
             failure = self._failures.get(candidate, Failure())
+            # If the leader has failed, avoid it for longer: _RETURN_SECONDS for each consecutive failure, up to six.
             if candidate.is_at(*leader) and monotonic() >= failure.until + _RETURN_SECONDS * min(failure.times, 6):
                 return candidate
         return address
 
     def heard(self, response: Response) -> None:
-        """Notes who leads: a new leader may mean new members."""
+        """Records the leader that a node's response names. A new leader may mean new members, so the next discovery
+        then comes sooner."""
         leader = response.headers.get("fencepost-leader", "")
         if "fencepost-cluster" in response.headers and leader != self._leader:
             self._leader, self._discovery_pause = leader, limits.MEMBERS_SECONDS / 5
         self.refresh()
 
     def lost_route(self, response: Response) -> bool:
-        """Whether this is a proxy's 404, although the client has reached the cluster before. An ingress answers so while it is being reconfigured."""
+        """Reports whether the response is a proxy's 404, although the client has reached the cluster before.
+
+        An ingress answers like that while it is being reconfigured."""
         return response.status == 404 and "fencepost-node" not in response.headers and self._leader is not None
 
     def failed(self, address: Address, silence: float = 0.0) -> None:
-        """Leaves an address. One that has cost so many seconds of silence is passed over for a while."""
+        """Records a failure of an address, and stops using it.
+
+        silence is how many seconds the address was unresponsive. If it is positive, the address is avoided for a while."""
         known = self.all()
         failures = {a: failure for a, failure in self._failures.copy().items() if a in known}
+        # Avoid it for the length of the silence (at most CONNECT_SECONDS) per consecutive failure, up to AVOID_SECONDS.
         failures[address] = failures.get(address, Failure()).again(min(silence, limits.CONNECT_SECONDS), limits.AVOID_SECONDS)
         self._failures = failures
         if self._at == address:
             self._at = None
-        address.endpoint.refresh(soon=True)
+        address.endpoint.refresh(soon=True)  # its name may have a new IP address
 
     def refused(self, address: Address) -> None:
-        """Leaves an address after an error answer. If no other is usable, it also closes the connections now and then:
-        the address may be a load balancer's, where only a new connection reaches another node."""
+        """Records an error answer from an address, and stops using it.
+
+        If no other address is usable, it also closes the idle connections to this one, at most once in
+        _RECONNECT_SECONDS. The address may be a load balancer's, where only a new connection reaches another node."""
         self.failed(address)
         pool = self._pool.get()
+        # An address is usable if it has an idle connection, or is configured and has not failed.
         usable = pool.addresses().intersection(self.all())
         usable.update(other for other in self.configured() if other not in self._failures)
         if not usable - {address} and monotonic() >= self._reconnect_from:
@@ -168,25 +216,30 @@ class Nodes:
             pool.close(address)
 
     def broke(self, address: Address, error: NetworkError) -> None:
-        """Leaves an address after a network error, unless the error says nothing about the node."""
-        if isinstance(error, KeptConnectionClosed):
-            self._pool.get().close(address)  # a NAT may reset each in turn, so the next attempt gets a new one
-        elif not isinstance(error, NoDescriptor):
-            self.failed(address, math.inf if isinstance(error, TimedOut) else 0.0)
+        """Records a network error at an address, and stops using it, unless the error says nothing about the node."""
+        if isinstance(error, KeptConnectionClosed):  # a pooled connection was closed without an answer
+            # A NAT may have dropped the other idle connections too. Close them, so that the next attempt gets a new
+            # one.
+            self._pool.get().close(address)
+        elif not isinstance(error, NoDescriptor):  # running out of file descriptors is not the node's fault
+            self.failed(address, math.inf if isinstance(error, TimedOut) else 0.0)  # avoid it for a while only after a timeout
 
     async def await_lookups(self) -> None:
-        """Waits a moment for current addresses. Not for renewals."""
+        """Starts the DNS lookups that are due, and waits briefly for them. Renewals must not call this, because they
+        never wait for DNS."""
         for endpoint in self.endpoints:
             endpoint.refresh()
         for endpoint in self.endpoints:
             await endpoint.await_lookup()
 
     def refresh(self) -> float:
-        """Starts the DNS lookups and the discovery that are due, and says how soon to call it again."""
+        """Starts the DNS lookups and the discovery that are due, in the background. Returns the seconds after which to
+        call it again."""
         for endpoint in self.endpoints:
             endpoint.refresh()
-        if self._leader is None:
+        if self._leader is None:  # no node has answered yet, so don't poll
             return limits.LOOKUP_SECONDS
+        # The reference is weak, so that a pending discovery doesn't keep an unused client alive.
         alive, driver = weakref.ref(self), self.driver
 
         async def discover() -> None:
@@ -194,10 +247,13 @@ class Nodes:
             if nodes := alive():
                 await nodes._discover()
 
+        # start does nothing if the last discovery is still running, or began less than this pause ago.
         self._discovery.start(discover, max(self._discovery_pause, self.pacing.get().min_poll_pause()))
         return limits.MEMBERS_SECONDS / 5
 
     async def _pick_for_poll(self) -> Address | None:
+        """Picks the address to poll. If all connections to it are in use, it first waits a while for one, to avoid
+        opening another."""
         pool = self._pool.get()
         for _ in range(_MAX_POLL_DELAYS):
             address = self.pick()
@@ -207,18 +263,21 @@ class Nodes:
         return self.pick()
 
     async def _discover(self) -> None:
+        """Updates the members, and warms a spare. It skips the poll if a recent renewal has shown that the member list
+        is unchanged."""
         listing = self._listing
         address = self.pick()
         if not (listing and address and self.pacing.get().confirms(listing.digest)):
             await self._poll()
             return
         pool = self._pool.get()
-        if address in pool.busy or address in pool.addresses():  # else connections are not kept
-            self._warm(address, None)
+        if address in pool.busy or address in pool.addresses():  # a spare is useful only if connections are kept alive
+            self._warm(address, None)  # None: there was no poll to time
         self._discovery_pause = min(2 * self._discovery_pause, limits.MEMBERS_SECONDS)
-        await self._learn(address.endpoint.scheme, listing.cluster)  # a member may be due for another check or lookup
+        await self._learn(address.endpoint.scheme, listing.cluster)  # a member may be due for another check or DNS lookup
 
     async def _poll(self) -> None:
+        """Asks for the cluster's members, trying one address after another, and updates self.members."""
         for _ in self.all():
             address = await self._pick_for_poll()
             if address is None:
@@ -233,9 +292,9 @@ class Nodes:
             except NetworkError as e:
                 self.broke(address, e)
                 continue
-            if connection.kept and response.status < 500:  # a spare is of no use where connections are not kept
+            if connection.kept and response.status < 500:  # a spare is useful only if connections are kept alive
                 self._warm(address, monotonic() - began)
-            await self.credentials.note(token, response.status)
+            await self.credentials.note(token, response.status)  # records whether the auth token was accepted
             self._discovery_pause = min(2 * self._discovery_pause, limits.MEMBERS_SECONDS)
             cluster = response.document
             if response.status == 200 and cluster.get("cluster_id") and cluster.get("leader") and not cluster.get("removed"):
@@ -244,24 +303,29 @@ class Nodes:
                 await self._learn(address.endpoint.scheme, cluster)
                 return
             if 200 < response.status < 500:
-                return  # we may not ask
-            self.refused(address)  # its list may be outdated
+                return  # the request is refused, for example for lack of permission
+            self.refused(address)  # the node has failed, has no leader or was removed, so its list may be outdated
 
     def _warm(self, polled: Address, took: float | None) -> None:
+        """Pings one spare if Pacing says that it is due, or closes the spares' connections if file descriptors are
+        scarce.
+
+        polled is the address in use. took is how many seconds its poll took, or None if the poll was skipped."""
         pool, pacing = self._pool.get(), self.pacing.get()
 
         def connected(address: Address) -> bool:
             return address in pool.busy or pool.is_connected(address)
 
         spares = self._spares(polled)
-        used = part_used()
+        used = part_used()  # the fraction of the process's file descriptors in use
         if used >= _CLOSE_SPARES_FROM:
             for address in spares:
                 pool.close(address)
         elif used < _WARM_BELOW and (spare := pacing.next_to_warm(polled, took, spares, connected)):
-            Chore(self.driver, spare, self.credentials.tls, pool).warm(pacing.ping_answered)
+            Chore(self.driver, spare, self.credentials.tls, pool).warm(pacing.ping_answered)  # pings it in the background
 
     async def _learn(self, scheme: str, cluster: Mapping[str, Any]) -> None:
+        """Updates self.members from the body of a poll's answer."""
         configured = self.configured()
         members = await self._roster.update(scheme, cluster, configured)
         if set(members) != set(self.members):
@@ -269,7 +333,8 @@ class Nodes:
         self.members = members
         for address in configured:
             if address.target in self._roster.former and address != self._at:
-                self.failed(address, limits.CONNECT_SECONDS)  # without spending a renewal's time on finding that out
+                # This address has left the cluster. Avoid it now, so that no renewal spends its time finding that out.
+                self.failed(address, limits.CONNECT_SECONDS)
 
 
 @functools.lru_cache(maxsize=64)

@@ -1,4 +1,7 @@
-"""What the waiters of one client share, so that its traffic and its warnings don't grow with their number."""
+"""State that all waiters of one client share, so that its traffic and its warnings don't grow with their number.
+
+A waiter is an acquire that waits for a lease. Its request gets no answer while it waits, so a separate "probe" request
+has to check that the node is still alive."""
 
 from __future__ import annotations
 
@@ -13,41 +16,51 @@ from .._http.endpoints import Address
 from .._http.messages import Response
 from .._runtime.clock import monotonic
 
-POLL_SECONDS = 1.0  # between tries for a lease whose waiters have no descriptor to queue with
-_NEW_CAUSE_SECONDS = 5.0  # at least, between two warnings
-_SAME_CAUSE_SECONDS = 300.0  # likewise, if they have the same cause
+# A waiter needs an open connection to wait in a lease's queue. If the process has no file descriptor for that, the
+# waiter instead asks for the lease without waiting, at this interval. In this file, that is what "poll" means.
+POLL_SECONDS = 1.0
+_NEW_CAUSE_SECONDS = 5.0  # the least time between two warnings with different causes
+_SAME_CAUSE_SECONDS = 300.0  # the least time between two warnings with the same cause
 
 
 class Probe:
-    """Checks that a node works while requests stand in its queues. Whichever waiter finds it due runs it for all."""
+    """Checks that one node is alive while waiters have requests open there. The waiter that finds it due runs it for
+    all."""
 
     def __init__(self) -> None:
-        self.seconds = 0.0  # that the next check may take: twice as long as the last one did
-        self._due = -math.inf
-        self._failure: tuple[float, NetworkError] | None = None  # and when that check began
+        self.seconds = 0.0  # a timeout for the next check: twice as long as the last one took
+        self._due = -math.inf  # when the next check may start
+        self._failure: tuple[float, NetworkError] | None = None  # the last failed check: when it began, and its error
 
     def is_due(self) -> bool:
         return monotonic() >= self._due
 
     async def run(self, connection: Connection) -> Response | None:
+        """Asks for /livez on a connection that is not open yet. Returns the response, or None after a network error."""
         began = monotonic()
-        self._due = began + 3 * connection.seconds  # unlike a flag, this ends even if an interrupt skips the code below
+        # Keep other waiters from starting a check while this one runs: connecting, sending and receiving can each take
+        # connection.seconds. A flag could stay set forever if an interrupt skipped the code below, but a time runs out.
+        self._due = began + 3 * connection.seconds
         try:
             with contextlib.closing(connection):
                 await connection.open()
                 response = await connection.get("/livez")
+        # A pooled connection was closed, or this process has no file descriptor. Neither says anything about the node.
         except (KeptConnectionClosed, NoDescriptor):
             return None
         except NetworkError as e:
             self._failure = began, e
             return None
         finally:
-            self._due = monotonic() + limits.PROBE_SECONDS * 0.9  # a lone waiter finds it due at its next look
-        self.seconds = min(2 * (monotonic() - began), limits.CONNECT_SECONDS * limits.MAX_STRETCH)
+            # Each waiter looks at the probe every PROBE_SECONDS. Make it due a little earlier, so that a lone waiter
+            # finds it due the next time it looks.
+            self._due = monotonic() + limits.PROBE_SECONDS * 0.9
+        self.seconds = min(2 * (monotonic() - began), limits.CONNECT_SECONDS * limits.MAX_STRETCH)  # at most 4 s
         return response
 
     def failure_since(self, instant: float) -> NetworkError | None:
-        """A copy of the error of a check that began after the instant."""
+        """Returns a copy of the error of the last failed check, if that check began at or after instant. Otherwise it
+        returns None."""
         if self._failure is None or self._failure[0] < instant:
             return None
         error = self._failure[1]
@@ -55,22 +68,25 @@ class Probe:
 
 
 class Waiters:
-    """Threads share it without a lock. A race costs at most a request or a log line."""
+    """The probes and rate limits of one client's waiters. Threads share it without a lock: a race costs at most a
+    request or a log line."""
 
     def __init__(self) -> None:
         self._probes: dict[Address, Probe] = {}
-        self._polled: set[str] = set()  # the names that have had their turn in this period
+        self._polled: set[str] = set()  # the leases that may_poll has allowed in the current period of POLL_SECONDS
         self._period_ends = -math.inf
         self._warned_at = -math.inf
-        self._cause = ""
+        self._cause = ""  # the cause of the last warning, without its numbers
 
     def probe(self, address: Address) -> Probe:
+        """Returns the shared Probe of an address. If the table has grown too large, it is emptied first."""
         if address not in self._probes and len(self._probes) >= 2 * limits.MAX_ADDRESSES:
             self._probes = {}
         return self._probes.setdefault(address, Probe())
 
     def may_poll(self, name: str) -> bool:
-        """True for one caller in each period."""
+        """Reports whether a waiter without a file descriptor may now ask for the named lease. In each period of
+        POLL_SECONDS, only the first such waiter of each lease may."""
         if monotonic() >= self._period_ends:
             self._period_ends = monotonic() + POLL_SECONDS
             self._polled = set()
@@ -79,8 +95,8 @@ class Waiters:
         return first
 
     def warn(self, what: str, cause: str) -> None:
-        """Logs why a wait makes no progress, unless that was said a short while ago."""
-        kind = re.sub(r"\d+", "", cause)  # numbers in a message may differ each time
+        """Logs why a wait or another retried request makes no progress, unless a warning was logged recently."""
+        kind = re.sub(r"\d+", "", cause)  # ignore numbers, which may differ each time for the same cause
         pause = _SAME_CAUSE_SECONDS if kind == self._cause else _NEW_CAUSE_SECONDS
         if monotonic() < self._warned_at + pause:
             return

@@ -1,4 +1,8 @@
-"""Token and TLS files. Each keeps its last good content. Only one thread at a time reloads them."""
+"""Reads the file with the auth token, and the TLS files.
+
+If a reload fails, it raises, and the last good content stays in use. Only one thread at a time may reload.
+
+A "rotation" is the replacement of a file's content with a new secret. A Secret is a str that tracebacks don't show."""
 
 from __future__ import annotations
 
@@ -15,25 +19,33 @@ from .validity import valid_now
 
 
 class _Content(bytes):
+    """A file's bytes, with a repr that hides them, so that a traceback with local variables doesn't show them."""
+
     def __repr__(self) -> str:
         return "<secret>"
 
 
 def absolute(what: str, given: str | os.PathLike[str]) -> str:
-    """Makes a path independent of the working directory. It resolves no links, which may be what changes."""
+    """Returns the path as an absolute one. It doesn't resolve symbolic links, because a rotation may change their
+    targets.
+
+    It raises if `given` looks like the secret itself and not like its path. `what` names the setting in that error."""
     path = Secret(os.fsdecode(given))
+    # Auth tokens begin with fp_, and PEM text contains -----BEGIN. A file that really has such a name is accepted.
     if (path.startswith("fp_") or "-----BEGIN" in path) and not os.path.lexists(path):
         raise FileNotFoundError(f"{what} must be the path of a file, not a token or PEM text")
     return str(path) if not path or os.path.isabs(path) else os.path.join(os.getcwd(), path)
 
 
 def _read(path: str) -> _Content:
-    """Avoids open, which a program's test may have patched while the files are reloaded in the background."""
+    """Reads a file without the built-in open, which a program's test may have patched while this runs in the
+    background."""
     with BufferedReader(FileIO(path)) as file:
         return _content(path, file)
 
 
 def _content(path: str, file: BufferedReader) -> _Content:
+    """Reads an open file, without any byte order mark. Raises ValueError if it is too large."""
     content = _Content(file.read(limits.MAX_FILE_BYTES + 1).removeprefix(codecs.BOM_UTF8))
     size = os.fstat(file.fileno()).st_size or f"at least {len(content)}"  # a pipe has no size
     if len(content) > limits.MAX_FILE_BYTES:
@@ -42,17 +54,22 @@ def _content(path: str, file: BufferedReader) -> _Content:
 
 
 class TokenFile:
+    """A file that holds an auth token. The attribute `token` is its last valid content."""
+
     def __init__(self, path: str) -> None:
         self.path, self.token = path, Secret("")
-        self.replaced = False  # it has had more than one token
-        self.rereadable = os.path.isfile(path)  # a pipe is not
-        with open(path, "rb") as file:  # in the program's own call, so its test may supply the token
+        self.replaced = False  # True once the token has changed
+        self.rereadable = os.path.isfile(path)  # a pipe can be read only once
+        # This first read happens in the program's own call, so it uses open, which the program's test may patch to
+        # supply a token.
+        with open(path, "rb") as file:
             self._take(_content(path, file))
 
     def reload(self) -> None:
         self._take(_read(self.path))
 
     def _take(self, content: _Content) -> None:
+        """Validates the file's content, and makes it the current token."""
         token = Secret(content.strip().decode("latin-1"))
         if not token:
             raise ValueError(f"the token file {self.path} is empty")
@@ -60,24 +77,29 @@ class TokenFile:
             raise ValueError(f"the token in the token file {self.path} has {len(token)} bytes, and the limit is {limits.MAX_TOKEN_BYTES}")
         if not re.fullmatch("[!-~]+", token):
             raise ValueError(f"the token file {self.path} must have one token: up to {limits.MAX_TOKEN_BYTES} visible ASCII characters, without a space")
-        self.replaced = self.replaced or self.token not in ("", token)
+        self.replaced = self.replaced or self.token not in ("", token)  # the first read is no change
         self.token = token
 
 
 class TLSFiles:
-    """The ssl module takes a certificate only from a file, so all three files are taken together, or none."""
+    """The files with the CAs, the client's certificate and its private key, and the SSLContext built from them.
+
+    A path is "" if that file is not used. The ssl module can load a certificate only from a file, so old and new
+    contents can't be mixed: a reload takes all three files, or none."""
 
     def __init__(self, ca: str, cert: str, key: str) -> None:
-        self._ca, self._cert, self._key = ca, cert, key if cert else ""
+        self._ca, self._cert, self._key = ca, cert, key if cert else ""  # a private key needs a certificate
         self._paths = [path for path in (self._ca, self._cert, self._key) if path]
-        self.rereadable = bool(self._paths) and all(map(os.path.isfile, self._paths))  # a pipe is not
+        self.rereadable = bool(self._paths) and all(map(os.path.isfile, self._paths))  # a pipe can be read only once
         self._contents = [_read(path) for path in self._paths] if self.rereadable else []
-        self.context = self._load(None)
+        self.context = self._load(None)  # None lets OpenSSL prompt for the private key's password
 
     def __reduce__(self) -> tuple[Any, ...]:
         return TLSFiles, (self._ca, self._cert, self._key)  # an SSLContext can't be pickled
 
     def reload(self) -> None:
+        """Builds a new context if a file has changed. Raises if a file is incomplete, or a valid certificate would be
+        replaced by an invalid one."""
         contents = [_read(path) for path in self._paths]
         if contents == self._contents:
             return
@@ -88,9 +110,12 @@ class TLSFiles:
             at = self._paths.index(self._cert)
             if valid_now(self._contents[at]) and not valid_now(contents[at]):
                 raise ValueError(f"the certificate {self._cert} has expired, or is not valid yet")
-        self.context, self._contents = self._load(""), contents  # with a password, OpenSSL asks nobody for one
+        # The empty password keeps OpenSSL from prompting for one.
+        self.context, self._contents = self._load(""), contents
 
     def _load(self, password: str | None) -> ssl.SSLContext:
+        """Builds an SSLContext from the files. password is that of the private key. An error names the file that
+        failed."""
         what = f"the CA file {self._ca}"
         try:
             context = ssl.create_default_context(cafile=self._ca or None)

@@ -1,4 +1,4 @@
-"""URLs of nodes, and their addresses."""
+"""Parses the nodes' URLs (endpoints), and resolves each to its IP addresses."""
 
 from __future__ import annotations
 
@@ -17,39 +17,48 @@ from .._runtime.driver import Background, Driver
 
 
 class Endpoint:
-    """A URL, and the last addresses that DNS gave for its host."""
+    """A URL, and the addresses from the last successful DNS lookup of its host."""
 
     def __init__(self, driver: Driver, url: str) -> None:
         """Parses a URL, which must have a scheme. Raises ValueError, whose text may quote a part of the URL, such as a
         password."""
         parts = urllib.parse.urlsplit(url)
+        # Refuse other schemes, a missing host, white space and control characters. Also refuse an @ in the path, which
+        # is where it ends up if a password contains a slash.
         if parts.scheme not in ("http", "https") or not parts.hostname or re.search(r"[\x00-\x20\x7f]", url) or "@" in parts.path:
             raise ValueError("not a URL")
         self.scheme, self.host = parts.scheme, parts.hostname.encode("idna").decode()
         usual_port = 443 if parts.scheme == "https" else 80
         self.port = parts.port or usual_port
-        host = f"[{self.host.partition('%')[0]}]" if ":" in self.host else self.host
-        self.authority = host if self.port == usual_port else f"{host}:{self.port}"
-        self.prefix = urllib.parse.quote(parts.path.rstrip("/"), safe="/%:")
-        self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self.prefix}"
+        host = f"[{self.host.partition('%')[0]}]" if ":" in self.host else self.host  # an IPv6 address, without its zone
+        self.authority = host if self.port == usual_port else f"{host}:{self.port}"  # the value of the Host header
+        self.prefix = urllib.parse.quote(parts.path.rstrip("/"), safe="/%:")  # goes before the path of each request
+        self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self.prefix}"  # without user and password
         if "@" in parts.netloc:
             _warn_of_password(self.url)
         self.addresses: tuple[Address, ...] = ()
-        self.problem = "the name server has not answered"  # while there are no addresses
+        self.problem = "the name server has not answered"  # why there are no addresses, while there are none
+        # The driver waits for DNS, by blocking or with asyncio. Background runs one lookup at a time in a thread or
+        # task.
         self._driver, self._lookup = driver, Background(driver)
-        self._numeric = False
+        self._numeric = False  # the host is an IP address, so it needs no lookups
         with contextlib.suppress(ValueError, OSError):
             ipaddress.ip_address(self.host)
-            self._found(socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST))  # only parses
+            # With AI_NUMERICHOST, getaddrinfo only parses the address, and doesn't block.
+            self._found(socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST))
             self._numeric = True
 
     def refresh(self, soon: bool = False) -> None:
+        """Starts a DNS lookup in the background if one is due. It is due ten times sooner with `soon`, or while there
+        is no address."""
         if not self._numeric:
+            # The second argument is the least time since the start of the last lookup.
             self._lookup.start(self._resolve, limits.LOOKUP_SECONDS / (10 if soon or not self.addresses else 1))
 
     async def await_lookup(self) -> None:
-        """Gives a working name server the time to answer."""
-        if not await self._lookup.wait(limits.CONNECT_SECONDS / 4) and not self.addresses:
+        """Waits briefly for the background lookup. If there is no address, and no thread or task for a lookup has ever
+        been started, it does the lookup itself."""
+        if not await self._lookup.wait(limits.CONNECT_SECONDS / 4) and not self.addresses:  # False: never started
             await self._resolve()
 
     async def _resolve(self) -> None:
@@ -59,30 +68,35 @@ class Endpoint:
             self.problem = f"DNS lookup failed: {e}"
 
     def _found(self, found: Sequence[tuple[Any, ...]]) -> None:
+        """Stores the addresses from a result of getaddrinfo, without duplicates."""
         self.addresses = tuple(dict.fromkeys(Address(self, family, target) for family, _, _, _, target in found))[: limits.MAX_ADDRESSES]
 
 
 class Address(NamedTuple):
-    """One address of an endpoint: the unit of failover."""
+    """One IP address of an endpoint. For failover, each address counts as a node."""
 
     endpoint: Endpoint
     family: int
-    target: tuple[Any, ...]  # for socket.connect
-    cluster: str = ""  # of a discovered member: the cluster id that it has to answer with
+    target: tuple[Any, ...]  # the argument of socket.connect: IP address, port, ...
+    cluster: str = ""  # for a discovered member, the cluster id that it must answer with; otherwise ""
 
     def is_at(self, host: str, port: int) -> bool:
+        """Reports whether this address has the port, and has host as its endpoint's name or as its IP address."""
         return port == self.endpoint.port and host.removesuffix(".") in (self.endpoint.host.removesuffix("."), self.target[0])
 
     def __str__(self) -> str:
         return self.endpoint.url + ("" if self.target[0] == self.endpoint.host else f" ({self.target[0]})")
 
 
-@functools.lru_cache(maxsize=limits.MAX_ADDRESSES)  # so it warns once
+@functools.lru_cache(maxsize=limits.MAX_ADDRESSES)  # the cache makes it warn once per URL
 def _warn_of_password(url: str) -> None:
     log.warning("the user and password in the endpoint %s are ignored: use a bearer token", url)
 
 
 def parse_endpoints(driver: Driver, given: str | Sequence[str], has_tls_settings: bool) -> list[Endpoint]:
+    """Parses a list of URLs. Each string may hold several, separated by commas.
+
+    A URL without a scheme means https if the client has TLS settings, or if another endpoint is https (C26)."""
     items = [given] if isinstance(given, str) else list(given)
     if not all(isinstance(item, str) for item in items):
         raise TypeError("endpoints must be a str, or a list of them")
@@ -93,8 +107,12 @@ def parse_endpoints(driver: Driver, given: str | Sequence[str], has_tls_settings
     for number, url in enumerate(urls, 1):
         with contextlib.suppress(ValueError):
             endpoints.append(Endpoint(driver, url if "://" in url else scheme + url))
+        # If nothing was appended, the URL is invalid. Raise here and not in an except clause, so that the traceback
+        # omits Endpoint's own error, which may quote a password.
         if len(endpoints) < number:
-            shown = number if re.search("[@?]", "".join(urls)) else repr(url)  # it may contain a password
+            # If any URL has an @ or a ?, the list may hold a password. Then give the URL's position, and don't quote
+            # it.
+            shown = number if re.search("[@?]", "".join(urls)) else repr(url)
             raise ValueError(f"endpoint {shown} is not a URL like http://host:port")
     if not endpoints:
         raise ValueError("no endpoints: give URLs like http://host:port, or set FENCEPOST_ENDPOINTS")

@@ -1,4 +1,14 @@
-"""The connections that a client keeps between requests."""
+"""The pool of idle connections that a client keeps between requests.
+
+The pool favours requests of Priority.HOLDER (renewals, releases and cancels), which must get a connection even when
+file descriptors are scarce. Priority.WAITER is an acquire that waits in a queue, and so keeps its connection for long.
+
+The system hands out the lowest free descriptor, so a high number shows that few are left. ceiling(priority) is the
+number below which a priority's descriptors must stay; only waiters have such a limit. has_spares() reports whether the
+process still has its full reserve of descriptors for holders.
+
+A "chore" is background work on a connection, such as a ping. A "network check" is a chore that pings another node
+when a request is slow, to tell a slow node from a broken network. pooled.py runs both."""
 
 from __future__ import annotations
 
@@ -17,44 +27,52 @@ from .._runtime.driver import Background, Driver, Work
 from .endpoints import Address
 from .socket import Socket
 
-_MAX_IDLE = 64  # for renewals and releases, and as many for other requests
-_MAX_IDLE_WHEN_SCARCE = 16  # for a connection that was opened while descriptors were scarce
-_MAX_POOLS = 8  # in a process that keep connections, since a program may make a client for each lease
-_IDLE_SECONDS = 90.0  # longer than the pause between two pings; a node closes a connection after two minutes
-_WAITER_IDLE_SECONDS = 5.0  # a wait is silent by design, so it would not notice that the network has forgotten its connection
+_MAX_IDLE = 64  # the most idle connections of holders, and separately of all other requests
+_MAX_IDLE_WHEN_SCARCE = 16  # the same limit, when the connection being added shows that descriptors are scarce
+_MAX_POOLS = 8  # the most pools in a process that keep connections: a program may create a client for each lease
+# How long a connection may stay idle. That is longer than the pause between two pings that keep it alive, and shorter
+# than the two minutes after which a node closes it.
+_IDLE_SECONDS = 90.0
+# A waiter uses only connections that have been idle for less than this. A wait is silent by design, so the waiter would
+# not notice that a NAT has dropped an older connection.
+_WAITER_IDLE_SECONDS = 5.0
 
-_in_use: collections.deque[weakref.ref[Pool]] = collections.deque()
+_in_use: collections.deque[weakref.ref[Pool]] = collections.deque()  # the pools that may keep connections, oldest first
 
 
 class _Idle(NamedTuple):
     socket: Socket
     address: Address
     tls: ssl.SSLContext | None
-    since: clock.Instant
-    of_holder: bool  # a renewal, a release or a cancel has used it last
+    since: clock.Instant  # when it was put into the pool
+    of_holder: bool  # its last request had Priority.HOLDER
 
 
 class Pool:
-    """A connection is in the pool only between two whole exchanges. Threads share it without a lock:
-    whoever pops a connection owns it."""
+    """The idle connections of one client. A connection is in the pool only after a complete response, or before its
+    first request.
+
+    Threads share the pool without a lock: the thread that pops a connection from _idle owns it."""
 
     def __init__(self) -> None:
-        self.busy: set[Address] = set()  # a connection to each is in use, and is expected back soon
-        self.checked_at = -math.inf  # when a check of the network was last answered
-        self.answers = 0  # to calls, so far
+        self.busy: set[Address] = set()  # the addresses with a connection that is in use, and is expected back soon
+        self.checked_at = -math.inf  # when a network check was last answered
+        self.answers = 0  # counts the answered calls, so that a check can tell whether one came in between
         self._idle: dict[Socket, _Idle] = {}  # the oldest first
-        self._chores: dict[Address | None, Background] = {}
-        self._listed = False  # in _in_use
+        self._chores: dict[Address | None, Background] = {}  # see start_chore
+        self._listed = False  # whether this pool is in _in_use
 
     def take(self, address: Address, tls: ssl.SSLContext | None, priority: Priority) -> Socket | None:
-        """The newest connection that fits. A waiter would keep it for long, so it leaves the last one to renewals and probes."""
+        """Removes and returns the newest usable connection to address, or returns None.
+
+        A waiter would keep the connection for long, so it leaves the oldest one in the pool for renewals and probes."""
         self._close_outdated(tls)
         candidates = self._to(address)
         if priority is Priority.WAITER:
             candidates = candidates[:-1]
             cutoff = clock.after(clock.clocks(), -_WAITER_IDLE_SECONDS)
             for idle in candidates:
-                if clock.until(idle.since, cutoff) <= 0:
+                if clock.until(idle.since, cutoff) <= 0:  # idle since the cutoff or earlier
                     self._close(idle)
         for idle in candidates:
             if _may_use(idle, priority) and self._claim(idle):
@@ -62,56 +80,63 @@ class Pool:
         return None
 
     def put(self, sock: Socket, address: Address, tls: ssl.SSLContext | None, priority: Priority) -> None:
+        """Adds an idle connection, or closes it if descriptors are too scarce to keep it. priority is that of its last
+        request."""
         of_holder = priority is Priority.HOLDER
+        # With descriptors so scarce that even a waiter would be refused, keep only holders' connections.
         if not of_holder and sock.fileno() >= ceiling(Priority.WAITER):
             sock.close()
             return
-        most = _MAX_IDLE_WHEN_SCARCE if is_scarce(sock.fileno()) else _MAX_IDLE
+        most = _MAX_IDLE_WHEN_SCARCE if is_scarce(sock.fileno()) else _MAX_IDLE  # scarce: at least a quarter are in use
         alike = [idle for idle in self._all() if idle.of_holder == of_holder]
         if len(alike) >= most:
-            self._close(alike[0])  # the oldest may be to a node that is no longer in use
+            self._close(alike[0])  # close the oldest, which may lead to a node that is no longer in use
         self._idle[sock] = _Idle(sock, address, tls, clock.clocks(), of_holder)
         if not self._listed:
             self._list()
 
     def _list(self) -> None:
-        """Joins the pools that keep connections, and empties the one that joined first if they are too many."""
+        """Adds this pool to _in_use. If there are then too many pools, it closes the connections of the one that was
+        added first."""
         self._listed = True
         _in_use.append(weakref.ref(self))
-        if len(_in_use) > _MAX_POOLS and (oldest := _in_use.popleft()()):
+        if len(_in_use) > _MAX_POOLS and (oldest := _in_use.popleft()()):  # the second () dereferences the weak reference
             oldest._listed = False
             oldest.close()
 
     def addresses(self) -> set[Address]:
-        """Those with an idle connection."""
+        """Returns the addresses that have an idle connection."""
         return {idle.address for idle in self._all()}
 
     def forget_check(self) -> None:
-        """Is for an answered call, after which the next silence may have another cause."""
+        """Called when a call has been answered. It discards the last network check, because the next timeout may have
+        another cause."""
         self.answers += 1
         self.checked_at = -math.inf
 
     def answered_since(self, since: float) -> set[Address]:
-        """Those with an idle connection that has carried an answer since then."""
-        return {idle.address for idle in self._all() if idle.since[0] > since}
+        """Returns the addresses with an idle connection that was put into the pool after the monotonic time `since`."""
+        return {idle.address for idle in self._all() if idle.since[0] > since}  # [0] is the monotonic clock
 
     def is_connected(self, address: Address) -> bool:
-        """Whether there is an idle connection that the peer has not closed."""
+        """Reports whether there is an idle connection to address that the peer has not closed."""
         for idle in self._to(address):
             if self._claim(idle):
-                self._idle[idle.socket] = idle
+                self._idle[idle.socket] = idle  # _claim has tested it, so put it back
                 return True
         return False
 
     def start_chore(self, driver: Driver, address: Address | None, work: Work[None]) -> bool:
-        """Starts a ping or a handshake in the background, one at a time for each address, and one for None.
-        False: one is under way, or nothing can be started."""
-        if address not in self._chores and len(self._chores) >= 2 * limits.MAX_ADDRESSES:
+        """Starts a ping or a handshake in the background. Returns False if it can't be started.
+
+        Only one chore runs at a time for each address. The network check passes None as its address, so only one check
+        runs at a time."""
+        if address not in self._chores and len(self._chores) >= 2 * limits.MAX_ADDRESSES:  # bound the table's size
             self._chores = {}
-        return self._chores.setdefault(address, Background(driver)).start(work, 0.0)
+        return self._chores.setdefault(address, Background(driver)).start(work, 0.0)  # 0.0: no least pause between runs
 
     def close(self, address: Address | None = None) -> None:
-        """Closes the connections to one address, or to all."""
+        """Closes the idle connections to address, or all idle connections if address is None."""
         for idle in self._all():
             if address in (None, idle.address):
                 self._close(idle)
@@ -120,11 +145,12 @@ class Pool:
         return list(self._idle.copy().values())
 
     def _to(self, address: Address) -> list[_Idle]:
-        """The newest first."""
+        """Returns the idle connections to address, the newest first."""
         return [idle for idle in reversed(self._all()) if idle.address == address]
 
     def _claim(self, idle: _Idle) -> bool:
-        """Takes a connection out of the pool. False: another thread has it, or it was of no use and is closed."""
+        """Takes a connection out of the pool. Returns False if another thread was faster, or if the connection is
+        unusable and now closed."""
         if not self._idle.pop(idle.socket, None):
             return False
         if _is_quiet(idle.socket):
@@ -133,11 +159,12 @@ class Pool:
         return False
 
     def _close(self, idle: _Idle) -> None:
-        with contextlib.suppress(KeyError):  # another thread has it
+        with contextlib.suppress(KeyError):  # another thread has taken it
             self._idle.pop(idle.socket).socket.close()
 
     def _close_outdated(self, tls: ssl.SSLContext | None) -> None:
-        """Closes the connections that have expired, or were made with other TLS files."""
+        """Closes the connections that have been idle for too long, or were made with a TLS context other than the
+        current one."""
         cutoff = clock.after(clock.clocks(), -_IDLE_SECONDS)
         for idle in self._all():
             if idle.tls is not tls or clock.until(idle.since, cutoff) <= 0:
@@ -145,7 +172,9 @@ class Pool:
 
 
 def _may_use(idle: _Idle, priority: Priority) -> bool:
-    """Other requests get a holder's connection only while there are enough descriptors to replace it."""
+    """Reports whether a request of this priority may take the idle connection.
+
+    Other requests get a holder's connection only while there are enough file descriptors to replace it."""
     if priority is Priority.HOLDER:
         return True
     if idle.of_holder:
@@ -154,7 +183,8 @@ def _may_use(idle: _Idle, priority: Priority) -> bool:
 
 
 def _is_quiet(sock: Socket) -> bool:
-    """False: the peer has closed the connection, or has sent something that would pass for the next answer."""
+    """Reports whether an idle socket is still open and has received nothing. Stray bytes would be mistaken for the next
+    answer."""
     try:
         return not sock.receive() and not sock.ended
     except NetworkError:

@@ -1,4 +1,7 @@
-"""A non-blocking TCP socket with optional TLS. It belongs to no thread and no event loop."""
+"""A non-blocking TCP socket with optional TLS, and the timeouts for waiting on it.
+
+A Socket is tied to no thread and no event loop. It waits only through a Timeout, whose Driver either blocks the thread
+or uses asyncio. TLS runs on memory buffers, which the Socket copies to and from the network."""
 
 from __future__ import annotations
 
@@ -17,16 +20,21 @@ from .._runtime import descriptors
 from .._runtime.clock import monotonic
 from .._runtime.driver import Driver
 
-_STEP_SECONDS = 0.25  # of one wait; also the most that one delay of this process takes from a timeout
+# By default, a Timeout waits in steps of this length. It charges at most one step when a socket is ready. So if this
+# process is paused while the answer arrives, the pause costs the timeout no more than one step.
+_STEP_SECONDS = 0.25
 _READ_BYTES = 1 << 16
-_MAX_READS = 16  # in a row, without a wait
-_NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # a program may have restored that signal's default, which kills it
+_MAX_READS = 16  # the most reads in a row without a wait
+# Suppresses SIGPIPE. A program may have restored that signal's default action, which kills the process.
+_NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
 
-_open: weakref.WeakSet[Socket] = weakref.WeakSet()
+_open: weakref.WeakSet[Socket] = weakref.WeakSet()  # the sockets that a forked child has to close
 
 
 class Timeout:
-    """Counts only the time spent waiting for the peer. A paused process or a late event loop doesn't use it up."""
+    """A budget of seconds that counts only the time spent waiting for the peer (C21).
+
+    A paused process or a late event loop doesn't use it up."""
 
     def __init__(self, driver: Driver, seconds: float, step: float = _STEP_SECONDS) -> None:
         self.left = seconds
@@ -34,23 +42,29 @@ class Timeout:
         self._driver = driver
 
     async def wait(self, sockets: Sequence[Socket], write: bool = False) -> None:
-        """Waits a moment for any of the sockets. It raises TimedOut only at its start, so the caller
-        always has one more look at the sockets after the last wait."""
+        """Waits for one step, or until one of the sockets is readable (or writable, with write). The caller calls it in
+        a loop.
+
+        It raises TimedOut only if the budget was already used up when it was called. So the caller always checks the
+        sockets once more after the last wait."""
         if self.left <= 0:
             raise TimedOut("timed out")
         step = min(self.left, self._step)
         began = monotonic()
         ready = any(sock.ended for sock in sockets) or await self._driver.wait([sock.fileno() for sock in sockets], write, step)
         took = monotonic() - began
+        # If a socket is ready, charge at most one step: any time beyond that was this process's own delay. If none is
+        # ready, the peer was silent all along, so charge the whole time, and at least one step.
         self.left -= min(took, step) if ready else max(took, step)
 
 
 class StagedTimeout(Timeout):
-    """Calls one function when half of the time is used, and another when all is. It calls each at most once."""
+    """A Timeout that calls halfway when half of the time is used up, and expired when all of it is. It calls each at
+    most once."""
 
     def __init__(self, driver: Driver, seconds: float, halfway: Callable[[], None], expired: Callable[[], None]) -> None:
         super().__init__(driver, seconds / 2)
-        self._stages = [(halfway, seconds / 2), (expired, 0.0)]  # each with the time that follows it
+        self._stages = [(halfway, seconds / 2), (expired, 0.0)]  # (callback, the seconds that are left after it)
 
     async def wait(self, sockets: Sequence[Socket], write: bool = False) -> None:
         if self.left <= 0 and self._stages:
@@ -60,8 +74,10 @@ class StagedTimeout(Timeout):
 
 
 class _Failures:
-    """Turns a socket's errors into NetworkError. An OSError without a number is not a socket's: it comes
-    from a signal handler, like the TimeoutError of a program that uses signal.alarm."""
+    """A context manager that turns a socket's errors into NetworkError.
+
+    An OSError without an errno passes unchanged. It doesn't come from the socket, but from a signal handler, like the
+    TimeoutError of a program that uses signal.alarm."""
 
     def __enter__(self) -> None:
         pass
@@ -75,14 +91,15 @@ _failures = _Failures()
 
 
 class Socket:
-    """Methods raise NetworkError. A timeout or a cancellation loses no received data."""
+    """A TCP socket whose methods raise NetworkError. A timeout or a cancellation loses no received data."""
 
     def __init__(self, family: int, priority: descriptors.Priority) -> None:
-        self.ended = False  # the peer has closed it
+        self.ended = False  # True once the peer, or close, has closed the connection
         self._tls: ssl.SSLObject | None = None
-        self._incoming = ssl.MemoryBIO()
-        self._outgoing = ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()  # encrypted bytes from the network
+        self._outgoing = ssl.MemoryBIO()  # encrypted bytes that are still to be sent
         with _failures:
+            # This fails if too few file descriptors are left for a connection of this priority.
             self._raw = descriptors.open_socket(family, priority)
             self._raw.setblocking(False)
             self._raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -99,12 +116,13 @@ class Socket:
                 await timeout.wait([self], write=True)
 
     def _connected(self) -> bool:
+        """Reports whether the non-blocking connect has finished. Raises OSError if it has failed."""
         if code := self._raw.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise OSError(code, os.strerror(code))
         try:
             self._raw.getpeername()
         except OSError as e:
-            if e.errno not in (errno.ENOTCONN, errno.EINVAL):
+            if e.errno not in (errno.ENOTCONN, errno.EINVAL):  # these two mean "not connected yet"
                 raise
             return False
         return True
@@ -115,7 +133,7 @@ class Socket:
             self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host.removesuffix("."))
 
     async def shake_hands(self, timeout: Timeout) -> None:
-        """Follows start_tls. After a timeout, another call continues the handshake."""
+        """Performs the TLS handshake, after start_tls. After a timeout, another call continues the same handshake."""
         with _failures:
             while self._tls and not _shake_hands(self._tls):
                 await self._send_all(self._outgoing.read(), timeout)
@@ -129,7 +147,10 @@ class Socket:
             await self._send_all(self._outgoing.read(), timeout)
 
     async def send(self, data: bytes, timeout: Timeout) -> None:
-        """If the peer has closed the connection, the next read says so: it may have answered without reading everything."""
+        """Sends data. It raises no error if the peer has closed the connection.
+
+        The peer may have answered without reading the whole request, so the next read gets either that answer or the
+        error."""
         with _failures:
             if self._tls:
                 rest = memoryview(data)
@@ -149,7 +170,8 @@ class Socket:
                 return
 
     def receive(self) -> bytes:
-        """Returns what has arrived, without waiting. That can be nothing; see also ended."""
+        """Returns the decrypted bytes that have arrived, without waiting. After b"", `ended` tells whether the
+        connection is closed."""
         with _failures:
             data = self._receive_all()
             if not self._tls:
@@ -159,7 +181,7 @@ class Socket:
             try:
                 while self._incoming.pending or self._tls.pending():
                     parts.append(self._tls.read(_READ_BYTES))
-                    if not parts[-1]:
+                    if not parts[-1]:  # the peer has closed the TLS session
                         raise ssl.SSLZeroReturnError
             except ssl.SSLWantReadError:
                 pass
@@ -168,6 +190,8 @@ class Socket:
             return b"".join(parts)
 
     def _receive_all(self) -> bytes:
+        """Returns the raw bytes that have arrived, without waiting, and sets `ended` if the peer has closed the
+        connection."""
         parts: list[bytes] = []
         for _ in range(_MAX_READS):
             try:
@@ -177,7 +201,7 @@ class Socket:
             except ConnectionResetError:
                 if not parts:
                     raise
-                self.ended = True  # the answer came before the reset
+                self.ended = True  # return the data that arrived before the reset
                 break
             self.ended = self.ended or not parts[-1]
             if len(parts[-1]) < _READ_BYTES:
@@ -185,16 +209,18 @@ class Socket:
         return b"".join(parts)
 
     def close(self) -> None:
-        """Sends nothing, so a forked child can close its copy."""
+        """Closes the socket without sending anything, not even TLS's close_notify. So a forked child can safely close
+        its copy."""
         self.ended = True
         self._raw.close()
 
     def __del__(self) -> None:
         if hasattr(self, "_raw"):
-            self._raw.close()  # a kept connection ends with its client, without a ResourceWarning
+            self._raw.close()  # avoids a ResourceWarning when a client with pooled connections is collected
 
 
 def _shake_hands(tls: ssl.SSLObject) -> bool:
+    """Advances the handshake. Returns True if it is complete, and False if it needs more data from the peer."""
     try:
         tls.do_handshake()
     except ssl.SSLWantReadError:
@@ -203,11 +229,14 @@ def _shake_hands(tls: ssl.SSLObject) -> bool:
 
 
 def _close_inherited() -> None:
-    """A child's copy of a connection would keep it open, and so keep a dead parent's place in a queue."""
+    """Closes the parent's sockets in a forked child.
+
+    The child's copy would keep a connection open after the parent has died, and with it the parent's place in a lease's
+    queue."""
     for sock in list(_open):
         with contextlib.suppress(OSError):
             sock.close()
-    descriptors.close_spares()
+    descriptors.close_spares()  # the descriptors that the parent keeps in reserve for renewals
 
 
 if sys.platform != "win32":

@@ -1,4 +1,9 @@
-"""Asking for a lease, standing in its queue, and leaving that."""
+"""Acquires a lease: sends the request, waits in the lease's queue, and cancels an acquire that is abandoned.
+
+A Call (_cluster/calls.py) sends one Request, with all its retries, under one idempotency key.
+
+A waiting acquire keeps a connection open. If the process has too few file descriptors for that, the Call raises
+NoDescriptor, and the waiter "polls": it asks for the lease from time to time, without joining the queue."""
 
 from __future__ import annotations
 
@@ -20,18 +25,19 @@ from .._errors import Error, NoDescriptor, Refused, Unavailable, log
 from .._runtime.clock import monotonic
 from .._runtime.descriptors import Priority
 
-_WOULD_QUEUE = "lease_held", "slots_differ"  # refusals of a request that would have queued if it had waited
+# The codes with which the cluster refuses an acquire that it would have queued, had the acquire been ready to wait.
+_WOULD_QUEUE = "lease_held", "slots_differ"
 
 
 @dataclasses.dataclass(frozen=True)
 class Terms:
-    """What an acquire asks for. The cluster checks the ranges."""
+    """The options of an acquire, as Lease describes them. Times are in seconds. The cluster checks their exact ranges."""
 
     ttl: float
     wait: float
     holder: str | None
-    slots: int
-    take: int
+    slots: int  # how many slots the lease has, for holders to share
+    take: int  # how many of them this holder needs
     grace: float
     metadata: Mapping[str, str] | None
 
@@ -48,13 +54,13 @@ class Terms:
         metadata = {} if self.metadata is None else self.metadata
         if not isinstance(metadata, Mapping) or not all(isinstance(text, str) for item in metadata.items() for text in item):
             raise TypeError("metadata must be a mapping from str to str")
-        object.__setattr__(self, "metadata", dict(metadata))  # a retry must send the same
+        object.__setattr__(self, "metadata", dict(metadata))  # copy it, because every retry must send the same body
 
     def holder_label(self) -> str:
         return self.holder or f"{socket.gethostname()}/{os.getpid()}"
 
     def fields(self) -> dict[str, Any]:
-        """The body of the request, without the wait."""
+        """Returns the JSON fields of the request, except wait_ms. Options that have their default value are left out."""
         optional = {
             "slots": self.slots if self.slots != 1 else None,
             "take": self.take if self.take != 1 else None,
@@ -64,51 +70,64 @@ class Terms:
         return {"holder": self.holder_label(), "ttl_ms": math.ceil(self.ttl * 1000), **{name: value for name, value in optional.items() if value}}
 
     def cleanup_seconds(self) -> float:
-        """For how long to retry a release or a cancel. After the TTL, the cluster has done it."""
+        """Returns how long to retry a release or a cancel. Retrying beyond the TTL gains little, because the lease has
+        then expired."""
+        # Use the TTL, but at most CLEANUP_SECONDS (10 s), and at least the time for two attempts.
         return max(2 * limits.ATTEMPT_SECONDS, min(self.ttl, limits.CLEANUP_SECONDS))
 
 
 class Acquisition:
-    """Whoever gives up before using the grant, by Ctrl-C or cancellation too, has to call cancel."""
+    """The requests that acquire one lease.
+
+    A caller that gives up before it uses the grant must call cancel, also after Ctrl-C or the cancellation of its task.
+    Otherwise the cluster may keep a place in the queue, or a grant, that nobody uses."""
 
     def __init__(self, nodes: Nodes, name: str, terms: Terms) -> None:
         self.began = monotonic()
-        self.end = self.began + terms.wait
-        self.on_queueing: Callable[[], None] | None = None  # called once, if the lease is not free
+        self.end = self.began + terms.wait  # when the wait times out, on the monotonic clock
+        self.on_queueing: Callable[[], None] | None = None  # called once, when the lease turns out not to be free
         self._nodes = nodes
         self._name = name
         self._terms = terms
-        self._last: tuple[Call, str] | None = None  # with its key, while it may have a place or a grant
+        # The latest call and its idempotency key, for as long as that call may have a place in the queue or a grant.
+        self._last: tuple[Call, str] | None = None
 
     async def run(self) -> Answer:
-        """Stands in the queue until the end of the wait."""
-        await self._nodes.await_lookups()
-        # A node doesn't say that a request has begun to queue. Only a request that doesn't wait shows it.
+        """Asks for the lease until it is granted or the wait times out, and returns the answer with the grant."""
+        await self._nodes.await_lookups()  # waits briefly for DNS
+        # queue says whether the next request may wait in the lease's queue. A node doesn't report that it has queued a
+        # request. So if on_queueing is set, the first request doesn't wait, and its refusal shows that the lease is
+        # taken.
         queue = self.on_queueing is None
-        stretch = 1
+        stretch = 1  # multiplies the timeout of each attempt; the Call doubles it in the request after a timeout
         while True:
             request = self._request(queue and monotonic() < self.end, stretch)
             call = Call(self._nodes, request)
             self._last = call, request.key
             try:
                 return await call.run()
-            except NoDescriptor as e:
-                queue = not await self._await_turn(e)
+            except NoDescriptor as e:  # too few file descriptors are left to keep a waiting request open
+                queue = not await self._await_turn(e)  # poll if it is our turn, and otherwise try to queue again
             except Refused as e:
                 self._last = None
+                # Give up if the refusal is not one that waiting can overcome, or if the wait has timed out.
                 if e.code not in ("cancelled", "lease_lost", *_WOULD_QUEUE) or monotonic() >= self.end:
                     raise
                 if e.code in _WOULD_QUEUE and self.on_queueing:
                     self.on_queueing()
                     self.on_queueing = None
-                # If we were out of touch for so long that our place, or even our lease, is gone: to the end of the queue.
+                # Try again, at the end of the queue. "cancelled" and "lease_lost" mean that this client was out of
+                # touch for so long that the cluster has dropped its place in the queue, or has even granted the lease
+                # and ended it.
                 queue = self.on_queueing is None
-                stretch = request.stretch  # or a slow waiter would lose each new place, too
+                stretch = request.stretch  # keep the longer timeouts, or a slow waiter would lose each new place, too
             except Unavailable:
                 self._last = None
                 raise
 
     def _request(self, queue: bool, stretch: int) -> Request:
+        """Returns an acquire request with a new idempotency key. If queue is true, each attempt asks to wait for the
+        time that is left."""
         fields = self._terms.fields()
 
         def body() -> bytes:
@@ -116,12 +135,17 @@ class Acquisition:
             return json.dumps({**fields, "wait_ms": math.ceil(left * 1000)}).encode()
 
         path = path_of("leases", self._name, "acquire")
-        priority = Priority.WAITER if queue else Priority.NORMAL
+        priority = Priority.WAITER if queue else Priority.NORMAL  # a WAITER may not use the last file descriptors
+        # expect names a field that a node's answer has. awaits_route makes an endless wait retry after a proxy's 404.
         return Request("POST", path, body, expect="expires_in_ms", queue_until=self.end, stretch=stretch, priority=priority, awaits_route=math.isinf(self.end))
 
     async def _await_turn(self, shortage: NoDescriptor) -> bool:
-        """Waits outside the queue. True: ask now whether the lease is free, or waiters for other leases could starve this one."""
-        waiters = self._nodes.waiters.get()
+        """Waits outside the lease's queue, because there is no file descriptor for a waiting request.
+
+        Returns True immediately if it is this waiter's turn to poll: it should then send an acquire that doesn't wait.
+        Without such polls, the waiters for other leases could keep all descriptors, and starve this one. Otherwise it
+        sleeps for about a second, and returns False."""
+        waiters = self._nodes.waiters.get()  # the rate limits that all waiters of this client share
         waiters.warn("a waiter has no place in its queue yet", str(shortage))
         if waiters.may_poll(self._name):
             return True
@@ -129,12 +153,14 @@ class Acquisition:
         return False
 
     def forget(self) -> None:
-        """Notes that the grant was released."""
+        """Records that the grant needs no more clean-up, so that cancel does nothing."""
         self._last = None
 
     async def cancel(self, patience: float) -> None:
-        """Ends the wait, or releases what was granted."""
-        if self._last is None or not self._last[0].unknown:
+        """Cancels the latest acquire, if the cluster may have applied it. It retries for patience seconds.
+
+        The cluster finds the acquire by its idempotency key, and removes the waiter or releases the grant."""
+        if self._last is None or not self._last[0].unknown:  # Call.unknown: an attempt may have been applied
             return
         path = path_of("leases", self._name, "cancel")
         request = Request("POST", path, lambda: b"{}", key=self._last[1], expect="cancelled", patience=patience, priority=Priority.HOLDER)

@@ -1,4 +1,13 @@
-"""One attempt to renew some leases at one node."""
+"""One attempt to renew a batch of leases at one node. The Keeper (keeper.py) schedules the attempts.
+
+- An attempt is "overdue" once its timeout has passed. The Keeper then starts the next attempt, and this one stays open,
+  because a late answer can still extend a lease (C18).
+- An attempt is "overtaken" once each of its leases has ended, or has been renewed by an attempt that was sent later.
+
+The calls of nodes.answered, nodes.refused and nodes.broke report the result to Nodes, which chooses the next node.
+
+A Grant is the client's record of a held lease. grant.renewed is when its newest successful renewal was sent, and
+grant.renewed_before is the same for the one before. grant.failure is the error of its last attempt, or None."""
 
 from __future__ import annotations
 
@@ -18,20 +27,28 @@ from .._runtime import clock
 from .._runtime.descriptors import Priority
 from .grant import Grant
 
-_MIN_SECONDS_TO_WAIT = 0.25  # the least timeout with which a first attempt lets the leader wait for other renewals
+# The header Fencepost-Can-Wait lets the leader delay a renewal briefly, to commit it together with others. It is sent
+# only with a first attempt whose timeout is at least this long.
+_MIN_SECONDS_TO_WAIT = 0.25
 
 
 def attempt_seconds(grants: Sequence[Grant]) -> float:
-    """Renewals begin after a third of the TTL, so with a sixth for each attempt, two nodes can hang."""
+    """Returns the timeout of one attempt.
+
+    Renewals begin after a third of the TTL. With at most a sixth for each attempt, the lease survives two nodes that
+    hang."""
     return min(limits.ATTEMPT_SECONDS, min(grant.ttl for grant in grants) / 6)
 
 
 class Renewal:
-    """When it is overdue, the next attempt starts beside it. It stays open while its answer could extend a lease.
-    Ending it would close its connection, so once it is overtaken, it still stays open until the next renewal is answered."""
+    """One attempt to renew some grants.
+
+    Abandoning an attempt closes its connection, and a new connection is expensive. So an overtaken attempt is not
+    abandoned immediately. It keeps waiting for its answer until its leases have been renewed a second time."""
 
     def __init__(self, nodes: Nodes, grants: Sequence[Grant], alone: bool) -> None:
-        """alone says that no other renewal waits for this one to end."""
+        """alone is true if no other renewal is queued behind this one. Only then may the leader delay it
+        (Fencepost-Can-Wait, C19)."""
         self.grants = grants
         self._seconds = attempt_seconds(grants)
         self._can_wait = alone and self._seconds >= _MIN_SECONDS_TO_WAIT and not any(grant.failure for grant in grants)
@@ -45,19 +62,21 @@ class Renewal:
         self._request = Request("POST", path, lambda: json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode())
 
     async def run(self, overdue: Callable[[Error], None] | None) -> None:
-        """Extends or ends each grant that the answer mentions. Raises Error if there is no such answer.
+        """Sends the renewal, and extends or ends each grant as the answer says. Raises Error if it gets no usable
+        answer.
 
-        At its first timeout, it calls overdue and keeps waiting. Without that function, it fails then."""
+        At the timeout, it calls overdue and keeps waiting. If overdue is None, it fails at the timeout instead."""
         nodes = self._nodes
         address = nodes.pick()
         if address is None:
             raise self._unanswered("; ".join(nodes.unresolved()))
-        await nodes.credentials.refresh()
+        await nodes.credentials.refresh()  # rereads the auth token and TLS files if that is due
         token = nodes.credentials.token
         headers = {"Idempotency-Key": self._request.key, **authorization(token)}
         if self._can_wait:
             headers["Fencepost-Can-Wait"] = "true"
         try:
+            # Priority.HOLDER gets a connection even when file descriptors are scarce.
             with contextlib.closing(nodes.connection(address, self._seconds, Priority.HOLDER)) as connection:
                 await connection.open()
                 sent = clock.clocks()
@@ -66,15 +85,17 @@ class Renewal:
                     return
         except NetworkError as e:
             nodes.broke(address, e)
-            await nodes.credentials.refresh(limits.REREAD_SECONDS / 10)  # perhaps the handshake has failed
+            # A TLS handshake may have failed because the TLS files have changed. So reread them sooner than usual.
+            await nodes.credentials.refresh(limits.REREAD_SECONDS / 10)
             raise self._unanswered(f"{address}: {e}") from e
         response = connection.response
-        await nodes.credentials.note(token, response.status)
+        await nodes.credentials.note(token, response.status)  # records whether the auth token was accepted
         if response.status == 200 and self._settle(response.document, sent, response.headers.get("fencepost-cluster", "")):
+            # The header is a hash of the member list. While it is unchanged, the client need not ask for that list.
             nodes.pacing.get().note_members(response.headers.get("fencepost-members", ""))
-            nodes.answered(address, response, background=True)
+            nodes.answered(address, response, background=True)  # background: make no TLS handshake just to reach the leader
             return
-        refused, of_proxy = refusal(address, response, token)
+        refused, of_proxy = refusal(address, response, token)  # of_proxy: the answer is not from a fencepost node
         if refused.code == "lease_lost" and len(self.grants) == 1 and not of_proxy:
             nodes.answered(address, response)
             self.grants[0].end(str(refused))
@@ -83,10 +104,13 @@ class Renewal:
         raise refused
 
     async def _receive(self, connection: Connection, sent: clock.Instant, overdue: Callable[[Error], None] | None) -> bool:
-        """False: it is given up, because no lease needs it any more, or it has been overdue for long."""
+        """Reads the answer into connection.response. Returns False if the attempt is abandoned instead.
+
+        That happens if the attempt has been overtaken, or has been overdue for too long."""
         timeout = connection.timeout(self._seconds)
-        late = False
+        late = False  # True once the attempt is overdue
         while not connection.response.complete:
+            # Stop waiting once every lease has ended, or has been renewed twice by later attempts.
             if all(grant.ended or grant.renewed_before > sent for grant in self.grants):
                 return False
             try:
@@ -97,6 +121,7 @@ class Renewal:
                 if late:
                     return False
                 late = True
+                # Keep waiting, but only so long that at most MAX_OPEN_RENEWALS attempts of a lease are open at once.
                 timeout.left = (limits.MAX_OPEN_RENEWALS - 1) * self._seconds
                 self._nodes.broke(connection.address, e)
                 overdue(self._unanswered(f"{connection.address}: {e}"))
@@ -109,11 +134,15 @@ class Renewal:
         return not self._is_overtaken(sent)
 
     def _is_overtaken(self, sent: clock.Instant) -> bool:
-        """If so, its result is too old to say anything about the leases or the node."""
+        """Reports whether this attempt, sent at `sent`, is overtaken. Its result then says nothing current about the
+        leases or the node."""
         return all(grant.ended or grant.renewed > sent for grant in self.grants)
 
     def _settle(self, answer: Mapping[str, Any], sent: clock.Instant, cluster: str) -> bool:
-        """False: the answer is not a node's."""
+        """Extends or ends each grant according to the body of a 200 answer. cluster is the cluster id in the answer's
+        headers.
+
+        Returns False if the body doesn't look like a node's answer to this request."""
         results = [answer] if len(self.grants) == 1 else answer.get("results")
         if not isinstance(results, list) or len(results) != len(self.grants) or not all(isinstance(result, dict) for result in results):
             return False
@@ -124,7 +153,7 @@ class Renewal:
             elif result.get("code") == "lease_lost":
                 grant.end(f"lease_lost: the cluster has ended it: {result.get('reason')}")
             elif isinstance(result.get("expires_in_ms"), int):
-                grant.check_cluster(cluster)
+                grant.check_cluster(cluster)  # ends the grant if another cluster than the granting one has answered
                 grant.extend(sent, result["expires_in_ms"] / 1000)
             else:
                 understood = False

@@ -1,4 +1,11 @@
-"""A job that several machines start, and that runs once in each period, or once for each value."""
+"""Implements once(): several machines start the same job, and it runs once per period, or once per value.
+
+The machines coordinate through a lease, and through the job's record: a key that lists the job's runs (record.py, and
+docs/reference/job-record.md). A run "counts" if it has succeeded or, with at_most_once, as soon as it has started. The
+job is "due" while no run counts for the current period or the given value. periods.py computes the periods.
+
+A run's state in the record is TRYING (in progress or failed), DONE (succeeded), or STARTED (an at-most-once run has
+begun). A Call sends a Request with all its retries, and lease._write sends a guarded write and returns its version."""
 
 from __future__ import annotations
 
@@ -24,17 +31,17 @@ from .record import DONE, MAX_VALUE_BYTES, MAX_VALUES, STARTED, TRYING, Record, 
 
 _JOB_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _MAX_KEY_BYTES = 512
-_MAX_RECORD_SECONDS = 300.0
+_MAX_RECORD_SECONDS = 300.0  # how long to retry recording a success during an outage
 
 
 @dataclasses.dataclass(frozen=True)
 class Run:
-    """The run that counts for a period or a value."""
+    """The run that counts for a period or a value. It may have taken place in an earlier call, or on another machine."""
 
-    ran: bool  # here, and not in an earlier call or on another machine
-    period: datetime | None  # when it began, in UTC
-    value: str
-    started: datetime  # by the clock of its machine
+    ran: bool  # True if this call has run the job
+    period: datetime | None  # when the run's period began, in UTC; None for a run for a value
+    value: str  # "" for a run for a period
+    started: datetime  # when the run was asked for, by the clock of its machine
     holder: str
     token: int
 
@@ -44,7 +51,10 @@ def now() -> datetime:
 
 
 class Turn:
-    """One machine's attempt at a run. It reads the clock first, so the period does not depend on the wait for the lease."""
+    """One call of once().
+
+    The caller calls due. If the job is due, it acquires the lease, calls begin, runs the job, and calls record. The
+    constructor reads the clock, so the period doesn't depend on how long the call waits for the lease."""
 
     def __init__(
         self, nodes: Nodes, name: str, per: float | timedelta | None, zone: str | tzinfo | None, value: str | None, at_most_once: bool, job_name: str | None
@@ -52,26 +62,36 @@ class Turn:
         check_name(name)
         self._nodes, self._name, self._key = nodes, name, _record_key(name, job_name)
         self._calendar, self._value, self._at_most_once = _calendar(per, zone, value), value or "", at_most_once
-        self._asked = now()
-        self._record, self._version, self._size = Record(None), 0, 0  # of the key
-        self._fields: Mapping[str, Any] = {}  # of the run, as in the record
+        self._asked = now()  # when once() was called
+        # The job's record, and its key's version and size in bytes.
+        self._record, self._version, self._size = Record(None), 0, 0
+        self._fields: Mapping[str, Any] = {}  # the JSON fields of our run, or of the run that already counts
+        # _ran is true once the job may start here. _settled is true once a run is known to count, and nothing is left
+        # to do.
         self._ran = self._settled = False
 
     def patience(self) -> float:
-        """How long to wait for another machine's run. That limits how many waiters pile up behind a job that hangs."""
+        """Returns the default time to wait for the lease: one period, or a day for a value.
+
+        The limit keeps waiters from piling up behind a job that hangs."""
         return (self._calendar.length if self._calendar else timedelta(days=1)).total_seconds()
 
     def run(self) -> Run:
+        """Returns the description of the run. It doesn't run the job."""
         run = self._fields
         period = parse_time(run["period"]) if run.get("period") else None
         return Run(self._ran, period, run.get("value") or "", parse_time(run["started"]), run.get("holder", ""), run.get("token", 0))
 
     async def due(self) -> bool:
-        """Needs no lease. Only False is final."""
+        """Reads the job's record, and reports whether the job is due.
+
+        This needs no lease. But without the lease only False is final, because another machine may run the job
+        meanwhile."""
         await self._read()
-        last = self._record.find(self._value)
-        mine = {"value": self._value}
+        last = self._record.find(self._value)  # the run that counts for our value; for the value "", the last period's run
+        mine = {"value": self._value}  # the field that says what our run would be for
         if self._calendar:
+            # (the start of its period, its own start)
             times = (parse_time(last["period"]), parse_time(last["started"])) if last else None
             if last and times and self._calendar.ahead(times, now()):
                 raise Error(
@@ -80,6 +100,8 @@ class Turn:
                 )
             period, due = self._calendar.due(self._asked, times)
             mine = {"period": period.isoformat()}
+        # A value is due if it has no run. But the record keeps only the newest values, so its run may have been
+        # dropped.
         elif (due := last is None) and self._record.forgot(self._value):
             raise Error(
                 f"can't tell whether {self._name} has run for {self._value}: "
@@ -90,41 +112,50 @@ class Turn:
         return due
 
     async def begin(self, lease: BaseLease) -> bool:
-        """Is due() under the lease. If the job is due, a write has shown that its run can be recorded."""
+        """Checks again, now under the lease, whether the job is due. If it is, writes the start of the run to the
+        record, and returns True.
+
+        That write also shows, before the job starts, that its success can be recorded."""
         if not await self.due():
             return False
         self._fields = {**self._fields, "holder": lease._terms.holder_label(), "token": lease.token, "state": STARTED if self._at_most_once else TRYING}
-        size = self._size
+        size = self._size  # the record's size before this write; _put updates self._size
         try:
             self._version = await lease._write(self._put(self._fields))
         except OutcomeUnknown as e:
             if self._at_most_once:
                 raise OutcomeUnknown(f"the run of {self._name} may count as started, and then no machine makes it: {e}") from e
             raise
-        if not self._at_most_once and self._size > size:  # the quota counts a write on top of the value that it replaces
+        # While a key is overwritten, the cluster's quota counts both its old and its new value. So if the record has
+        # grown, overwrite it once more, to show that the write of the success will fit too.
+        if not self._at_most_once and self._size > size:
             self._version = await lease._write(self._put(self._fields))
         lease.check()
         self._ran = True
         return True
 
     async def record(self, lease: BaseLease, extend: bool) -> None:
-        """Records that the job has succeeded. With extend, it outlasts the patience while the lease is held."""
+        """Records that the job has succeeded. Raises NotRecorded if that write fails.
+
+        If extend is true, it keeps retrying after the client's patience has ended, while the lease is held, for up to
+        _MAX_RECORD_SECONDS."""
 
         async def write() -> None:
             await Call(self._nodes, request).run()
             self._settled = True
 
         lease.check()
-        if self._at_most_once:
+        if self._at_most_once:  # begin has already written a run that counts
             self._settled = True
             return
         request = self._put({**self._fields, "state": DONE})
-        request.headers = {**request.headers, "Fencing-Guard": "latest"}  # accepted until somebody else has the lease
-        request.awaits_route = True
+        # Guard mode "latest" accepts the write even after the lease has expired, until somebody else acquires it.
+        request.headers = {**request.headers, "Fencing-Guard": "latest"}
+        request.awaits_route = True  # retry after a proxy's 404, too
         give_up = monotonic() + _MAX_RECORD_SECONDS
         try:
             try:
-                await self._nodes.driver.finish(write)
+                await self._nodes.driver.finish(write)  # completes the write even if the task is cancelled
             except (Unavailable, OutcomeUnknown) as outage:
                 if not extend:
                     raise
@@ -133,21 +164,26 @@ class Turn:
             raise NotRecorded(f"the run of {self._name} may not be recorded, so it may be repeated: {e}") from e
 
     async def _repeat(self, request: Request, outage: Error, lease: BaseLease, give_up: float) -> None:
-        """Sends the record again under its Idempotency-Key. Unlike the first call, this one can be cancelled."""
+        """Retries the write of the record with the same idempotency key, until the monotonic time give_up, or until the
+        lease is lost.
+
+        outage is the error of the first series of attempts. Unlike that series, this one can be cancelled."""
         call = Call(self._nodes, dataclasses.replace(request, patience=give_up - monotonic(), before=lease.check))
-        call.unknown = isinstance(outage, OutcomeUnknown)
+        call.unknown = isinstance(outage, OutcomeUnknown)  # whether an attempt may have been applied
         try:
             await call.run()
         except (LeaseLost, asyncio.CancelledError):
             lost = lease._loss()
             if not lost:
                 raise
+            # The lease is lost. Report an unknown outcome if an attempt may have been applied, and otherwise the
+            # outage.
             raise (OutcomeUnknown(f"no answer has come: {lost}") if call.unknown else outage) from lost
         self._settled = True
 
     @contextlib.contextmanager
     def settling(self) -> Iterator[None]:
-        """Ignores a loss of the lease after the run is settled."""
+        """Suppresses a LeaseLost from its `with` block if a run already counts, because the loss then does no harm."""
         try:
             yield
         except LeaseLost:
@@ -155,8 +191,9 @@ class Turn:
                 raise
 
     async def _read(self) -> None:
+        """Reads the job's record. Raises if its key belongs to another lease, or holds something else."""
         entry = await _keys.read(self._nodes, self._key)
-        if entry and entry.lease not in ("", self._name):
+        if entry and entry.lease not in ("", self._name):  # "": the key has no owner
             detail = f"{self._name} can't record its runs in {self._key}, which belongs to lease {entry.lease}"
             raise Refused(412, {"code": "wrong_lease", "detail": detail})
         try:
@@ -166,6 +203,8 @@ class Turn:
         self._version, self._size = (entry.version, len(entry.value)) if entry else (0, 0)
 
     def _put(self, run: Mapping[str, Any]) -> Request:
+        """Returns the request that adds run to the record, provided that the key's version is unchanged. It updates
+        _size."""
         value = self._record.encode_with(run)
         self._size = len(value)
         request = _keys.put(run["token"], self._key, value, self._version)
@@ -174,12 +213,15 @@ class Turn:
 
 
 def check_has_run(result: object) -> None:
-    """Calling a generator function runs none of its code, so that call must not be recorded as a run."""
+    """Raises if result, which the job has returned, is a generator.
+
+    Calling a generator function runs none of its code, so that call must not count as a run."""
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError("job has returned a generator, so it has not run: remove its yield")
 
 
 def _record_key(name: str, job_name: str | None) -> str:
+    """Validates job_name, and returns the key of the job's record."""
     if job_name is None:
         return name + "/once"
     if not isinstance(job_name, str):
@@ -193,10 +235,11 @@ def _record_key(name: str, job_name: str | None) -> str:
 
 
 def _calendar(per: float | timedelta | None, zone: str | tzinfo | None, value: str | None) -> Calendar | None:
-    """Checks the arguments of once(). None: it runs for a value."""
+    """Validates the arguments of once(), and returns the Calendar of its periods, or None if the job runs once per
+    value."""
     if value is not None and not isinstance(value, str):
         raise TypeError(f"value must be str, not {type(value).__name__}")
-    if (per is None) == (not value):
+    if (per is None) == (not value):  # neither or both are given
         raise ValueError("give either per or a value to run once for")
     if per is None:
         if zone is not None:

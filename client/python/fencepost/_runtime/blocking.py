@@ -1,4 +1,7 @@
-"""The driver that blocks, and uses threads. Its coroutines never suspend, so they need no event loop."""
+"""The Driver of the blocking API. A Driver is the object through which the client waits and starts background work.
+
+It waits by blocking the thread, and runs background work in new threads. Its coroutines never suspend, so they need no
+event loop."""
 
 from __future__ import annotations
 
@@ -14,6 +17,7 @@ from .driver import Alarm, Job, T, Work, poll
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that never suspends, and returns its result."""
     try:
         coroutine.send(None)
     except StopIteration as done:
@@ -23,9 +27,11 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
 
 class Blocking:
     def scope(self) -> object:
+        """Returns the event loop to which spawned work would belong. This driver has none."""
         return None
 
     async def wait(self, descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+        """Waits until a socket is readable or, with write, writable. Returns False if `seconds` pass first."""
         return poll(descriptors, write, seconds)
 
     async def resolve(self, host: str, port: int) -> Sequence[tuple[Any, ...]]:
@@ -35,27 +41,33 @@ class Blocking:
         time.sleep(seconds)  # noqa: ASYNC251 - there is no event loop
 
     async def pace(self, urgent: bool) -> None:
-        pass  # the system shares the processor among threads
+        # The asyncio driver spreads out bursts of requests here. Threads need no such help, because the operating system
+        # shares the processor among them.
+        pass
 
     def alarm(self) -> Alarm:
         return _Alarm()
 
     def spawn(self, work: Work[None], name: str) -> Job | None:
+        """Runs work, a coroutine function, in a new thread. Returns None if no thread can be started."""
         thread = _Thread(target=lambda: run(work()), name=name, daemon=True)
         try:
             thread.start()
-        except RuntimeError:  # out of threads, or the interpreter exits
+        except RuntimeError:  # no more threads can be started, or the interpreter is exiting
             return None
         return thread
 
     async def finish(self, work: Work[T]) -> T:
+        """Runs work. The asyncio driver shields it from cancellation here, but a thread can't be cancelled."""
         return await work()
 
     async def close(self) -> None:
-        pass  # the threads end by themselves
+        pass  # the threads stop by themselves
 
 
 class _Thread(threading.Thread):
+    """A thread with the methods of Job: the handle for background work that spawn returns."""
+
     def running(self) -> bool:
         return self.is_alive()
 
@@ -64,7 +76,9 @@ class _Thread(threading.Thread):
 
 
 class _Alarm:
-    """Unlike threading.Event, a SimpleQueue is safe in a signal handler."""
+    """Wakes a waiting thread. If nobody waits when ring is called, the next wait returns immediately.
+
+    It uses a SimpleQueue, which, unlike threading.Event, is safe to use in a signal handler."""
 
     def __init__(self) -> None:
         self._rings: queue.SimpleQueue[None] = queue.SimpleQueue()

@@ -1,14 +1,14 @@
-"""The clocks that leases and timeouts count on.
+"""The clocks that measure leases and timeouts.
 
-They use time.clock_gettime where it exists, because test libraries such as freezegun stop
-time.monotonic and time.time, and the cluster's time goes on."""
+They use time.clock_gettime where it exists, because test libraries such as freezegun freeze time.monotonic and
+time.time. The client's clocks must keep running then, since the cluster still expires the lease."""
 
 from __future__ import annotations
 
 import sys
 import time
 
-Instant = tuple[float, float]  # on the monotonic clock, and on the wall clock
+Instant = tuple[float, float]  # one moment, as (monotonic clock, wall clock), in seconds
 
 if sys.platform == "win32":
 
@@ -28,8 +28,10 @@ else:
 
 
 def clocks() -> Instant:
-    """The monotonic clock may stand still while the machine sleeps, and the wall clock can be set
-    back. What has ended by either of them has ended."""
+    """Returns the current time on both clocks.
+
+    Neither clock is enough alone: the monotonic clock may stop while the machine sleeps, and the wall clock can be set
+    back. So a deadline has passed as soon as either clock says so."""
     return monotonic(), wall()
 
 
@@ -38,5 +40,6 @@ def after(instant: Instant, seconds: float) -> Instant:
 
 
 def until(instant: Instant, now: Instant) -> float:
-    """The seconds until the first of the two clocks reaches the instant."""
+    """Returns the seconds from now until instant, by the clock that gets there first. They are negative if it has
+    passed."""
     return min(instant[0] - now[0], instant[1] - now[1])

@@ -1,6 +1,12 @@
-"""Shares the file descriptors of the process, so that waiters can't cost a holder its lease.
+"""Rations the process's file descriptors, so that a lease's renewal can still open a connection when few are left
+(C20).
 
-This runs in the background, also while a program's test has patched open. So the functions are bound at import."""
+Each waiter for a lease keeps a connection open, so many waiters could use up all descriptors. Two things prevent that
+from costing a holder its lease. Waiters may not use the last descriptors below the process's limit. And the process
+keeps a few "spare" descriptors open on /dev/null, which it closes when a holder needs one.
+
+This code also runs in background threads, at times when a program's test may have replaced open or os.open with a mock.
+So it imports the real functions under its own names."""
 
 from __future__ import annotations
 
@@ -20,21 +26,25 @@ from .._errors import NoDescriptor
 if sys.platform != "win32":
     from resource import RLIM_INFINITY, RLIMIT_NOFILE, getrlimit
 
-_SPARE_DESCRIPTORS = 4  # that stay open, and are closed to make room for a renewal or a release
-_MAX_HEADROOM = 256  # descriptors that waiters leave to others; a quarter of a smaller limit
+_SPARE_DESCRIPTORS = 4  # how many spare descriptors to keep open
+_MAX_HEADROOM = 256  # how many descriptors waiters leave free, but at most a quarter of the limit
 
-_spares: list[int] = []
+_spares: list[int] = []  # the spare descriptors that are open
 
 
 class Priority(enum.Enum):
-    WAITER = enum.auto()  # stays open for long, so it leaves some descriptors free
+    """What a connection is for, which decides the descriptors that it may use."""
+
+    WAITER = enum.auto()  # an acquire that waits: it stays open for long, so it must leave some descriptors free
     NORMAL = enum.auto()
     HOLDER = enum.auto()  # a renewal, a release or a cancel, which may use the spare descriptors
 
 
 def ceiling(priority: Priority) -> float:
-    """A connection may use the descriptors below this number. The system hands out the lowest free
-    number, so a high one shows that few are left, whoever has the others."""
+    """Returns the limit for the descriptor's number of a connection with this priority. Only waiters have a limit.
+
+    The system always hands out the lowest free number. So a high number shows that few descriptors are left, whichever
+    part of the program uses the others."""
     if sys.platform == "win32" or priority is not Priority.WAITER:
         return math.inf
     limit = getrlimit(RLIMIT_NOFILE)[0]
@@ -42,7 +52,8 @@ def ceiling(priority: Priority) -> float:
 
 
 def is_scarce(descriptor: int) -> bool:
-    """Whether its number shows that the process uses a quarter of its descriptors."""
+    """Reports whether at least a quarter of the process's descriptors were in use when this one was opened, judging by
+    its number."""
     if sys.platform == "win32":
         return False
     limit = getrlimit(RLIMIT_NOFILE)[0]
@@ -50,7 +61,8 @@ def is_scarce(descriptor: int) -> bool:
 
 
 def part_used() -> float:
-    """Which part of its descriptors the process uses at least, from 0 to 1. It goes by the lowest free number."""
+    """Returns a lower bound, from 0 to 1, for the fraction of its descriptors that the process uses. It opens a file to
+    find the lowest free number."""
     if sys.platform == "win32":
         return 0.0
     limit = getrlimit(RLIMIT_NOFILE)[0]
@@ -62,7 +74,9 @@ def part_used() -> float:
 
 
 def open_socket(family: int, priority: Priority) -> socket.socket:
-    """Raises NoDescriptor, or another OSError."""
+    """Opens a TCP socket. Raises NoDescriptor if no descriptor is left for this priority, and OSError for other
+    failures."""
+    # The spares come first, so that other connections can't take the descriptors that a holder may need.
     if priority is not Priority.HOLDER:
         refill_spares()
     while True:
@@ -72,6 +86,7 @@ def open_socket(family: int, priority: Priority) -> socket.socket:
         except OSError as e:
             if e.errno not in (errno.EMFILE, errno.ENFILE):
                 raise
+            # No descriptor is left. A holder closes a spare one and tries again. Everyone else fails.
             if priority is not Priority.HOLDER or not _close_spare():
                 raise NoDescriptor("too many open files in this process: raise its limit (ulimit -n)") from e
     if sock.fileno() >= ceiling(priority):
@@ -81,15 +96,17 @@ def open_socket(family: int, priority: Priority) -> socket.socket:
 
 
 def has_spares() -> bool:
+    """Reports whether all spare descriptors are open."""
     return len(_spares) >= _SPARE_DESCRIPTORS
 
 
 def refill_spares() -> None:
+    """Opens the missing spare descriptors, as far as the system allows."""
     for _ in range(_SPARE_DESCRIPTORS - len(_spares)):
         try:
             _spares.append(open_descriptor(os.devnull, os.O_RDONLY))
         except OSError as e:
-            if e.errno is None:  # from a signal handler
+            if e.errno is None:  # not a system error: a signal handler has raised it
                 raise
             return
 
@@ -100,6 +117,7 @@ def close_spares() -> None:
 
 
 def _close_spare() -> bool:
+    """Closes one spare descriptor. Returns False if there is none."""
     try:
         spare = _spares.pop()
     except IndexError:

@@ -1,4 +1,7 @@
-"""What the protocol needs of the outside world. Only the two drivers wait."""
+"""The Driver interface, through which the client waits and starts background work.
+
+The rest of the client is written as coroutines that wait only by calling a Driver. So the same code serves the blocking
+API (blocking.py) and the asyncio API (eventloop.py)."""
 
 from __future__ import annotations
 
@@ -10,11 +13,13 @@ from typing import Any, Protocol, TypeVar
 from .clock import monotonic
 
 T = TypeVar("T")
-Work = Callable[[], Coroutine[Any, Any, T]]
+Work = Callable[[], Coroutine[Any, Any, T]]  # a coroutine function without arguments
 
 
 class Alarm(Protocol):
-    """Wakes one sleeper. A ring while it is awake ends its next wait."""
+    """Wakes one waiting thread or task. wait returns when ring is called, or after `seconds`.
+
+    If ring is called while nobody waits, the next wait returns immediately."""
 
     def ring(self) -> None: ...
 
@@ -22,6 +27,8 @@ class Alarm(Protocol):
 
 
 class Job(Protocol):
+    """A thread or task that Driver.spawn has started. wait returns when it has finished, or after `seconds`."""
+
     def running(self) -> bool: ...
 
     async def wait(self, seconds: float) -> None: ...
@@ -60,8 +67,9 @@ class Driver(Protocol):
 
 
 def poll(descriptors: Sequence[int], write: bool, seconds: float) -> bool:
-    """Is Driver.wait, but blocks."""
+    """Does what Driver.wait does, by blocking the thread."""
     if not hasattr(select, "poll"):  # Windows
+        # The third list watches for errors: Windows reports a failed connect there.
         return any(select.select([] if write else descriptors, descriptors if write else [], descriptors, seconds))
     poller = select.poll()
     for descriptor in descriptors:
@@ -70,32 +78,36 @@ def poll(descriptors: Sequence[int], write: bool, seconds: float) -> bool:
 
 
 class Background:
-    """Work that runs once at a time. It has no lock, which a fork could copy locked."""
+    """Runs a recurring piece of work in the background, one run at a time.
+
+    It uses no lock, because a fork could copy the lock while it is locked."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
-        self._job: Job | None = None
-        self._began = -math.inf
+        self._job: Job | None = None  # the latest run
+        self._began = -math.inf  # when the latest run was started
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Background, (self._driver,)  # so that a Client can be passed to another process
+        return Background, (self._driver,)  # pickle without the job, so that a Client can be passed to another process
 
     def start(self, work: Work[None], every: float) -> bool:
-        """Starts the work, unless it runs, or last began less than so many seconds ago. True: it was started."""
+        """Starts work, unless the last run is still running or began less than `every` seconds ago. Returns whether it
+        has started it."""
         if self.running() or monotonic() < self._began + every:
             return False
         before, self._began = self._began, monotonic()
-        if job := self._driver.spawn(work, "fencepost finds nodes"):
+        if job := self._driver.spawn(work, "fencepost finds nodes"):  # the string names the thread or task
             self._job = job
         else:
-            self._began = before
+            self._began = before  # nothing was started, so the next call may try again
         return job is not None
 
     def running(self) -> bool:
         return self._job is not None and self._job.running()
 
     async def wait(self, seconds: float) -> bool:
-        """Waits for the work until so long after it began. False: it was never started."""
+        """Waits for the latest run to finish, but only until `seconds` after its start. Returns False if no run was
+        ever started."""
         if self._job and self._job.running():
             await self._job.wait(max(0.0, self._began + seconds - monotonic()))
         return self._job is not None

@@ -1,4 +1,6 @@
-"""The driver for asyncio. It avoids asyncio.wait_for, which can swallow a cancellation before Python 3.12."""
+"""The Driver of the asyncio API. A Driver is the object through which the client waits and starts background work.
+
+This file avoids asyncio.wait_for, which can swallow a cancellation before Python 3.12."""
 
 from __future__ import annotations
 
@@ -14,21 +16,23 @@ from typing import Any
 
 from .driver import Alarm, Job, T, Work, poll
 
-_POLL_SECONDS = 0.015  # between looks at a socket, on a loop that can't watch one
-_ATTEMPTS_PER_TURN = 8  # that start in one iteration of an event loop
+_POLL_SECONDS = 0.015  # how often to poll a socket if the event loop can't watch sockets
+_ATTEMPTS_PER_TURN = 8  # the most attempts that may start in one iteration ("turn") of an event loop
 
 _pacers: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Pacer] = weakref.WeakKeyDictionary()
 
 
 class EventLoop:
     def __init__(self) -> None:
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._finishing: set[asyncio.Task[Any]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()  # the tasks that spawn has started
+        self._finishing: set[asyncio.Task[Any]] = set()  # the tasks that finish has started
 
     def scope(self) -> object:
+        """Returns the event loop to which spawned work would belong."""
         return asyncio.get_running_loop()
 
     async def wait(self, descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+        """Waits until a socket is readable or, with write, writable. Returns False if `seconds` pass first."""
         loop = asyncio.get_running_loop()
         watch, unwatch = (loop.add_writer, loop.remove_writer) if write else (loop.add_reader, loop.remove_reader)
         ready: asyncio.Future[bool] = loop.create_future()
@@ -43,13 +47,15 @@ class EventLoop:
             return await ready
         finally:
             timer.cancel()
-            if os.getpid() == pid:  # a forked child shares the selector with its parent
+            if os.getpid() == pid:  # a forked child shares the selector with its parent, and must not change it
                 for descriptor in descriptors:
                     unwatch(descriptor)
 
     async def resolve(self, host: str, port: int) -> Sequence[tuple[Any, ...]]:
-        """The system's resolver only blocks. In the loop's executor, it would queue behind the
-        program's work, and a silent name server would delay the program's exit."""
+        """Runs the lookup in a daemon thread of its own, because the system's resolver can only block.
+
+        In the loop's executor, the lookup would queue behind the program's work, and an unresponsive name server would
+        delay the program's exit."""
         found: concurrent.futures.Future[Sequence[tuple[Any, ...]]] = concurrent.futures.Future()
         found.set_running_or_notify_cancel()
 
@@ -66,6 +72,7 @@ class EventLoop:
         await asyncio.sleep(seconds)
 
     async def pace(self, urgent: bool) -> None:
+        """Waits until an attempt of a request may start (see _Pacer). An urgent attempt goes ahead of the others."""
         loop = asyncio.get_running_loop()
         pacer = _pacers.get(loop) or _pacers.setdefault(loop, _Pacer())
         await pacer.wait(loop, urgent)
@@ -74,16 +81,20 @@ class EventLoop:
         return _Alarm()
 
     def spawn(self, work: Work[None], name: str) -> Job | None:
+        """Runs work, a coroutine function, in a new task. Returns None if the caller is itself a task of `finish`."""
         if asyncio.current_task() in self._finishing:
-            return None  # the program may be exiting, and would not end a new task
+            return None  # the program may be exiting, and then nobody would cancel a new task
         task = asyncio.create_task(work(), name=name)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return _Job(task)
 
     async def finish(self, work: Work[T]) -> T:
+        """Runs work to completion, in a task of its own that the caller's cancellation doesn't reach. If the caller is
+        cancelled meanwhile, the cancellation is raised afterwards."""
         cancelled: asyncio.CancelledError | None = None
-        for _ in range(2):  # a program that exits cancels all tasks, also this one
+        # A program that exits cancels all tasks, including the new one. The work then gets a second try.
+        for _ in range(2):
             task = asyncio.create_task(work(), name="fencepost finishes")
             self._finishing.add(task)
             task.add_done_callback(self._finishing.discard)
@@ -99,6 +110,7 @@ class EventLoop:
         return task.result()
 
     async def close(self) -> None:
+        """Cancels the tasks that spawn has started in the running event loop, and waits for them."""
         tasks = [task for task in self._tasks.copy() if _Job(task).running()]
         for task in tasks:
             task.cancel()
@@ -107,26 +119,32 @@ class EventLoop:
 
 
 class _Job:
+    """The handle for a task that spawn returns."""
+
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
 
     def running(self) -> bool:
-        return not self._task.done() and self._task.get_loop() is asyncio.get_running_loop()  # a client may outlive a loop
+        # A client can outlive an event loop. A task of another loop doesn't count as running.
+        return not self._task.done() and self._task.get_loop() is asyncio.get_running_loop()
 
     async def wait(self, seconds: float) -> None:
         await asyncio.wait([self._task], timeout=seconds)
 
 
 class _Pacer:
-    """Keeps the iterations of one loop short. If 3,000 tasks sent an acquire in the same iteration, the
-    first grants could run out before the loop looked at a socket again."""
+    """Limits how many attempts start in each iteration of one event loop, to keep the iterations short.
+
+    If 3,000 tasks sent an acquire in the same iteration, the first grants could expire before the loop read a socket
+    again."""
 
     def __init__(self) -> None:
-        self._started = 0  # in this iteration
+        self._started = 0  # the attempts that have started in this iteration
         self._waiting: collections.deque[asyncio.Future[bool]] = collections.deque()
 
     async def wait(self, loop: asyncio.AbstractEventLoop, urgent: bool) -> None:
-        if self._started == 0:
+        """Returns when the caller may start its attempt."""
+        if self._started == 0:  # the first attempt of this iteration schedules the reset of the count
             loop.call_soon(self._next_turn, loop)
         if self._started < _ATTEMPTS_PER_TURN:
             self._started += 1
@@ -139,6 +157,7 @@ class _Pacer:
         await turn
 
     def _next_turn(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Starts the count for a new iteration, and wakes as many waiting attempts as may start in it."""
         self._started = min(len(self._waiting), _ATTEMPTS_PER_TURN)
         for _ in range(self._started):
             _settle(self._waiting.popleft(), True)
@@ -147,6 +166,8 @@ class _Pacer:
 
 
 class _Alarm:
+    """Wakes a waiting task. If nobody waits when ring is called, the next wait returns immediately."""
+
     def __init__(self) -> None:
         self._rung: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
@@ -169,11 +190,12 @@ def _settle(future: asyncio.Future[bool], result: bool) -> None:
 
 
 async def _poll_in_steps(descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+    """Does what EventLoop.wait does, on an event loop that can't watch sockets."""
     loop = asyncio.get_running_loop()
     end = loop.time() + seconds
     while True:
         await asyncio.sleep(_POLL_SECONDS)
-        ready = poll(descriptors, write, 0)
+        ready = poll(descriptors, write, 0)  # 0: check without blocking
         if ready or loop.time() >= end:
             return ready
 

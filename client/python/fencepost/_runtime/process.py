@@ -1,7 +1,7 @@
-"""State that belongs to one process, and tools for code that takes no blocking lock.
+"""Per-process state, and a write-once value. Both work without a lock.
 
-A signal handler can use the client in the middle of another call, and a fork can copy a lock while
-it is locked. Either would wait for that lock forever, so this package never waits for one."""
+A signal handler can use the client in the middle of another call, and a fork can copy a lock while it is locked. In
+both cases the code would wait for that lock forever, so this package never waits for one."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ T = TypeVar("T")
 
 
 class PerProcess(Generic[T]):
-    """A value that is made on first use, and made anew in a forked child or after pickling."""
+    """Holds a value that make() creates on first use. A forked child, or an unpickled copy, creates its own value."""
 
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
-        self._values: dict[int, T] = {}
+        self._values: dict[int, T] = {}  # by process id
 
     def __reduce__(self) -> tuple[Any, ...]:
         return PerProcess, (self._make,)
@@ -30,15 +30,15 @@ class PerProcess(Generic[T]):
 
 
 class First(Generic[T]):
-    """Keeps the first value that any thread offers."""
+    """A write-once value: it keeps the first value that any thread offers. value is None until then."""
 
     def __init__(self) -> None:
-        self._slot: dict[None, tuple[T]] = {}
+        self._slot: dict[None, tuple[T]] = {}  # empty, or one item under the map key None; a dict, for its setdefault
 
     def offer(self, value: T) -> bool:
-        """True: this call was the first."""
-        mine = (value,)
-        return self._slot.setdefault(None, mine) is mine
+        """Stores value unless one is stored already. Returns whether this call was the first."""
+        mine = (value,)  # a new tuple, whose identity tells this call from another with the same value
+        return self._slot.setdefault(None, mine) is mine  # setdefault is atomic
 
     @property
     def value(self) -> T | None:

@@ -28,7 +28,7 @@ class UsedConnections:
     """The drivers' connections on which one scope may have left settings or locks."""
 
     def __init__(self) -> None:
-        self.tainted = False
+        self.tainted = False  # True once taint has marked at least one connection
         self._used: weakref.WeakValueDictionary[int, object] = weakref.WeakValueDictionary()
 
     def __contains__(self, connection: object) -> bool:

@@ -1,4 +1,11 @@
-"""The block that fences all transactions of a job."""
+"""`fenced`, the context manager that fences all transactions of a job, and reset_fence.
+
+Entering the block raises the watermarks, which shuts out former holders, and creates a Scope (scope.py). While the
+Scope applies, the ORM's adapter passes each statement through a Fence (fence.py), which calls the SQL guard. Leaving
+the block ends the Scope, rolls back what the job has left open, and closes "tainted" connections (discard.py).
+
+A connection is tainted if it may have settings or locks that a refused job could not undo. A Grant is the client's
+record of a held lease. A Database is an ORM's adapter, and its `key` identifies the database."""
 
 from __future__ import annotations
 
@@ -22,10 +29,10 @@ from .guard import Guard, fence_out_former_holders
 from .refusal import is_from_driver
 from .scope import AllThreadsScope, Database, Scope
 
-# The oldest and the newest release whose private methods the adapters are known to fit.
+# For each ORM, the oldest and the newest release whose private methods the adapters are known to work with.
 _KNOWN_RELEASES = {"django": ((3, 2), (6, 1)), "sqlalchemy": ((2, 0), (2, 1))}
 
-switched_off: set[object] = set()  # has an item for each running block of testing.without_fence
+switched_off: set[object] = set()  # one item for each active testing.without_fence; empty outside tests
 
 
 class fenced:
@@ -58,7 +65,7 @@ class fenced:
         self._target = database
         self._resources = sorted(set(resources))
         self._all_threads = all_threads
-        self._scope: Scope | None = None
+        self._scope: Scope | None = None  # set while the block runs
 
     def __enter__(self) -> None:
         if self._is_switched_off():
@@ -68,7 +75,7 @@ class fenced:
             raise TypeError("an AsyncEngine needs 'async with fenced(...)'")
         self._check_unused()
         try:
-            self._enter(self._start(database, self._check_entry(database), None))
+            self._enter(self._start(database, self._check_entry(database), None))  # None: no asyncio task
         except BaseException as error:
             self._leave(self._scope, error)
             raise
@@ -79,8 +86,8 @@ class fenced:
             return
         try:
             self._leave(scope, error)
-            _clean_up(scope, None)
-        except BaseException as interruption:  # such as a signal's exception
+            _clean_up(scope, None)  # None: no asyncio task
+        except BaseException as interruption:  # such as an exception from a signal handler: finish the clean-up anyway
             self._leave(scope, interruption)
             _clean_up(scope, None)
             raise
@@ -104,11 +111,14 @@ class fenced:
         if scope is None:  # the fence was switched off
             return
         self._leave(scope, error)
+        # Clean up only if a transaction is open or a connection is tainted. After GeneratorExit, nothing can be
+        # awaited.
         if (_fence.is_in_use(scope) or scope.connections.tainted) and not isinstance(error, GeneratorExit):
             clean_up = asyncio.ensure_future(scope.database.run_blocking(functools.partial(_clean_up, scope, asyncio.current_task())))
             try:
                 await asyncio.shield(clean_up)
-            except asyncio.CancelledError:  # as by the loss of the lease. A second cancellation stops the clean-up
+            # A cancellation, as by the loss of the lease, waits for the clean-up. Only a second one stops it.
+            except asyncio.CancelledError:
                 await clean_up
                 raise
         _report_swallowed(scope, error)
@@ -126,22 +136,26 @@ class fenced:
             raise RuntimeError("this fenced is in use: make a new one for each block")
 
     def _check_entry(self, database: Database) -> Grant:
+        """Registers the block, checks that it may begin, and returns the lease's grant."""
+        # This raises if a block with all_threads would overlap another, or has left the fence closed.
         _blocks.admit(self, _blocks.Claim(database.key, self._lease.name, self._all_threads))
         self._lease.check()
-        for enclosing in _scope.current(database.key):
+        for enclosing in _scope.current(database.key):  # the blocks around this one must not have ended, or lost their lease
             enclosing.check()
         if _fence.has_open_transaction(database.key):
             raise _fence.already_in_transaction()
-        assert self._lease._grant  # or check would have raised
+        assert self._lease._grant  # otherwise _lease.check() would have raised
         return self._lease._grant
 
     def _start(self, database: Database, grant: Grant, task: object) -> Scope:
-        _fence.suspend_reads(database.key, task)
+        """Raises the watermarks, and returns the new Scope. It blocks. task is the asyncio task that enters the block,
+        or None."""
+        _fence.suspend_reads(database.key, task)  # rolls back the caller's open reads, so that the job sees current data
         resources = self._resources or [f"lease:{grant.name}"]
         try:
             guard = _scope.run_unfenced(functools.partial(_raise_watermarks, database, grant, resources))
         except Exception as error:
-            if refused := _scope.refusal_of(grant, error):
+            if refused := _scope.refusal_of(grant, error):  # the SQL guard has refused, as for a stale token
                 raise refused from error
             raise
         if self._all_threads:
@@ -153,17 +167,20 @@ class fenced:
         _scope.enter(scope)
 
     def _leave(self, scope: Scope | None, error: BaseException | None) -> None:
-        """It can be repeated."""
+        """Ends the scope, and unregisters the block. error is the exception that ends the block, if any. It is safe to
+        call again."""
         self._scope = None
         if scope:
             _scope.leave(scope)
         _blocks.remove(self)
         if isinstance(scope, AllThreadsScope):
-            scope.unfinished = _why_unfinished(scope, error)
+            scope.unfinished = _why_unfinished(scope, error)  # anything but "" keeps the fence closed until reset_fence
 
 
 def _raise_watermarks(database: Database, grant: Grant, resources: list[str]) -> Guard:
-    """A connection that has died while it was idle doesn't keep the job from starting."""
+    """Raises the resources' watermarks to the grant's token, and returns the Guard for the job's transactions.
+
+    If the connection has died while it was idle, this tries again on a new one, so that the job can still start."""
     link = None
     try:
         with database.connect() as link:
@@ -171,11 +188,12 @@ def _raise_watermarks(database: Database, grant: Grant, resources: list[str]) ->
     except Exception as error:
         if link is None or not is_from_driver(error) or not link.was_disconnected_by(error):
             raise
-    with database.connect_apart() as link:
+    with database.connect_apart() as link:  # a new connection, outside the pool
         return fence_out_former_holders(link, resources, grant.name, grant.token)
 
 
 def _clean_up(scope: Scope, task: object) -> None:
+    """Rolls back the transactions that the caller has left open in the scope, and closes the tainted connections."""
     _fence.abort_open_transactions(scope, task)
     if scope.connections.tainted:
         scope.close_connections()
@@ -184,14 +202,18 @@ def _clean_up(scope: Scope, task: object) -> None:
 def reset_fence(database: object) -> None:
     """Allows statements and fenced blocks again, after a block with all_threads=True has left the fence closed.
 
-    Call it only once that job's work has ended in all threads: what still runs would write unfenced, or with the next job's token.
-    database is the same as for fenced. If the fence is not closed, this does nothing. Inside such a block, it raises RuntimeError."""
+    Call it only once that job's work has ended in all threads. Work that is still running would write unfenced, or with
+    the next job's token.
+
+    database is the same as for fenced. If the fence is not closed, this does nothing. While a block with
+    all_threads=True is running, it raises RuntimeError."""
     if not switched_off:
         _blocks.reset(_adapt(database).key)
 
 
 def _why_unfinished(scope: Scope, error: BaseException | None) -> str:
-    """Why the job may not have waited for its threads. It is empty if nothing suggests that."""
+    """Returns why the job's threads may still be running after its block, as part of an error message, or "" if nothing
+    suggests that."""
     if error is not None:
         return f"has raised {type(error).__name__}"
     if scope.grant.loss():
@@ -202,7 +224,11 @@ def _why_unfinished(scope: Scope, error: BaseException | None) -> str:
 
 
 def _warn_if_unreachable(scope: Scope, error: BaseException | None) -> None:
-    """Only the block's end shows that a framework runs its steps in separate contexts."""
+    """Warns if the block could not fence the job, because a framework ran its start and its end in different
+    contextvars contexts.
+
+    That can be detected only at the end of the block."""
+    # The job was still fenced if a session or connection carried the scope, or if the scope covered all threads.
     if error is None and scope.left_elsewhere and not scope.carried and not isinstance(scope, AllThreadsScope):
         text = (
             f"the fenced block of lease {scope.grant.name} began and ended in different contexts, so the code in between was not fenced. "
@@ -212,13 +238,16 @@ def _warn_if_unreachable(scope: Scope, error: BaseException | None) -> None:
 
 
 def _report_swallowed(scope: Scope, error: BaseException | None) -> None:
-    """A Session ends its begin block silently if the job has swallowed the error of a flush."""
+    """Raises StaleToken if the guard has refused the job, but the block is ending without an error.
+
+    That happens if the job swallows the error of a flush: SQLAlchemy's Session then ends its `begin` block silently."""
     if error is None and scope.stale:
         scope.check()
 
 
 def _adapt(database: Any) -> Database:
-    """Imports an adapter only for an object of its ORM."""
+    """Returns the adapter for the user's database argument. It imports only the adapter of the ORM to which the
+    argument belongs."""
     if _is_a(database, "sqlalchemy.engine", "Engine") or _is_a(database, "sqlalchemy.ext.asyncio", "AsyncEngine"):
         with _hooking("sqlalchemy"):
             from .sqlalchemy import EngineDatabase
@@ -234,7 +263,11 @@ def _adapt(database: Any) -> Database:
 
 @contextlib.contextmanager
 def _hooking(orm: str) -> Iterator[None]:
-    """Surrounds the import of an adapter, which looks up all the ORM's methods before it replaces any."""
+    """Surrounds the import of an adapter, and checks the ORM's version: an old one raises, and an unknown new one
+    warns.
+
+    If the ORM lacks a method that the adapter needs, the import fails. The adapter looks all of them up before it
+    replaces any."""
     version = sys.modules[orm].__version__
     release = tuple(int(number) for number in re.findall(r"\d+", version)[:2])
     oldest, newest = _KNOWN_RELEASES[orm]
@@ -247,8 +280,10 @@ def _hooking(orm: str) -> Iterator[None]:
         raise RuntimeError(f"fenced doesn't support {orm} {version} ({error}): upgrade the fencepost package, or use {known}") from error
     if release > newest:
         text = f"fenced knows {known}, and {version} may have new ways to send statements that it doesn't fence: upgrade the fencepost package"
-        warnings.warn(text, RuntimeWarning, stacklevel=5)
+        warnings.warn(text, RuntimeWarning, stacklevel=5)  # points at the user's `with` statement
 
 
 def _is_a(value: object, module: str, name: str) -> bool:
+    """Is like isinstance for the class module.name, but doesn't import the module. If it is not imported, the result is
+    False."""
     return isinstance(value, getattr(sys.modules.get(module), name, ()))

@@ -1,4 +1,7 @@
-"""The calls of the SQL guard."""
+"""Calls the SQL guard, and finds out which version of it the database has.
+
+The guard has two forms. The "concurrent" call waits only for transactions with older tokens. The older, exclusive call
+also waits for the job's own other transactions. A Link (link.py) wraps the database driver's connection."""
 
 from __future__ import annotations
 
@@ -9,13 +12,15 @@ from .._errors import GuardSetupError
 from .link import Link
 from .refusal import message, mysql_number, sqlstate
 
-LONG_IDLE_LIMIT_MS = 86_400_000
-_MAX_ATTEMPTS = 20  # to raise a watermark, after serialization failures
-_MAX_CALLS = 100  # in one statement of PostgreSQL
+LONG_IDLE_LIMIT_MS = 86_400_000  # one day: how long a guarded transaction may idle if its session has no limit of its own
+_MAX_ATTEMPTS = 20  # for raising a watermark, which is retried after a serialization failure or deadlock
+_MAX_CALLS = 100  # the most guard calls in one PostgreSQL statement
 
-# PostgreSQL refuses the guard in a read-only transaction, which can't write anyway. And the guard ends a transaction
-# that idles for the takeover timeout, unless it has a limit of its own. The guard keeps a long limit only where a
-# successor can end the session.
+# The WHERE condition of the guard's query on PostgreSQL. Its three cases:
+# - In a read-only transaction, skip the guard. It would fail there, and the job can't write anyway.
+# - If the session has its own limit for idling in a transaction, just call the guard.
+# - Otherwise, first set a long limit. Without one, the guard would end a transaction that idles for the takeover
+#   timeout. (The guard still shortens the limit if a new holder would not be allowed to terminate this session.)
 _POSTGRES_CONDITION = f"""CASE WHEN pg_catalog.current_setting('transaction_read_only') = 'on' THEN false
  WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout') <> '0' THEN true
  ELSE pg_catalog.set_config('idle_in_transaction_session_timeout', '{LONG_IDLE_LIMIT_MS}', true) IS NOT NULL END"""
@@ -23,14 +28,15 @@ _POSTGRES_CONDITION = f"""CASE WHEN pg_catalog.current_setting('transaction_read
 
 @dataclasses.dataclass(frozen=True)
 class _Version:
-    """How to call the guard that a release has installed."""
+    """How to call one version of the guard."""
 
-    call: str
+    call: str  # with placeholders for the resource, the lease's name and the token
     concurrent: bool
-    condition: str = ""
+    condition: str = ""  # the query's WHERE condition, on PostgreSQL
 
 
-# The newest comes first. The concurrent call never waits for the job's own transactions, and still runs alone with a new token.
+# The newest version comes first. True marks the concurrent form. Even in that form, the first call with a new token is
+# exclusive.
 _POSTGRES_VERSIONS = (
     _Version("fencepost.guard({}, {}, {}, true)", True, _POSTGRES_CONDITION),
     _Version("fencepost_guard({}, {}, {})", False, "pg_catalog.current_setting('transaction_read_only') = 'off'"),
@@ -42,22 +48,25 @@ _MYSQL_VERSIONS = (
 
 
 class Guard:
-    """Guards some resources with one token."""
+    """The SQL statements that call the guard for some resources with one token."""
 
     def __init__(self, link: Link, version: _Version, resources: Sequence[str], lease: str, token: int) -> None:
         self.concurrent = version.concurrent
-        size = 1 if link.mysql else _MAX_CALLS
+        size = 1 if link.mysql else _MAX_CALLS  # MySQL's CALL takes one resource at a time
         batches = [resources[start : start + size] for start in range(0, len(resources), size)]
+        # One (SQL, parameters) pair for each batch, with three parameters for each resource.
         self._statements = [(_sql(link, version, len(batch)), [value for resource in batch for value in (resource, lease, token)]) for batch in batches]
 
     def call(self, link: Link) -> None:
-        """Guards the link's transaction."""
+        """Calls the guard in the link's current transaction."""
         for sql, parameters in self._statements:
             link.run(sql, parameters)
 
     def call_alone(self, link: Link) -> None:
-        """Guards in a transaction of its own, which raises the watermarks."""
+        """Calls the guard in a transaction of its own, and commits. That raises the watermarks."""
         try:
+            # On PostgreSQL without auto-commit, the driver sends BEGIN itself. READ WRITE overrides a read-only
+            # default.
             if link.mysql or link.autocommits():
                 link.run("START TRANSACTION READ WRITE")
             else:
@@ -70,21 +79,29 @@ class Guard:
 
 
 def _sql(link: Link, version: _Version, count: int) -> str:
-    placeholder = {"qmark": "?", "numeric_dollar": "${}"}.get(link.paramstyle, "%s")
-    columns = [version.call if link.mysql else f"{version.call} AS guard{number}" for number in range(count)]  # named tuples need distinct names
+    """Returns the statement that calls the guard for `count` resources, with the driver's style of placeholders."""
+    placeholder = {"qmark": "?", "numeric_dollar": "${}"}.get(link.paramstyle, "%s")  # ?, $1 or %s
+    # Named-tuple rows need distinct column names.
+    columns = [version.call if link.mysql else f"{version.call} AS guard{number}" for number in range(count)]
     calls = ", ".join(columns).format(*(placeholder.format(number + 1) for number in range(3 * count)))
     return f"CALL {calls}" if link.mysql else f"SELECT {calls} WHERE {version.condition}"
 
 
 def fence_out_former_holders(link: Link, resources: Sequence[str], lease: str, token: int) -> Guard:
-    """Raises the watermarks, and returns the guard that this database has."""
+    """Raises the watermarks of the resources, and returns a Guard that calls the newest version that this database has.
+
+    Raises GuardSetupError if the guard is not installed, or may not be called."""
     for version in _MYSQL_VERSIONS if link.mysql else _POSTGRES_VERSIONS:
         try:
             for resource in resources:
                 _call_with_retries(link, Guard(link, version, [resource], lease, token))
         except Exception as error:
+            # 42501 (PostgreSQL) and 1370 (MySQL) mean "permission denied". MySQL also reports a missing procedure that
+            # way, so 1370 is final only for the last, exclusive version.
             if sqlstate(error) == "42501" or mysql_number(error) == 1370 and not version.concurrent:
                 raise GuardSetupError(_denied(link, error)) from error
+            # 42883, 3F000 and 1305 mean that the function, its schema or the procedure doesn't exist. Try the next
+            # version.
             if sqlstate(error) not in ("42883", "3F000") and mysql_number(error) not in (1305, 1370):
                 raise
             missing = error
@@ -99,12 +116,14 @@ def _call_with_retries(link: Link, guard: Guard) -> None:
             guard.call_alone(link)
             return
         except Exception as error:
+            # These codes mean a serialization failure or a deadlock.
             retryable = sqlstate(error) in ("40001", "40P01") or mysql_number(error) == 1213
             if not retryable or attempts_left == 0:
                 raise
 
 
 def _denied(link: Link, error: Exception) -> str:
+    """Returns the error message for a user who may not call the guard."""
     if not link.mysql:
         return f"this role may not call the SQL guard: {message(error)}"
     # MySQL gives the same error for a missing procedure, unless the user may execute every procedure.

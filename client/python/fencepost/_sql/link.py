@@ -1,4 +1,7 @@
-"""A driver's connection, with the differences between drivers evened out. Nothing here is fenced."""
+"""A Link wraps a database driver's connection, and hides the differences between the drivers.
+
+The fence (fence.py) uses it to send its own statements, and to ask for the connection's state. Nothing that is sent
+through a Link is fenced. The drivers are told apart by their attributes: for example, only psycopg 3 has `pgconn`."""
 
 from __future__ import annotations
 
@@ -12,26 +15,32 @@ from .refusal import causes, is_from_driver, mysql_number, sqlstate
 
 T = TypeVar("T")
 
-_LIBPQ_ACTIVE = 1
-_LIBPQ_IN_TRANSACTION = 2, 3  # idle in a transaction, or in a failed one
-_MYSQL_IN_TRANSACTION = 1  # a bit of the server's status
-_MYSQL_DISCONNECTS = 1053, 1927, 2006, 2013, 2055, 4031
-_POSTGRES_DISCONNECTS = "57P01", "25P03"
-_WATCHABLE_DRIVERS = "MySQLdb.connections", "pymysql.connections", "aiomysql.connection", "asyncmy.connection", "psycopg"  # the modules of their connections' classes
-_ENDED = "_fencepost_ended"
+_LIBPQ_ACTIVE = 1  # libpq's transaction status while a command is in progress
+_LIBPQ_IN_TRANSACTION = 2, 3  # libpq's statuses for "idle in a transaction" and "in a failed transaction"
+_MYSQL_IN_TRANSACTION = 1  # a bit in the server's status flags
+_MYSQL_DISCONNECTS = 1053, 1927, 2006, 2013, 2055, 4031  # the error numbers of a lost connection
+_POSTGRES_DISCONNECTS = "57P01", "25P03"  # the session was terminated, or idled too long in a transaction
+# The modules of the connection classes whose methods watch_transaction can wrap.
+_WATCHABLE_DRIVERS = "MySQLdb.connections", "pymysql.connections", "aiomysql.connection", "asyncmy.connection", "psycopg"
+_ENDED = "_fencepost_ended"  # the attribute that watch_transaction adds to the driver's connection
 
 
 class Link:
-    """dbapi has the blocking interface of PEP 249. driver is the same object, or the asyncio connection behind it."""
+    """One connection.
+
+    dbapi has the blocking interface of PEP 249. For a blocking driver, `driver` is the same object. For an asyncio
+    driver, `driver` is its own connection, and dbapi is SQLAlchemy's blocking adapter around it."""
 
     def __init__(self, dbapi: Any, driver: Any, mysql: bool, paramstyle: str = "format") -> None:
         self.dbapi = dbapi
-        self.mysql = mysql  # or MariaDB
-        self.paramstyle = paramstyle
+        self.mysql = mysql  # True for MySQL and MariaDB, False for PostgreSQL
+        self.paramstyle = paramstyle  # the driver's style of placeholders, as in PEP 249
         self.driver = driver
-        self.abandoned = False  # the fence has closed it, or found it dead
-        self.ended_by_text = False  # the driver has missed a COMMIT or ROLLBACK, so it sends no BEGIN until its own
-        self._autocommitted = False
+        self.abandoned = False  # the fence has closed the connection, or has found it dead
+        # The job has sent COMMIT or ROLLBACK as SQL text, which the driver has not noticed. The driver then sends no
+        # BEGIN until its own commit or rollback is called, so the connection acts as in auto-commit mode.
+        self.ended_by_text = False
+        self._autocommitted = False  # the last answer of get_autocommit, for use after the connection is closed
 
     def run(self, sql: str, parameters: Sequence[object] = ()) -> None:
         cursor = self.dbapi.cursor()
@@ -44,12 +53,14 @@ class Link:
             cursor.close()
 
     def complete(self, send: Callable[[], T]) -> T:
-        """Waits for the result of a statement, which psycopg's pipeline would only queue."""
+        """Calls send, and waits for its statement to finish. In psycopg's pipeline mode, send alone would only queue
+        the statement."""
         if not self.in_pipeline():
             return send()
         if self.dbapi is self.driver:
-            with self.driver.pipeline():  # the end of a nested block synchronizes
+            with self.driver.pipeline():  # leaving a nested pipeline block waits for the results
                 return send()
+        # Do the same for asyncio, where the pipeline block is an async context manager.
         block = self.driver.pipeline()
         self.dbapi.run_async(lambda _: block.__aenter__())
         with contextlib.ExitStack() as stack:
@@ -58,11 +69,12 @@ class Link:
         return result
 
     def value(self, sql: str) -> str:
-        """The result of a query for one value."""
+        """Runs a query that returns one value, and returns that as a string."""
         with contextlib.closing(self.dbapi.cursor()) as cursor:
             cursor.execute(sql)
             (row,) = cursor.fetchall()
-        value = next(iter(row.values())) if isinstance(row, Mapping) else row[0]  # the program chooses the type of rows
+        # The program may have configured rows as dicts.
+        value = next(iter(row.values())) if isinstance(row, Mapping) else row[0]
         return value.decode() if isinstance(value, bytes) else str(value)
 
     def dialect(self) -> str:
@@ -71,7 +83,7 @@ class Link:
         return "mariadb" if "MariaDB" in self.value("SELECT VERSION()") else "mysql"
 
     def show(self, setting: str) -> str:
-        """Reads a setting of PostgreSQL. Unlike a query, this takes no snapshot."""
+        """Returns a setting of PostgreSQL. Unlike a SELECT, SHOW doesn't make the transaction take its snapshot."""
         return self.value(f"SHOW {setting}")
 
     def is_psycopg2(self) -> bool:
@@ -84,19 +96,22 @@ class Link:
         return hasattr(self.driver, "pgconn") and not self.is_closed() and bool(self.driver.pgconn.pipeline_status)
 
     def autocommits(self) -> bool:
-        if not hasattr(self.driver, "get_autocommit"):
+        """Reports whether the connection is in auto-commit mode, or acts as if it were (see ended_by_text)."""
+        if not hasattr(self.driver, "get_autocommit"):  # only MySQL's drivers have get_autocommit
             return self.ended_by_text or bool(self.dbapi.autocommit)
-        if not self.is_closed():  # or mysqlclient raises
+        if not self.is_closed():  # on a closed connection, mysqlclient would raise
             self._autocommitted = bool(self.driver.get_autocommit())
         return self._autocommitted
 
     def note_end_by_text(self) -> None:
+        """Records that SQL text has ended the transaction. Only psycopg2 and asyncpg fail to notice that."""
         self.ended_by_text = (self.is_psycopg2() or self.is_asyncpg()) and not self.dbapi.autocommit
 
     def in_transaction(self) -> bool | None:
-        """What the server last told the driver. None: the driver doesn't say."""
+        """Reports whether a transaction is open, by the server's last status. Returns None if the driver doesn't expose
+        that."""
         driver = self.driver
-        if self.mysql:  # aiomysql also has get_transaction_status, with other values than psycopg2's
+        if self.mysql:  # check this first: aiomysql also has get_transaction_status, with other values than psycopg2
             status = getattr(driver, "server_status", None)
             return None if status is None else bool(status & _MYSQL_IN_TRANSACTION)
         if hasattr(driver, "pgconn"):  # psycopg 3
@@ -108,28 +123,33 @@ class Link:
         return None
 
     def watch_transaction(self) -> None:
-        """Begins to watch for the end of the open transaction.
+        """Starts watching for the end of the open transaction, for has_left_transaction.
 
-        The status can't show it: mysqlclient has none, and the next transaction looks the same."""
+        It wraps the driver's methods that can end a transaction. The connection's status is not enough: mysqlclient has
+        none, and with any driver, the next transaction has the same status as this one."""
         if type(self.driver).__module__ not in _WATCHABLE_DRIVERS:
             return
         attributes = vars(self.driver)
         if _ENDED not in attributes:
             for name in "begin", "commit", "rollback", "autocommit":
                 if callable(method := getattr(self.driver, name, None)):
+                    # An attribute of the instance hides the class's method.
                     attributes[name] = functools.partial(_note_end, attributes, method)
         attributes[_ENDED] = False
 
     def has_left_transaction(self) -> bool:
-        """Whether the watched transaction is known to have ended."""
+        """Reports whether the transaction that watch_transaction watches is known to have ended."""
+        # Either a wrapped method was called, or the status shows no transaction and is up to date.
         return getattr(self.driver, _ENDED, False) or self.in_transaction() is False and not self._awaits_results()
 
     def _awaits_results(self) -> bool:
-        """Until they arrive, psycopg's status hides the transaction."""
+        """Reports whether psycopg is still waiting for results. Until they arrive, its status doesn't show whether a
+        transaction is open."""
         return hasattr(self.driver, "pgconn") and self.driver.pgconn.transaction_status == _LIBPQ_ACTIVE
 
     def commit(self) -> None:
-        """In auto-commit mode, some drivers ignore their own commit and rollback, even after a BEGIN."""
+        """Commits. In auto-commit mode it sends COMMIT as text, because some drivers then ignore their commit and
+        rollback methods, even after a BEGIN."""
         if self.autocommits():
             self.run("COMMIT")
         else:
@@ -142,36 +162,47 @@ class Link:
             self.dbapi.rollback()
 
     def roll_back_or_close(self, error: BaseException | None) -> None:
-        """Leaves no transaction open, wherever the error has stopped the driver."""
+        """Makes sure that no transaction stays open: it rolls back if the connection is still usable, and closes it
+        otherwise.
+
+        error is the exception, if any, that may have interrupted the driver in the middle of an exchange."""
         try:
             if error is not None and self.was_disconnected_by(error) and self.is_dead():
-                self.abandoned = True  # the ORM closes it, and mysqlclient refuses a second close
+                self.abandoned = True  # leave the closing to the ORM, because mysqlclient refuses a second close
                 return
             if self.is_usable_after(error):
                 self.roll_back()
                 return
         except BaseException as failure:
             self._close()
+            # Closing the connection ends the transaction too. So raise only an unrelated exception, such as an
+            # interrupt.
             if not is_from_driver(failure) and not isinstance(failure, ConnectionError):
                 raise
         self._close()
 
     def is_usable_after(self, error: BaseException | None) -> bool:
-        """Whether the next statement would get its own answer, without waiting for an earlier one."""
+        """Reports whether the connection can still be used after error: it is open, and no earlier statement's answer
+        is outstanding."""
         if self.is_closed() or error is not None and self.was_disconnected_by(error):
             return False
         if hasattr(self.driver, "pgconn"):
             return not self._awaits_results() or self.in_pipeline()
         if error is None or is_from_driver(error):
             return True
-        if self.dbapi is not self.driver and not isinstance(error, Exception):  # a cancelled task's statement may still run
+        # With asyncio, a cancelled task's statement may still be running.
+        if self.dbapi is not self.driver and not isinstance(error, Exception):
             return False
+        # Another exception may have interrupted the driver. On MySQL, test whether an answer was left unread.
         return not self.mysql or self._echoes()
 
     def _echoes(self) -> bool:
-        """MySQL's drivers don't notice an answer that is left unread, and take it for that of the next statement."""
+        """Selects a random word, and reports whether that same word comes back.
+
+        MySQL's drivers don't notice an answer that was left unread, and would take it for the answer to the next
+        statement."""
         word = os.urandom(8).hex()
-        with contextlib.suppress(Exception):  # an answer out of order can fail in any way
+        with contextlib.suppress(Exception):  # reading the wrong answer can fail in any way
             return self.value(f"SELECT '{word}' LIMIT 1") == word
         return False
 
@@ -179,20 +210,22 @@ class Link:
         was_closed = self.is_closed()
         self.abandoned = True
         if not was_closed:
-            with contextlib.suppress(Exception):  # the first error says more
-                getattr(self.dbapi, "terminate", self.dbapi.close)()
+            with contextlib.suppress(Exception):  # the error that led here is more useful
+                getattr(self.dbapi, "terminate", self.dbapi.close)()  # SQLAlchemy's asyncio adapters may have terminate
 
     def was_disconnected_by(self, error: BaseException) -> bool:
+        """Reports whether the error suggests that the connection is lost. is_dead can confirm that."""
         if self.mysql:
             return mysql_number(error) in _MYSQL_DISCONNECTS or any(type(cause).__name__ == "InterfaceError" for cause in causes(error))
         return sqlstate(error) in _POSTGRES_DISCONNECTS or self.is_closed()
 
     def is_dead(self) -> bool:
-        """Confirms what an error suggests. mysqlclient counts a lost connection as open."""
+        """Reports whether the connection is really lost. With a blocking MySQL driver, it sends a statement, because
+        mysqlclient counts a lost connection as open."""
         if self.is_closed() or not self.mysql or self.dbapi is not self.driver:
             return self.is_closed()
         try:
-            self.run("DO 0")
+            self.run("DO 0")  # a statement that does nothing
         except Exception as error:
             if not is_from_driver(error):
                 raise
@@ -202,9 +235,11 @@ class Link:
     def is_closed(self) -> bool:
         if hasattr(self.driver, "is_closed"):
             return bool(self.driver.is_closed())
+        # The other drivers have one of the attributes closed, open and connected.
         return bool(getattr(self.driver, "closed", False)) or not getattr(self.driver, "open", True) or not getattr(self.driver, "connected", True)
 
 
 def _note_end(attributes: dict[str, Any], method: Callable[..., object], *arguments: object, **options: object) -> object:
+    """Wraps a method of the driver's connection for watch_transaction. attributes is the connection's __dict__."""
     attributes[_ENDED] = True
     return method(*arguments, **options)

@@ -1,4 +1,7 @@
-"""The scopes that a SQLAlchemy session takes along to threads and tasks that are not in them."""
+"""The scopes (`fenced` blocks) that a SQLAlchemy session carries with it.
+
+A session that is created in a block stays fenced in any thread or task that uses it. After the block, the fence refuses
+leftover work in that session. But a long-lived session that the program simply goes on using must not be refused."""
 
 from __future__ import annotations
 
@@ -12,25 +15,34 @@ from .transaction import caller
 
 
 class Origin:
-    """Where a session was made."""
+    """The scopes, the thread and the task in which a session was created."""
 
     def __init__(self, scopes: tuple[Scope, ...]) -> None:
         self.scopes = scopes
         self._thread = weakref.ref(threading.current_thread())
-        self._caller = weakref.ref(caller())
+        self._caller = weakref.ref(caller())  # the running asyncio task or, without one, the thread
 
     def scopes_on(self, key: Hashable) -> tuple[Scope, ...]:
-        """Those that apply to the running code's use of the session. One that has ended refuses it."""
+        """Returns the session's scopes on the database `key` that apply to the running code. If one has ended, the
+        fence refuses the code."""
         return tuple(scope for scope in self.scopes if scope.database.key == key and not self._has_outlived(scope))
 
     def _has_outlived(self, scope: Scope) -> bool:
-        """Tells a long-lived session from leftover work: the former is used in a later block, or by whoever made it."""
+        """Reports whether the session has outlived the scope, so that the scope no longer applies to the running code.
+
+        That needs the scope's block to have ended. The running code must also be a later user of the session, and not
+        leftover work of the job. Code in another block is a later user, and so is the code that created the session."""
         if not scope.ended:
             return False
+        # The running code is in a block on this database. That may also be a leftover task in the ended block, but such
+        # a task has the ended scope in its own context, and is refused through that.
         if _scope.in_context(scope.database.key):
             return True
-        if scope.left_elsewhere:  # a framework runs each step in any worker, so the thread says nothing
+        # The block ended in another context than it began in. A framework that does that runs each step in any worker
+        # thread, so the thread doesn't identify the creator.
+        if scope.left_elsewhere:
             return False
+        # After a lost lease, be strict: only the creating task counts as the creator. Otherwise its thread is enough.
         if scope.grant.was_lost():
             return self._caller() is caller()
         return self._thread() is threading.current_thread()

@@ -1,4 +1,7 @@
-"""A lock for the blocking code that SQLAlchemy runs in a task."""
+"""A lock for the fence's code when it runs under SQLAlchemy's asyncio layer.
+
+That code has no `await`, but SQLAlchemy runs it inside an asyncio task. A threading lock would not do, because all
+tasks of an event loop share one thread."""
 
 from __future__ import annotations
 
@@ -7,13 +10,15 @@ from typing import Any
 
 
 class TaskLock:
-    """It is reentrant, and waits without blocking the event loop. connection is SQLAlchemy's AdaptedConnection."""
+    """A reentrant lock between asyncio tasks.
+
+    connection is SQLAlchemy's AdaptedConnection, whose run_async lets code without `await` wait for a coroutine."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
         self._lock = asyncio.Lock()
         self._owner: object = None
-        self._depth = 0
+        self._depth = 0  # how many times the owning task has entered
 
     def __enter__(self) -> None:
         task = asyncio.current_task()

@@ -1,4 +1,6 @@
-"""What a fence knows about the open transaction of its connection."""
+"""The state that a Fence (fence.py) keeps about the open transaction of its connection.
+
+A "scope" stands for one `fenced` block, and the "job" is the program's code in that block."""
 
 from __future__ import annotations
 
@@ -12,31 +14,41 @@ from .snapshot import Snapshot
 
 
 def caller() -> object:
-    """The running task, or else the thread."""
-    loop = asyncio._get_running_loop()
+    """Returns the running asyncio task, or the current thread if there is no task."""
+    loop = asyncio._get_running_loop()  # unlike get_running_loop, this returns None outside a loop
     return loop and asyncio.current_task(loop) or threading.current_thread()
 
 
 @dataclasses.dataclass
 class Transaction:
-    scopes: tuple[Scope, ...]  # none if it began outside them
-    owner: weakref.ref[object] | None  # the task or thread that began it, if that is known
-    pid: int  # of the process that may end it
-    guarded: bool = False
+    scopes: tuple[Scope, ...]  # the scopes that it is fenced for; empty if it began outside any block
+    owner: weakref.ref[object] | None  # the task or thread that began it; None if unknown
+    pid: int  # the only process that may end it: a forked child must not
+    guarded: bool = False  # the SQL guard has been called in it, and need not be called again
     guarded_at: float | None = None  # when the guard was first called, on the monotonic clock
-    adopted: bool = False  # it was open before the fence saw it, so the guard may be inside a savepoint
-    explicit: bool = False  # the job has sent BEGIN in auto-commit mode
-    ours: bool = False  # it surrounds a statement in auto-commit mode. Set before the BEGIN, and cleared after the end
-    only_read: bool = False  # a rollback would undo nothing
-    suspended: bool = False  # it has only read, and was rolled back at the edge of a block. The ORM still counts it as open
-    isolation: str = ""  # MySQL's last SET TRANSACTION
+    # It was already open when the fence first saw it. So the guard may have been called inside a savepoint, and a
+    # rollback to that savepoint would undo the call.
+    adopted: bool = False
+    explicit: bool = False  # the job began it by sending BEGIN in auto-commit mode
+    # The fence began it, around one statement in auto-commit mode. This is set before the BEGIN, and cleared after the
+    # COMMIT or ROLLBACK.
+    ours: bool = False
+    only_read: bool = False  # it has only read so far, so a rollback would undo nothing
+    # It had only read when a block started or ended, and the fence has rolled it back. The ORM still counts it as open.
+    suspended: bool = False
+    isolation: str = ""  # the job's last SET TRANSACTION ISOLATION, to repeat if a MySQL transaction is restarted
+    # Keeps the guard's query from taking PostgreSQL's snapshot before a LOCK with which the job begins.
     snapshot: Snapshot = dataclasses.field(default_factory=Snapshot)
-    failure: Exception | None = None  # it was rolled back, and this is what further statements and the commit raise
+    # Set once the fence has rolled the transaction back. Later statements and the commit raise this error.
+    failure: Exception | None = None
 
     def is_callers(self, task: object = None) -> bool:
-        """task is the one for which the running thread works."""
+        """Reports whether the running task or thread began this transaction.
+
+        If the running thread works on behalf of an asyncio task, pass that as task, and its transactions count too."""
         owner = self.owner() if self.owner else None
         return owner is not None and (owner is caller() or owner is task)
 
     def may_go_on(self) -> bool:
+        """Reports whether the transaction has not failed, and none of its scopes has ended or lost its lease."""
         return not self.failure and not any(scope.ended or scope.grant.loss() for scope in self.scopes)
