@@ -10,16 +10,27 @@ import { type ClientOptions, settings, warnOfClearText } from "./settings.js";
 import { watch, type WatchOptions } from "./watch.js";
 import type { TxnResult, WatchEvent } from "./wire.js";
 
+/** A counter that rereadEnvironment increments. A client compares it with the value at which it read its settings. */
 let environment = 0;
 
-/** Makes each client that took its endpoints from the environment read that again, before its next call. It is for test fixtures. */
+/**
+ * Makes each client that took its endpoints from the environment read the environment again before its next call. It is
+ * for test fixtures.
+ */
 export function rereadEnvironment(): void {
   environment++;
 }
 
-/** A client of one cluster. Share it. It needs no closing: while idle, it sends nothing and lets the process exit. */
+/**
+ * A client of one cluster. Share one client within a program. It needs no closing: while it is idle, it sends nothing
+ * and lets the process exit.
+ */
 export class Client {
   readonly #options: ClientOptions;
+  /**
+   * The Renewer, which renews this client's leases and holds its Cluster, and the value of `environment` when the two
+   * were created.
+   */
   #connection: { renewer: Renewer; environment: number };
 
   constructor(options: ClientOptions = {}) {
@@ -32,6 +43,7 @@ export class Client {
     return { renewer: new Renewer(new Cluster(settings(this.#options))), environment };
   }
 
+  /** Returns the renewer. After rereadEnvironment, a client without endpoints of its own first creates a new one. */
   get #renewer(): Renewer {
     if (this.#connection.environment !== environment && !this.#options.endpoints) this.#connection = this.#connect();
     return this.#connection.renewer;
@@ -41,6 +53,7 @@ export class Client {
     return this.#renewer.cluster;
   }
 
+  /** Checks for misspelt options. `what` names the method in messages, and `set` lists the options that it takes. */
   #check(what: string, options: object, set: OptionSet): void {
     checkOptions(what, options, set, this.#cluster.settings.log);
   }
@@ -59,9 +72,11 @@ export class Client {
   }
 
   /**
-   * Like withLease, for a leader. It waits without a limit. After a loss, an outage, a rate limit, a proxy's 404 or
-   * a new cluster, it logs the cause, and waits again. So the work can run many times, also after it has returned,
-   * but never twice at once. Any other error passes through, and so does an AggregateError that contains one.
+   * Like withLease, for a leader election among your processes. It waits for the lease without a time limit.
+   *
+   * After a lost lease, an outage, a rate limit, a proxy's 404 or the replacement of the cluster, it logs the cause,
+   * and waits for the lease again. So the work can run many times, even after it has returned, but never twice
+   * concurrently. Any other error is thrown to the caller, and so is an AggregateError that contains such an error.
    *
    * To stop, abort the option `signal`. The call then ends as withLease does, and never waits again.
    */
@@ -73,9 +88,9 @@ export class Client {
   }
 
   /**
-   * Like withLease, for a job that several machines start, and that is to run once in each period or for each value.
-   * While it runs elsewhere, this waits, and takes over if that run fails. Runs are recorded in the key NAME/once,
-   * or with `onceName` in NAME/once/ONCENAME.
+   * Like withLease, for a job that several machines start, and that is to run only once: in each period (the option
+   * `perMs`), or for each value of the option `for`, such as a date. While the job runs elsewhere, this waits, and
+   * takes over if that run fails. Runs are recorded in the key NAME/once, or with `onceName` in NAME/once/ONCENAME.
    */
   async once<T>(name: string, options: OnceOptions, job: Job<T>): Promise<OnceResult<T>> {
     checkWork(job);
@@ -99,7 +114,10 @@ export class Client {
     return list(this.#cluster, options);
   }
 
-  /** Reads who holds a lease, and who waits. The result is undefined if it is not on record; see also `held`. */
+  /**
+   * Reads who holds a lease, and who waits for it. The result is undefined if the cluster has no record of the lease. A
+   * lease can have a record without being held, so check the field `held`, too.
+   */
   async getLease(name: string, options: Abortable = {}): Promise<LeaseInfo | undefined> {
     this.#check("getLease", options, OPTIONS.read);
     return getLease(this.#cluster, name, options.signal);
@@ -107,13 +125,14 @@ export class Client {
 
   /** Applies all operations or none, each under its own lease. It throws a LeaseLostError if one of the leases has ended. */
   async txn(operations: readonly LeaseOperation[], options: Abortable = {}): Promise<TxnResult> {
+    // Refuse a third argument, which could be a misplaced condition that would be ignored.
     checkLastArgument("txn", arguments.length, 2);
     return Lease.txn(this.#cluster, operations, options);
   }
 
   /**
-   * Yields events in order, and misses or repeats none. Once it has begun, it outlasts outages.
-   * It throws a RefusedError with the code "compacted" if no node has the next events any more.
+   * Yields events in order, without missing or repeating any. Once the watch has begun, it keeps retrying through
+   * outages. It throws a RefusedError with the code "compacted" if no node has the next events any more.
    */
   watch(options: WatchOptions = {}): AsyncGenerator<WatchEvent, void> {
     this.#check("watch", options, OPTIONS.watch);
@@ -125,6 +144,7 @@ function checkWork(work: unknown): void {
   if (typeof work !== "function") throw new TypeError("the arguments are a name, options, and a function");
 }
 
+/** The client of the two functions below. It is created at their first use. */
 let shared: Client | undefined;
 
 /** Client.withLease, with a client that is configured by the environment. */

@@ -1,34 +1,45 @@
-// All clients of a process share its file descriptors. When they run out, a request closes less urgent connections.
+// Shares the process's file descriptors among the connections of all its clients (C20). When the descriptors run out, a
+// request closes connections that are idle or serve less urgent requests, so that leases can still be renewed.
+
 import { closeSync, openSync, readFileSync } from "node:fs";
 import type { ClientRequest } from "node:http";
 import type { Socket } from "node:net";
 import { now } from "./time.js";
 
 /**
- * What a request is for, from the least urgent to the most. A check is a probe or a poll of the members.
- * A ping tests or opens a connection to a node that is not in use.
+ * What a request is for, from the least urgent to the most:
+ * - "ping" tests or opens a connection to a node that is not in use.
+ * - "wait" stays open for long: an acquire that waits for its lease, or a watch.
+ * - "check" tests whether a node is alive, or polls the list of members.
+ * - "call" is any request without another purpose.
+ * - "release" releases a lease, or cancels an acquire.
+ * - "renewal" renews leases.
  */
 const PURPOSES = ["ping", "wait", "check", "call", "release", "renewal"] as const;
 export type Purpose = (typeof PURPOSES)[number];
 
-/** How many connections are closed to make room for one. */
+/** How many connections are closed when a request gets no descriptor. */
 const CLOSED_AT_ONCE = 4;
-/** For how long less urgent requests leave that room alone. */
+/** After a request has got no descriptor, less urgent requests may open no connection for this long. */
 const RESERVED_MS = 1000;
 
-/** What a connection was last used for. It has no request while it is idle. */
+/** What a connection is used for, or was last used for. */
 interface Use {
   purpose: Purpose;
+  /** The request in flight. It is undefined while the connection is idle. */
   request: ClientRequest | undefined;
+  /** When the request ended. */
   endedAt?: number;
 }
 
 /** The open connections, oldest first. */
 const connections = new Map<Socket, Use>();
+/** For each purpose that has run short of descriptors, the time until which less urgent requests may not connect. */
 const reservedUntil = new Map<Purpose, number>();
+/** The cached result of descriptorLimit. */
 let limit: number | undefined;
 
-/** How many files the process may open. It is Infinity if the system doesn't say. */
+/** Returns how many files the process may open, or Infinity if /proc doesn't say. */
 export function descriptorLimit(): number {
   try {
     limit ??= Number(/^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? Infinity);
@@ -38,7 +49,10 @@ export function descriptorLimit(): number {
   return limit;
 }
 
-/** Which part of its descriptors the process uses at least, from 0 to 1. It goes by the lowest free number. */
+/**
+ * Returns a lower bound on the fraction of its descriptors that the process uses, from 0 to 1. A newly opened file gets
+ * the lowest free descriptor, so all lower ones are in use.
+ */
 export function descriptorsUsed(): number {
   if (descriptorLimit() === Infinity) return 0;
   try {
@@ -50,12 +64,12 @@ export function descriptorsUsed(): number {
   }
 }
 
-/** @internal */
+/** @internal Reports whether an error means that the process or the system has no descriptors left. */
 export function isShortage({ code }: NodeJS.ErrnoException): boolean {
   return code === "EMFILE" || code === "ENFILE";
 }
 
-/** @internal Notes that a request uses a connection. */
+/** @internal Records that a request uses a connection. */
 export function track(socket: Socket, request: ClientRequest, purpose: Purpose): void {
   if (socket.destroyed) return;
   if (!connections.has(socket)) socket.once("close", () => connections.delete(socket));
@@ -67,21 +81,28 @@ export function track(socket: Socket, request: ClientRequest, purpose: Purpose):
   });
 }
 
-/** @internal For how long a connection has had no request. */
+/** @internal Returns for how long a connection has been idle, or 0 if it is in use. */
 export function idleMs(socket: Socket): number {
   return now() - (connections.get(socket)?.endedAt ?? now());
 }
 
-/** Whether a request may open a connection, or has to leave the descriptors to a more urgent one. */
+/**
+ * Reports whether a request may open a connection. It may not while descriptors are reserved for a more urgent purpose.
+ */
 export function mayConnect(purpose: Purpose): boolean {
   return ![...reservedUntil].some(([other, until]) => urgency(other) > urgency(purpose) && now() < until);
 }
 
-/** Closes connections for a request that got no descriptor: idle ones, and then the newest of less urgent requests. */
+/**
+ * Frees descriptors for a request that got none. It closes idle connections first, and then those of less urgent
+ * requests. Within each group, the least urgent go first, and among those the newest.
+ */
 export function makeRoom(purpose: Purpose): void {
+  // A ping is the least urgent request, and closes nothing.
   if (purpose === "ping") return;
   reservedUntil.set(purpose, now() + RESERVED_MS);
   const newestFirst = [...connections].filter(([socket, use]) => !socket.destroyed && mayClose(purpose, use)).reverse();
+  // Adding PURPOSES.length makes every busy connection cost more than any idle one.
   const cost = (use: Use) => urgency(use.purpose) + (use.request ? PURPOSES.length : 0);
   const cheapest = newestFirst.sort(([, a], [, b]) => cost(a) - cost(b));
   for (const [socket, { request }] of cheapest.slice(0, CLOSED_AT_ONCE)) {
@@ -90,13 +111,19 @@ export function makeRoom(purpose: Purpose): void {
   }
 }
 
-/** Waits and calls share their connections. The others' are reserved, and only a release or a renewal may close one. */
+/** Reports whether a request with this purpose may close a connection to get its descriptor. */
 function mayClose(purpose: Purpose, use: Use): boolean {
   if (use.purpose === "ping") return true; // the connection is only a spare
+  // A connection of a check, a release or a renewal may be closed only for a release or a renewal.
   if (!isShared(use.purpose) && urgency(purpose) < urgency("release")) return false;
+  // The connection must be idle, or serve a less urgent request.
   return !use.request || urgency(use.purpose) < urgency(purpose);
 }
 
+/**
+ * Each node has two pools of connections: a shared one for waits and ordinary calls, and one for all other purposes,
+ * which waits and calls therefore can't use up. This reports whether a purpose uses the shared pool.
+ */
 export function isShared(purpose: Purpose): boolean {
   return purpose === "wait" || purpose === "call";
 }

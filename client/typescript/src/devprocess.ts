@@ -1,33 +1,43 @@
+// Runs a fencepost node as a child process, for the test fixture in testing.ts. Commands go to its stdin, and answers
+// come from its stdout, each as one line of JSON.
+
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { sleep } from "./time.js";
 
-const ANSWER_MS = 120_000; // ends a test that hangs; a busy machine stays far below it
+const ANSWER_MS = 120_000; // fails a test that hangs; even a busy machine answers much sooner
 const MAX_LOG_CHARACTERS = 16_384;
+/** The status with which fencepost exits if its command line is wrong. */
 const EXIT_USAGE = 2;
 const HOW_TO_GET_IT =
   "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. " +
   "Then put the program on the PATH, or set FENCEPOST_BIN to its path.";
 
-/** The answer to a request. Only that to "replace" has a successor. */
+/** The node's answer to a command. */
 export interface Answer {
+  /** The fencing tokens of the holders that were revoked or replaced. */
   tokens: number[];
+  /** Only after "replace": the options with which to acquire the lease as the next holder. */
   successor?: { holder: string; slots: number; take: number };
 }
 
-/** Whether an environment variable could configure a client or a node. */
+/** Reports whether an environment variable could configure a client or a node. */
 export function isSetting(variable: string): boolean {
   return variable.startsWith("FENCEPOST_") && variable !== "FENCEPOST_BIN";
 }
 
-/** A node in a child process, `fencepost dev --control`. It ends, and removes its data, when this process does. */
+/**
+ * A node in a child process, `fencepost dev --control`. When this process exits, the child removes its data and exits,
+ * too.
+ */
 export class DevProcess {
   readonly #program = process.env.FENCEPOST_BIN || "fencepost";
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #lines: AsyncIterator<string>;
-  /** Resolves when the process has ended, with an error for whoever still needs it. */
+  /** Resolves when the child has exited or failed to start. The error is for callers that still expect an answer. */
   readonly #ended: Promise<Error>;
+  /** The end of the child's stderr, for error messages. */
   #log = "";
 
   constructor() {
@@ -40,10 +50,10 @@ export class DevProcess {
       this.#child.on("error", (error) => resolve(this.#notStarted(error)));
       this.#child.on("close", (status, signal) => resolve(this.#exited(status ?? signal)));
     });
-    stdin.on("error", () => {}); // #ended says why
+    stdin.on("error", () => {}); // #ended reports the cause
     stderr.setEncoding("utf8").on("data", (text: string) => (this.#log = (this.#log + text).slice(-MAX_LOG_CHARACTERS)));
     this.#lines = createInterface({ input: stdout })[Symbol.asyncIterator]();
-    // A server that nobody stops must not keep the test runner alive. Some of Bun's pipes lack the method.
+    // A server that nobody stops must not keep the test runner alive. Some of Bun's pipes have no unref.
     for (const handle of [this.#child, stdin as Socket, stdout as Socket, stderr as Socket]) handle.unref?.();
   }
 
@@ -52,6 +62,10 @@ export class DevProcess {
     return (await this.#read<{ endpoints: [string] }>()).endpoints[0];
   }
 
+  /**
+   * Tells the node to take a lease from the holder with this token. Token 0 means all holders. With "revoke", the
+   * holder can notice the loss. With "replace", it is not told, as if it had been paused.
+   */
   async ask(op: "revoke" | "replace", name: string, token = 0): Promise<Answer> {
     if (this.#child.stdin.writableEnded) throw new Error(`${op}: the test's server has been stopped`);
     this.#child.stdin.write(JSON.stringify({ op, name, token }) + "\n");
@@ -60,11 +74,13 @@ export class DevProcess {
     return answer;
   }
 
+  /** Closes the child's stdin, which makes it exit, and waits until it has. */
   async stop(): Promise<void> {
     this.#child.stdin.end();
     await this.#within(this.#ended);
   }
 
+  /** Reads the child's next line of JSON. It throws if the child exits first. */
   async #read<T>(): Promise<T> {
     const line = this.#lines.next().then<string | Error>((next) => (next.done ? this.#ended : next.value));
     const result = await this.#within(Promise.race([line, this.#ended]));
@@ -72,7 +88,10 @@ export class DevProcess {
     return JSON.parse(result) as T;
   }
 
-  /** Waits for the process. Its timer keeps the event loop alive meanwhile. */
+  /**
+   * Awaits `outcome`, but kills the child and throws after ANSWER_MS. The child is unref'ed, so this timer is also what
+   * keeps the event loop alive during the wait.
+   */
   async #within<T>(outcome: Promise<T>): Promise<T> {
     const done = new AbortController();
     const timeout = sleep(ANSWER_MS, done.signal).then((): Promise<T> => {

@@ -6,17 +6,20 @@ import { now } from "./time.js";
 
 const MAX_ADDRESSES = 32;
 
-/** A URL, with a node for each of its addresses. It keeps the last good ones while DNS fails. */
+/** A URL of the API, with a Node for each IP address of its host. While DNS fails, it keeps the last good addresses. */
 export class Endpoint {
   readonly url: URL;
   nodes: Node[] = [];
-  /** Why the last lookup failed. */
+  /** The error of the latest DNS lookup that failed. */
   error: unknown;
   readonly #credentials: Credentials;
+  /** The DNS lookup that is running, if any. */
   #lookup: Promise<void> | undefined;
+  /** When the last lookup ended. */
   #lookedUp = -Infinity;
 
   constructor(
+    /** The endpoint's URL as a string, without a slash at the end. */
     readonly base: string,
     credentials: Credentials,
   ) {
@@ -25,7 +28,10 @@ export class Endpoint {
     if (isIP(hostOf(this.url))) this.nodes = [new Node(this.url, hostOf(this.url), credentials)];
   }
 
-  /** Looks the name up, unless the last lookup is younger than this. It returns the lookup that runs, which never rejects. */
+  /**
+   * Starts a DNS lookup, unless one is running, the last one is younger than `maxAgeMs`, or the host is an IP address.
+   * It returns the running lookup, which never rejects, or undefined if there is none.
+   */
   refresh(maxAgeMs: number): Promise<void> | undefined {
     if (!this.#lookup && !isIP(hostOf(this.url)) && now() - this.#lookedUp >= maxAgeMs) {
       this.#lookup = this.#lookUp();
@@ -37,6 +43,7 @@ export class Endpoint {
     try {
       const found = await lookup(this.url.hostname, { all: true });
       const addresses = [...new Set(found.map(({ address }) => address))].slice(0, MAX_ADDRESSES);
+      // Keep the Node of an address that is already known, and so its connections.
       this.nodes = addresses.map(
         (address) => this.nodes.find((node) => node.address === address) ?? new Node(this.url, address, this.#credentials),
       );

@@ -39,7 +39,7 @@ export class LeaseLostError extends FencepostError {
   constructor(
     readonly lease: string,
     readonly token: number,
-    /** "deadline" if it could not be renewed in time; else the API's reason, such as "released". */
+    /** "deadline" if the lease could not be renewed in time. Otherwise it is the API's reason, such as "released". */
     readonly reason: string,
     cause?: unknown,
   ) {
@@ -63,6 +63,10 @@ export class GuardSetupError extends FencepostError {
 
   constructor(
     message: string,
+    /**
+     * "not_installed": the database has no SQL guard. "wrong_lease": the resource belongs to another lease.
+     * "token_required": a protected table was written without a call of the guard for its resource.
+     */
     readonly reason: "not_installed" | "wrong_lease" | "token_required",
     cause?: unknown,
   ) {
@@ -70,24 +74,32 @@ export class GuardSetupError extends FencepostError {
   }
 }
 
-/** The job of `once` has succeeded, but its run may not be recorded. So it may be repeated. */
+/**
+ * The job of `Client.once` has succeeded, but writing that into the job's record failed or has an unknown outcome. So
+ * the job may run again.
+ */
 export class NotRecordedError extends FencepostError {
   override name = "NotRecordedError";
 }
 
+/** Returns the error for a lease that has ended for this reason. */
 export function lossOf(lease: string, token: number, reason: string, cause?: unknown): LeaseLostError {
   return reason === "stale_token" ? new StaleTokenError(lease, token, cause) : new LeaseLostError(lease, token, reason, cause);
 }
 
+/** Reports whether the error is a refusal with one of these codes. */
 export function refusedAs(error: unknown, ...codes: Code[]): error is RefusedError {
   return error instanceof RefusedError && codes.some((code) => code === error.code);
 }
 
-/** Node's own functions wrap the reason of a signal in such an error. */
+/**
+ * Reports whether the error is an AbortError, which Node's own functions throw in place of an aborted signal's reason.
+ */
 export function isAbortError(error: unknown): boolean {
   return error instanceof Error && error.name === "AbortError";
 }
 
+/** Returns a message for any thrown value. */
 export function describe(error: unknown): string {
   if (error instanceof Error) return error.message;
   try {

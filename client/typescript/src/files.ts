@@ -1,3 +1,5 @@
+// Reads the files with the auth token, the CAs and the client certificate, and rereads them when they change (C16).
+
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
@@ -9,19 +11,27 @@ import { wallClock } from "./time.js";
 const MAX_FILE_BYTES = 4 << 20;
 const MAX_TOKEN_BYTES = 16 << 10;
 
-/** Files that are read together, and the value of their last good content. */
+/** A value that is parsed from one or more files. If the files become unusable, the last good value stays. */
 export class Reloaded<T> {
   value: T;
   readonly #what: string;
   readonly #paths: string[];
   readonly #parse: (texts: string[], before?: T) => T;
-  /** A pipe has nothing more to give. */
+  /** Whether the files are read only once, because one is not a regular file. A pipe can't be read again. */
   readonly #once: boolean;
+  /** The contents from which `value` was parsed. */
   #texts: string[];
+  /** How many reloads in a row have failed. */
   #failures = 0;
 
-  /** It throws a TypeError if the files can't be used. `parse` throws if their texts are bad, and must not quote them. */
+  /**
+   * Reads the files, and throws a TypeError if they can't be used. `what` names them in errors.
+   *
+   * `parse` gets their contents and, on a reload, the previous value. It throws if the contents are invalid. Its error
+   * must not quote them, because they are secret.
+   */
   constructor(what: string, paths: string[], parse: (texts: string[], before?: T) => T) {
+    // Errors quote the path, so catch a secret that was passed in its place. Auth tokens begin with fp_.
     if (paths.some((path) => /^fp_|-----BEGIN/.test(path) && !existsSync(path))) {
       throw new TypeError(`${what} must be the path of a file, not a token or PEM text`);
     }
@@ -38,7 +48,10 @@ export class Reloaded<T> {
     }
   }
 
-  /** It compares the content: size and modification time can stay the same when a file changes. It never rejects. */
+  /**
+   * Rereads the files, and updates the value if they have changed. It compares their contents, because size and
+   * modification time can stay the same when a file changes. It never rejects.
+   */
   async reload(log: Log): Promise<void> {
     if (this.#once) return;
     try {
@@ -52,23 +65,27 @@ export class Reloaded<T> {
       this.#texts = texts;
       this.#failures = 0;
     } catch (error) {
-      // The first failure may be in the middle of a replacement.
+      // Log only the second failure in a row: the first may have caught the files while they were being replaced.
       if (++this.#failures === 2) log.notice(`${this.#what} can't be used, so its last good content stays in use`, error);
     }
   }
 }
 
-/** Resolves neither links nor "..": the links may be what changes. */
+/**
+ * Makes a path absolute. It resolves neither symbolic links nor "..", because files may be replaced by changing a link.
+ */
 function absolute(path: string): string {
   if (process.platform === "win32") return resolve(path);
   return isAbsolute(path) ? path : `${process.cwd()}/${path}`;
 }
 
+/** Returns the file's stats, or throws if the file is too large. */
 function bounded<S extends { size: number }>(file: S): S {
   if (file.size > MAX_FILE_BYTES) throw new Error(`it has ${file.size} bytes, and the limit is ${MAX_FILE_BYTES}`);
   return file;
 }
 
+/** Decodes a file's content, and drops a byte order mark. */
 function text(content: Buffer): string {
   return content.toString().replace(/^\uFEFF/, "");
 }
@@ -77,6 +94,7 @@ export function tokenFile(path: string): Reloaded<string> {
   return new Reloaded("the token file", [path], ([content = ""]) => {
     const token = content.trim();
     if (!token) throw new Error("it is empty");
+    // "!" to "~" are the visible ASCII characters.
     if (/[^!-~]/.test(token)) throw new Error("it must have one token: visible ASCII characters, without a space");
     if (token.length > MAX_TOKEN_BYTES)
       throw new Error(`its token has ${token.length} bytes, and the limit is ${MAX_TOKEN_BYTES}`);
@@ -86,12 +104,14 @@ export function tokenFile(path: string): Reloaded<string> {
 
 export function caFile(path: string): Reloaded<string> {
   return new Reloaded<string>("the CA file", [path], ([ca = ""], before) => {
+    // On a reload (`before` is the previous content), the file may be only half written.
     if (before !== undefined) refuseCutOff(ca);
-    new X509Certificate(ca); // TLS would take any text, and then trust nobody
+    new X509Certificate(ca); // throws for an invalid certificate; TLS would accept any text, and then trust nobody
     return ca;
   });
 }
 
+/** A client certificate and its private key, as PEM text. */
 export interface Pair {
   cert: string;
   key: string;
@@ -101,13 +121,18 @@ export function pairFiles(certPath: string, keyPath: string): Reloaded<Pair> {
   return new Reloaded<Pair>("the client certificate", [certPath, keyPath], ([cert = "", key = ""], before) => {
     if (before) refuseCutOff(cert);
     if (!new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) throw new Error("the key does not match");
+    // On a reload, keep a valid certificate until its replacement is valid, too.
     if (before && validNow(before.cert) && !validNow(cert)) throw new Error("it has expired, or is not valid yet");
     return { cert, key };
   });
 }
 
-/** The certificates before the cut would pass for the whole file. */
+/**
+ * Throws if the PEM text ends inside a certificate. Otherwise, the certificates before that one would be taken for the
+ * whole file.
+ */
 function refuseCutOff(pem: string): void {
+  // There are more BEGIN lines than complete END lines.
   if (pem.split("-----BEGIN").length > pem.split(/-----END [^-]+-----/).length) {
     throw new Error("it ends in the middle of a certificate");
   }

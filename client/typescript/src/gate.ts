@@ -1,8 +1,9 @@
 import type { Signal } from "./time.js";
 
-/** Lets in a limited number of users at once, in the order in which they came. */
+/** A first-come, first-served semaphore: it admits up to `size` users at a time. */
 export class Gate {
   readonly #size: number;
+  /** For each waiting user, oldest first, the function that admits it. */
   readonly #queue = new Set<() => void>();
   #inside = 0;
 
@@ -10,7 +11,7 @@ export class Gate {
     this.#size = size;
   }
 
-  /** Those inside, and those who wait. */
+  /** How many users are admitted or waiting. */
   get users(): number {
     return this.#inside + this.#queue.size;
   }
@@ -19,7 +20,10 @@ export class Gate {
     return this.#inside >= this.#size;
   }
 
-  /** Resolves when the caller is inside, or the signal aborts. The caller leaves by aborting the signal. */
+  /**
+   * Resolves when the caller is admitted, or the signal aborts. To leave the gate or its queue, the caller aborts the
+   * signal.
+   */
   enter(signal: Signal): Promise<void> {
     return new Promise((resolve) => {
       if (signal.aborted) return resolve();
@@ -29,6 +33,7 @@ export class Gate {
         resolve();
       };
       const leave = () => {
+        // A user that is still waiting only leaves the queue. An admitted one passes its slot to the next.
         if (this.#queue.delete(admit)) return resolve();
         this.#inside--;
         const [next] = this.#queue;

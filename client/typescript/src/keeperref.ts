@@ -3,10 +3,12 @@ import type { Keeper } from "./keeper.js";
 import { causes } from "./refusal.js";
 
 /**
- * What an async context may keep of a lease. It lets go of the keeper when the lease ends, and remembers only why.
+ * A reference to a Keeper that is safe to store in an AsyncLocalStorage. When the lease ends, it drops the keeper, and
+ * remembers only why the lease ended.
  *
- * A keeper refers to its work's closures, those to promises, and a promise to the context in which it was made.
- * So with keepers in the context, a job that starts its own next run would keep all earlier runs.
+ * Storing the keeper itself would leak memory. A keeper refers to its work's closures, those refer to promises, and
+ * each promise refers to the async context in which it was created. So a job that starts its own next run would keep
+ * all its earlier runs in memory.
  */
 export class KeeperRef {
   readonly name: string;
@@ -20,27 +22,31 @@ export class KeeperRef {
     this.#keeper = keeper;
   }
 
-  /** It is undefined once the lease has ended. */
+  /** The keeper, or undefined once the lease has ended. */
   get keeper(): Keeper | undefined {
     return this.#keeper?.ended ? undefined : this.#keeper;
   }
 
-  /** Ends the lease for this reason, also if its deadline has passed unnoticed. */
+  /**
+   * Ends the lease as lost, for this reason. It bypasses the getter `keeper`, which would first end an overdue lease
+   * with the reason "deadline".
+   */
   end(reason: string, cause: unknown): void {
     this.#keeper?.end(reason, cause);
   }
 
-  /** Makes a new error that says why the lease has ended, if it has. */
+  /** Returns a new error that says why the lease has ended, or undefined while it is held. */
   loss(): LeaseLostError | undefined {
     const end = this.#keeper?.ended ?? this.#end;
     return end && lossOf(this.name, this.token, end.reason, end.cause);
   }
 
-  /** The keeper calls it when the lease has ended. */
+  /** Drops the keeper, and records why the lease has ended. The keeper calls this when it ends. */
   clear({ reason, cause }: { reason: string; cause?: unknown }): void {
     this.#end = { reason, cause };
     this.#keeper = undefined;
-    // Late work gets the cause itself. Until an error's stack is read, V8 keeps the closures in it.
+    // The cause is kept, so that work which is still running gets it. But V8 keeps the closures of an error's stack
+    // frames in memory until `stack` is first read, so read it now.
     for (const error of causes(cause)) void error.stack;
   }
 }

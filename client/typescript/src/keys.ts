@@ -1,3 +1,8 @@
+// The key-value store: reads keys, and builds the calls that write them. Lease (lease.ts) sends those calls.
+//
+// In a Call, the field `key` is the idempotency key, and not a stored key. Reads pass null, because they need none.
+// `expect` tells the cluster's answer from a proxy's: it is the name of a field that the answer must have, or a test.
+
 import { type Call, type Cluster, post } from "./cluster.js";
 import { refusedAs } from "./errors.js";
 import { escape, isOurs, type Schemas, wellFormed } from "./wire.js";
@@ -6,14 +11,14 @@ import { escape, isOurs, type Schemas, wellFormed } from "./wire.js";
 export type Value = Uint8Array | string;
 
 export interface Condition {
-  /** The key must have this version. 0: it must have no value. */
+  /** The write succeeds only if the key has this version. 0 means that the key must have no value. */
   ifVersion?: number | undefined;
 }
 
 export interface PutOptions extends Condition {
   /** Stored with the value. */
   contentType?: string | undefined;
-  /** If this creates the key, it belongs to no lease. */
+  /** If true, and this write creates the key, the key is open: no lease owns it. */
   open?: boolean | undefined;
 }
 
@@ -30,7 +35,7 @@ export type Entry = Omit<Schemas["Key"], "value_base64"> & {
 };
 
 export interface ListOptions {
-  /** Only keys whose name begins so. */
+  /** Lists only keys that begin with this prefix. */
   prefix?: string | undefined;
   /** Only keys that sort after this one. */
   after?: string | undefined;
@@ -44,8 +49,10 @@ export type KeyInfo = Omit<Entry, "value">;
 
 const PAGE_SIZE = 1000;
 
+/** The lease under which a write is made. */
 type Writer = Pick<Schemas["Acquired"], "name" | "token">;
 
+/** Reads a key. It returns undefined if the key has no value. */
 export async function get(cluster: Cluster, key: string, signal?: AbortSignal): Promise<Entry | undefined> {
   try {
     const call = { ...keyCall("GET", key), headers: { accept: "application/json" }, key: null, signals: [signal] };
@@ -93,11 +100,12 @@ export function deleteCall(writer: Writer, key: string, { ifVersion }: Condition
   return { ...keyCall("DELETE", key), headers: guard(writer, ifVersion), expect: "watermark" };
 }
 
+/** Builds the call for a transaction under one lease. */
 export function txnCall({ name, token }: Writer, operations: readonly Operation[]): Call<Schemas["Txn"]> {
   return transaction({ lease: name, token, guard: "held", ops: operations.map(txnOp) });
 }
 
-/** A transaction in which each operation names its lease. Only a check needs none. */
+/** Builds the call for a transaction under several leases. Each operation names its lease, but a "check" needs none. */
 export function sharedTxnCall(operations: readonly (Operation & { lease?: Writer | undefined })[]): Call<Schemas["Txn"]> {
   const tokens = new Map<string, number>();
   for (const { lease } of operations) {
@@ -115,13 +123,17 @@ function transaction(request: Schemas["TxnRequest"]): Call<Schemas["Txn"]> {
   return { ...post("/v1/txn", request), what: "transaction", expect: isTransaction };
 }
 
+/** Reports whether a JSON body is the cluster's answer to a transaction, and not a proxy's (C2). */
 function isTransaction(answer: Partial<Schemas["Txn"]>): boolean {
   const complete = typeof answer.version === "number" && !!answer.results?.length;
+  // Accept a complete answer, or one that `isOurs`: it has a field that is peculiar to the API, or only these fields.
   return "results" in answer && (complete || isOurs(answer, ["version", "results"]));
 }
 
+/** Reports whether a JSON body is a page of keys from the cluster, and not a proxy's answer (C2). */
 function isPage(answer: Partial<Schemas["Keys"]>): boolean {
   const hasKey = answer.keys?.[0]?.key !== undefined;
+  // Other JSON may have a field "keys", too. So also require a next page, a listed key, or no foreign fields.
   return "keys" in answer && ("next" in answer || hasKey || isOurs(answer, ["keys"]));
 }
 
@@ -134,7 +146,10 @@ function txnOp(o: Operation): Schemas["TxnOp"] {
   };
 }
 
-/** JSON would leave these out, and the write would have no condition. The cluster refuses other wrong values. */
+/**
+ * Returns ifVersion, but throws for a function or a symbol. JSON.stringify would omit those, and the write would be
+ * unconditional. The cluster refuses all other wrong values.
+ */
 function version(ifVersion: number | undefined): number | undefined {
   if (["function", "symbol"].includes(typeof ifVersion))
     throw new TypeError(`ifVersion must be a number, not a ${typeof ifVersion}`);
@@ -145,16 +160,19 @@ function keyCall(method: "GET" | "PUT" | "DELETE", key: string) {
   return { method, path: `/v1/kv/${escape(key)}`, what: `${method.toLowerCase()} ${key}` };
 }
 
+/** Returns the headers of a guarded write: the lease, its token, the guard mode, and any condition on the version. */
 function guard({ name, token }: Writer, ifVersion: number | undefined): Record<string, string> {
   return {
     "fencing-token": String(token),
+    // The guard mode "held" lets the write through only while the lease is live.
     "fencing-guard": "held",
     "fencing-lease": Buffer.from(name).toString("latin1"), // Node writes one byte for each character of a header
+    // Version 0, which means that the key must have no value, is sent as If-None-Match: *.
     ...(ifVersion !== undefined && (ifVersion === 0 ? { "if-none-match": "*" } : { "if-match": `"${ifVersion}"` })),
   };
 }
 
-/** A copy, so that each retry sends the same. */
+/** Copies a value into a Buffer, so that each retry sends the same bytes even if the caller changes its array. */
 function bytes(value: Value): Buffer {
   if (typeof value === "string") return Buffer.from(wellFormed(value));
   if (value instanceof Uint8Array) return Buffer.from(value);

@@ -1,3 +1,5 @@
+// The Lease that the user's work receives, and `hold`, which acquires a lease, runs the work, and releases the lease.
+
 import { Acquisition, type LeaseOptions } from "./acquire.js";
 import type { Call, Cluster } from "./cluster.js";
 import { describe, isAbortError, RefusedError, refusedAs } from "./errors.js";
@@ -19,7 +21,10 @@ import { checkLastArgument, checkOptions, OPTIONS } from "./options.js";
 import type { Renewer } from "./renewer.js";
 import { escape, type Schemas, type TxnResult } from "./wire.js";
 
-/** The signal aborts when the lease ends, or with the caller's signal. Its `aborted` and `throwIfAborted` read the clock. */
+/**
+ * The function that runs under a lease. Its signal aborts when the lease ends, or the caller's signal aborts. The
+ * signal's `aborted` and `throwIfAborted` check the lease's deadline, so they work even in code that never yields.
+ */
 export type Work<T> = (lease: Lease, signal: AbortSignal) => T | Promise<T>;
 
 export interface Abortable {
@@ -40,10 +45,11 @@ export class Lease {
   readonly token: number;
   /** The token issued before this one, or 0 if none is on record. */
   readonly previousToken: number;
-  /** The least token among the holders of a shared lease, when this one was granted. */
+  /** The lowest token among the holders of a shared lease, at the time of this grant. */
   readonly oldestToken: number;
   readonly #cluster: Cluster;
   readonly #keeper: Keeper;
+  /** The lease's writes that are in flight. `hold` waits for them before it releases the lease. */
   readonly #writes: Set<Promise<unknown>>;
 
   /** @internal */
@@ -67,12 +73,13 @@ export class Lease {
 
   /** Writes a key, and returns its new version. */
   async put(key: string, value: Value, options: PutOptions & Abortable = {}): Promise<number> {
+    // Refuse a surplus argument or a misspelt option, either of which could be a condition that would be ignored.
     checkLastArgument("put", arguments.length, 3);
     checkOptions("put", options, OPTIONS.put, this.#cluster.settings.log);
     return (await Lease.#write(this.#cluster, [this], putCall(this, key, value, options), options)).version;
   }
 
-  /** Deletes a key, and says whether it had a value. */
+  /** Deletes a key, and reports whether it had a value. */
   async delete(key: string, options: Condition & Abortable = {}): Promise<boolean> {
     checkLastArgument("delete", arguments.length, 2);
     checkOptions("delete", options, OPTIONS.delete, this.#cluster.settings.log);
@@ -94,12 +101,12 @@ export class Lease {
     return lease.#keeper;
   }
 
-  /** @internal */
+  /** @internal Sends a write that the caller has built, under the lease. */
   static send<T extends object>(lease: Lease, call: Call<T>, options: Abortable = {}): Promise<T> {
     return Lease.#write(lease.#cluster, [lease], call, options);
   }
 
-  /** @internal */
+  /** @internal Implements Client.txn: a transaction in which each operation names its lease. */
   static async txn(cluster: Cluster, operations: readonly LeaseOperation[], options: Abortable): Promise<TxnResult> {
     checkTransaction(operations, options, cluster.settings.log);
     const leases = new Set<Lease>();
@@ -112,6 +119,10 @@ export class Lease {
     return Lease.#write(cluster, [...leases], sharedTxnCall(operations), options);
   }
 
+  /**
+   * Sends a write under one or more leases. If the cluster refuses a lease's token as stale, this ends that lease as
+   * lost, and throws its LeaseLostError.
+   */
   static async #write<T extends object>(cluster: Cluster, leases: Lease[], call: Call<T>, { signal }: Abortable): Promise<T> {
     for (const lease of leases) lease.check();
     const write = cluster.call({ ...call, signals: [...leases.map((lease) => lease.#keeper.signal), signal] });
@@ -119,8 +130,10 @@ export class Lease {
     try {
       return (await write).document;
     } catch (error) {
+      // `problem` is the node's error document.
       const problem = error instanceof RefusedError ? error.problem : undefined;
-      // A watermark can also be another lease's, on an open key.
+      // Only "stale_token" shows that a lease has ended. With the reason "below_watermark", even that doesn't: on an
+      // open key, another lease may have raised the watermark.
       if (problem?.code !== "stale_token" || problem.reason === "below_watermark") throw error;
       const stale = leases.length === 1 ? leases[0] : leases.find((lease) => lease.token === problem.token);
       throw stale ? stale.#keeper.end(problem.reason, error) : error;
@@ -135,8 +148,10 @@ function checkTransaction(operations: readonly Operation[], options: Abortable, 
   for (const operation of operations) checkOptions("an operation of txn", operation, OPTIONS.operation, log);
 }
 
+/** Implements Client.getLease. */
 export async function getLease(cluster: Cluster, name: string, signal?: AbortSignal): Promise<LeaseInfo | undefined> {
   try {
+    // A read needs no idempotency key (`key: null`). `expect` names a field that tells the answer from a proxy's.
     const call = { method: "GET", path: `/v1/leases/${escape(name)}`, what: `get lease ${name}`, key: null } as const;
     return (await cluster.call<LeaseInfo>({ ...call, expect: "last_token", signals: [signal] })).document;
   } catch (error) {
@@ -145,6 +160,7 @@ export async function getLease(cluster: Cluster, name: string, signal?: AbortSig
   }
 }
 
+/** Returns the listener that passes a lease's events on to its hooks, and logs its loss. */
 function listener(lease: Lease, hooks: HookQueue, log: Log): Listener {
   return {
     renewalFailed: (error) => hooks.call("renewalFailed", lease, error),
@@ -156,7 +172,10 @@ function listener(lease: Lease, hooks: HookQueue, log: Log): Listener {
   };
 }
 
-/** Runs work under a lease, and releases it when the work and its writes have ended. */
+/**
+ * Implements Client.withLease: it acquires a lease, runs the work, and releases the lease once the work and its writes
+ * have finished.
+ */
 export async function hold<T>(renewer: Renewer, name: string, options: LeaseOptions, work: Work<T>): Promise<T> {
   const { cluster } = renewer;
   const { log } = cluster.settings;
@@ -173,12 +192,14 @@ export async function hold<T>(renewer: Renewer, name: string, options: LeaseOpti
 
   let result: T;
   try {
-    lease.check(); // the grant may have run out on its way
+    lease.check(); // the grant may have expired before it arrived
     keeper.listener = listener(lease, hooks, log);
     hooks.call("acquired", lease, acquisition.elapsedMs);
     signal.throwIfAborted();
+    // `inside` records the lease in the async context, so that the client can warn if the work waits for it again.
     result = await inside(keeper, () => work(lease, signal));
   } catch (error) {
+    // If the signal made the work throw an AbortError, throw the signal's reason instead, which says why.
     const aborted = signal.aborted && isAbortError(error);
     await release();
     throw aborted ? signal.reason : error;

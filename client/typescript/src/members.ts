@@ -1,3 +1,6 @@
+// Discovers the cluster's members by polling GET /v1/cluster (C10). A member is verified before the client uses it: it
+// must answer at its advertised address with this cluster's id.
+
 import { authorization } from "./credentials.js";
 import { Endpoint } from "./endpoint.js";
 import { type Answer, NetworkError, type Node } from "./node.js";
@@ -10,19 +13,21 @@ import { parse, type Schemas } from "./wire.js";
 
 const MAX_MEMBERS = 64;
 const REQUEST_MS = 5000;
-// A program that makes one quick call needs no members. And polling goes on for this long after the last call.
+// The first poll is delayed by this long, because a program that makes one quick call needs no list of members. Polling
+// also continues for this long after the last call.
 const SHORT_USE_MS = 100;
-// While renewals take this long, polls give way to them, and come only after the long pause.
+// While renewals take at least SLOW_RENEWAL_MS, polls are LONG_PAUSE_MS apart, to spare the cluster.
 const SLOW_RENEWAL_MS = 250;
 const LONG_PAUSE_MS = 20_000;
-// A poll waits for a busy connection, so that a slow node gets no handshake for its sake.
+// A poll waits up to this long for a busy connection to become idle, so that it costs a slow node no TLS handshake.
 const MAX_BUSY_WAIT_MS = 5000;
 const BUSY_CHECK_MS = 100;
-/** For how long a renewal vouches for the members. */
+/** For how long polls are skipped after a renewal's answer has shown that the members are unchanged. */
 const DIGEST_MS = 5000;
 
-/** Pauses that double. */
+/** Schedules a repeated task with pauses that double, up to maxMs. */
 class Schedule {
+  /** When the task is due next. */
   next = 0;
   #pauseMs = 250;
 
@@ -34,25 +39,39 @@ class Schedule {
   }
 }
 
-/** Follows the cluster's members while the client is in use, so that it outlives the nodes that it was given. */
+/**
+ * Keeps the pool's list of members up to date while the client is in use, so that the client keeps working after its
+ * configured nodes have been replaced. Each poll also lets the Warmer ping a spare, to keep a connection to it.
+ */
 export class Members {
   readonly #pool: Pool;
   readonly #settings: Settings;
   readonly #warmer: Warmer;
   readonly #polls = new Schedule(5000);
+  /** When to verify the members next. The schedule starts again when the list changes. */
   #probes = new Schedule(600_000);
+  /** The newest list of members: the cluster's id, the index at which it was read, and the members' sorted URLs. */
   #told = { cluster: "", index: 0, urls: [] as string[] };
+  /** The members' advertised addresses, as host:port. */
   #addresses: string[] = [];
-  /** The digest of the members in #told, and when a renewal last had the same. An older node sends none. */
+  /**
+   * A hash of the list in #told, from the header Fencepost-Members. Answers to renewals have that header, too. Older
+   * nodes send none.
+   */
   #digest: Answer["headers"][string];
+  /** When a renewal's answer last had the same digest. */
   #confirmedAt = -Infinity;
+  /** Whether `hurry` was called. */
   #hurried = false;
+  /** Whether a member has ever left the list. */
   #anyLeft = false;
+  /** How many callers of `follow` still need the polling. */
   #users = 0;
   #polling = new Scope();
   #polledAt = -Infinity;
   #renewalsSlow = false;
   #lastUsed = 0;
+  /** Whether #linger is running. */
   #lingering = false;
 
   constructor(pool: Pool, settings: Settings, warmer: Warmer) {
@@ -62,37 +81,47 @@ export class Members {
     this.#polling.abort(); // a new client is idle
   }
 
-  /** Aborts when the client falls idle. It ends background requests, which would keep the process alive. */
+  /**
+   * A signal that aborts when the client becomes idle. It ends background requests, which would keep the process alive.
+   */
   get inUse(): Signal {
     return this.#polling.signal;
   }
 
-  /** Whether the cluster has named a node as a member. Any other may be a gateway that must be used. */
+  /**
+   * Reports whether the cluster lists the node as a member. Any other node may be a gateway that must not be bypassed.
+   */
   includes(node: Node): boolean {
     return this.#addresses.some((address) => node.isAt(`${node.url.protocol}//${address}`));
   }
 
-  /** Lets the first poll open a connection. A busy client would otherwise learn the members only after seconds. */
+  /**
+   * Lets the first poll open a new connection, instead of waiting for an idle one. A busy client would otherwise learn
+   * the members only after several seconds.
+   */
   hurry(): void {
     this.#hurried = true;
   }
 
-  /** Notes how long the latest renewal has taken, with all its attempts. */
+  /** Records how long the latest renewal took, with all its attempts. */
   noteRenewal(tookMs: number): void {
     this.#renewalsSlow = tookMs >= SLOW_RENEWAL_MS;
   }
 
-  /** @internal Takes the answer to a renewal, which can make the next poll needless. */
+  /** @internal Takes the answer to a renewal. If its members digest is unchanged, the next poll can be skipped. */
   noteDigest({ headers }: Answer): void {
     const unchanged = this.#digest !== undefined && headers["fencepost-members"] === this.#digest;
     this.#confirmedAt = unchanged ? now() : -Infinity;
   }
 
-  /** Polls until the returned function is called. An idle client sends nothing. */
+  /**
+   * Marks the client as in use, and keeps polling until the returned function is called. An idle client sends nothing.
+   */
   follow(): () => void {
     this.#users++;
     if (this.#polling.aborted) {
       this.#polling = new Scope();
+      // `next` is 0 only at the client's first use, so this delays only the first poll.
       this.#polls.next ||= now() + SHORT_USE_MS;
       void this.#run(this.#polling.signal);
     }
@@ -119,12 +148,14 @@ export class Members {
     for (;;) {
       await sleep(this.#polls.next - now(), signal, { ref: false });
       if (signal.aborted) return;
+      // Skip this poll if renewals are slow, and the last poll was recent.
       const givesWay = this.#renewalsSlow && now() - this.#polledAt < LONG_PAUSE_MS;
       if (!givesWay) await this.#poll(signal).catch(() => undefined); // the next poll may go better
       this.#polls.advance();
     }
   }
 
+  /** Returns the node to poll. If all its connections are busy, this first waits a while for one to become idle. */
   async #awaitConnection(signal: Signal): Promise<Node> {
     const began = now();
     for (;;) {
@@ -135,6 +166,10 @@ export class Members {
     }
   }
 
+  /**
+   * Fetches the list of members, unless a recent renewal has confirmed it. In both cases, the Warmer may then ping a
+   * spare, and the members are verified if that is due.
+   */
   async #poll(signal: Signal): Promise<void> {
     if (now() - this.#confirmedAt < DIGEST_MS && !this.#renewalsSlow) {
       this.#polledAt = now();
@@ -154,12 +189,14 @@ export class Members {
     await credentials.note(token, answer?.status);
     const cluster = answer?.status === 200 ? parse<Schemas["Cluster"]>(answer.body, "nodes") : undefined;
     if (signal.aborted) return;
-    // Between renewals, nothing else would leave this node.
+    // Report a failed node to the pool. Between renewals, no other request would make the client leave it.
+    // A node has also failed if it says that it was `removed` from the cluster. `!answer` reports it as unresponsive.
     if (!answer || answer.status >= 500 || cluster?.removed) return this.#pool.failed(node, !answer);
     this.#warmer.polled(tookMs, signal);
     if (!cluster?.cluster_id || cluster.nodes.length === 0) return;
+    // Record that the client has reached the cluster at least once.
     this.#pool.worked = true;
-    if (cluster.cluster_id === this.#told.cluster && cluster.index < this.#told.index) return; // this node lags
+    if (cluster.cluster_id === this.#told.cluster && cluster.index < this.#told.index) return; // an outdated list
 
     this.#addresses = cluster.nodes.slice(0, MAX_MEMBERS).map((member) => member.http_addr);
     const urls = this.#addresses.map((address) => baseUrl(`${node.url.protocol}//${address}`)).sort();
@@ -170,16 +207,20 @@ export class Members {
     await this.#verify(signal);
   }
 
-  /** Makes the members usable that answer, if that check is due. */
+  /** Verifies the listed members if that is due, and gives the pool those that pass. */
   async #verify(signal: Signal): Promise<void> {
     const { urls } = this.#told;
-    // Several endpoints of which none is a member are gateways. The client stays with them until a member leaves.
+    // `strangers` are the configured nodes that are not listed as members, by name or by IP address. If there are
+    // several endpoints and all their nodes are strangers, they are taken to be gateways. The client then adds no
+    // members to the pool, until a member has left the cluster.
     const { configured } = this.#pool;
     const strangers = configured.flatMap((endpoint) =>
       endpoint.nodes.filter((n) => !urls.includes(endpoint.base) && !urls.includes(addressUrl(n))),
     );
     const gateways = configured.length > 1 && strangers.length === configured.flatMap((endpoint) => endpoint.nodes).length;
     if ((gateways && !this.#anyLeft) || now() < this.#probes.next) return;
+    // Verify each member. Once a member has left, also check the strangers, since one of them may be that former
+    // member.
     const [members] = await Promise.all([
       Promise.all(urls.map((url) => this.#meet(url, signal))),
       ...(this.#anyLeft ? strangers : []).map((stranger) => this.#demoteIfGone(stranger, signal)),
@@ -188,25 +229,35 @@ export class Members {
     this.#pool.members = members.flat();
   }
 
-  /** An address inside a private network can be nobody's from here, or somebody else's. So it gets no credentials until it has named our cluster. */
+  /**
+   * Verifies the member at this URL. It returns the member's endpoint, or an empty list if the member is configured
+   * already or fails the check.
+   *
+   * From where the client runs, a private address may be unreachable, or belong to another server. So the address gets
+   * no credentials until it has answered with our cluster's id.
+   */
   async #meet(url: string, signal: Signal): Promise<Endpoint[]> {
     if (this.#pool.configured.some(({ base }) => base === url)) return [];
     const known = this.#pool.members.filter(({ base }) => base === url);
     if (known.length > 0) return known;
     const endpoint = new Endpoint(url, this.#settings.credentials);
+    // Look up its addresses now, if the host is a name.
     await endpoint.refresh(0);
     const answers = await Promise.all(endpoint.nodes.map((node) => ask(node, "/livez", signal)));
     return answers.some((answer) => answer?.headers["fencepost-cluster"] === this.#told.cluster) ? [endpoint] : [];
   }
 
-  /** So that a renewal loses no time with it. */
+  /** Marks the node as unresponsive if /readyz gets no answer or a 5xx, so that no renewal loses time on it. */
   async #demoteIfGone(node: Node, signal: Signal): Promise<void> {
     const answer = await ask(node, "/readyz", signal);
     if (!signal.aborted && (!answer || answer.status >= 500)) this.#pool.failed(node, true);
   }
 }
 
-/** The result is undefined if the node doesn't answer. It throws if the fault is this process's. */
+/**
+ * Sends a GET request, and returns undefined if the node doesn't answer. It throws only if the fault lies in this
+ * process.
+ */
 async function ask(node: Node, path: string, signal: Signal, headers = {}): Promise<Answer | undefined> {
   try {
     return await node.exchange({ method: "GET", path, headers, purpose: "check" }, REQUEST_MS, signal);
@@ -216,6 +267,7 @@ async function ask(node: Node, path: string, signal: Signal, headers = {}): Prom
   }
 }
 
+/** Returns the node's origin, with its IP address in place of the host name. */
 function addressUrl({ url, address }: Node): string {
   return new URL(`${url.protocol}//${address.includes(":") ? `[${address}]` : address}:${url.port}`).origin;
 }

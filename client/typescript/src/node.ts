@@ -1,5 +1,12 @@
-// This uses node:http, because fetch can't choose among the addresses of a name, take a private CA
-// without a dependency, or tell whether a failed request was sent.
+// Sends HTTP requests to one address of an endpoint, and keeps the connections to it.
+//
+// It uses node:http, because fetch can't choose among the addresses of a name, trust a private CA without a dependency,
+// or tell whether a failed request was sent.
+//
+// Each request has a "purpose", which decides its priority and its connections: "ping" (opens or tests a connection to
+// a node that is not in use), "wait" (a waiting acquire or a watch), "check" (a probe or a poll), "call" (an ordinary
+// request), "release" or "renewal".
+
 import * as http from "node:http";
 import * as https from "node:https";
 import { isIP, type Socket } from "node:net";
@@ -10,20 +17,22 @@ import { describe } from "./errors.js";
 import { Scope } from "./scope.js";
 import { now, type Signal, sleep } from "./time.js";
 
+/** An HTTP request. */
 export interface Message {
   method: "GET" | "POST" | "PUT" | "DELETE";
-  /** Escaped, and with the query. It is sent as it is. */
+  /** The path with its query, already escaped. */
   path: string;
   /** @internal */
   headers?: http.OutgoingHttpHeaders;
   /** @internal */
   body?: Buffer;
-  /** Default: "call". */
+  /** Decides which connections the request may use, and its priority when descriptors run out. Default: "call". */
   purpose?: Purpose;
-  /** Called when the request has a connection, so that the node may read it. */
+  /** Called when the request has a connection. From then on, the node may have read it. */
   onConnected?: (reused: boolean) => void;
 }
 
+/** An HTTP response with its whole body. */
 export interface Answer {
   status: number;
   /** @internal */
@@ -32,15 +41,15 @@ export interface Answer {
   body: Buffer;
 }
 
-/** There was no whole answer. */
+/** A request got no complete answer. */
 export class NetworkError extends Error {
   constructor(
     message: string,
-    /** The node may have read the request. */
+    /** Whether the node may have read the request. */
     readonly sent: boolean,
-    /** We gave up on it, as opposed to being refused or reset. */
+    /** Whether the client timed out or aborted the request, as opposed to the connection being refused or reset. */
     readonly silent: boolean,
-    /** The fault is this process's, and says nothing about the node. */
+    /** Whether the fault lies in this process, such as a lack of descriptors, and so says nothing about the node. */
     readonly local = false,
   ) {
     super(message);
@@ -48,40 +57,52 @@ export class NetworkError extends Error {
 }
 
 const MAX_ANSWER_BYTES = 16 << 20;
-/** Nodes close an idle connection after 120 seconds. */
+/** After this time, the client closes an idle connection. Nodes do so after 120 seconds. */
 const IDLE_MS = 90_000;
-/** A wait is silent by design, so it would not notice that the network has forgotten its connection. */
+/**
+ * A waiting request doesn't reuse a connection that has been idle for this long. It expects no prompt answer, so it
+ * would not notice if a NAT had dropped the connection.
+ */
 const WAITER_IDLE_MS = 5000;
-/** How long a ping or a slow handshake may go on. Ending it would close a connection that a later attempt can use. */
+/**
+ * How long a ping or a slow handshake may continue. The limit is generous, because aborting the request would close a
+ * connection that a later attempt can use.
+ */
 export const LINGER_MS = 8000;
-// With TLS 1.3, a server refuses our certificate after our side of the handshake, but before it reads the request.
+// With TLS 1.3, a server refuses our certificate after our side of the handshake has finished, but before it reads the
+// request. So a request that fails with such an error counts as not sent.
 const CERTIFICATE_REFUSED = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA)/;
 // The errors of OpenSSL and BoringSSL when the server doesn't speak TLS. Only an error message depends on this pattern.
 const NOT_TLS = /wrong.version.number|packet.length.too.long/i;
 
-// There, node:http is built on fetch. It reports neither a connection nor an abort, and ignores a TLS context.
+// Before Bun 1.5, its node:http is built on fetch. It reports neither a connection nor an abort, and ignores a TLS
+// context.
 const OLD_BUN = /^1\.[0-4]\./.test(process.versions.bun ?? "");
 
-/** Waits and other calls never get a connection of `reserved`. */
+/**
+ * A node's two pools of connections. Waits and ordinary calls use only `shared`, so they can't take the connections in
+ * `reserved` from renewals, releases, checks and pings.
+ */
 interface Agents {
   shared: http.Agent;
   reserved: http.Agent;
+  /** The TLS context with which the agents were created. */
   tls: SecureContext | undefined;
 }
 
-/** One address of an endpoint, with its connections. Idle ones don't keep the process alive. */
+/** One IP address of an endpoint, with its connections. Idle connections don't keep the process alive. */
 export class Node {
-  /** When the latest answer began, whatever its status. */
+  /** When the headers of the latest answer arrived, whatever its status. */
   heardAt = -Infinity;
   pinging = false;
-  /** In a row. */
+  /** How many pings in a row have failed. */
   failedPings = 0;
   readonly #credentials: Credentials;
   #agents: Agents | undefined;
   readonly #secure: boolean;
   /** The URLs by which the cluster may name this node. */
   readonly #spellings: string[];
-  /** How many exchanges are under way, apart from waits. */
+  /** How many requests are in flight, not counting waits. */
   #shortExchanges = 0;
 
   constructor(
@@ -94,12 +115,15 @@ export class Node {
     this.#spellings = spellings(url, address);
   }
 
-  /** Whether a URL that the cluster advertises is this node's. */
+  /** Reports whether a URL that the cluster advertises refers to this node. */
   isAt(advertised: string): boolean {
     return this.#spellings.includes(advertised.toLowerCase());
   }
 
-  /** A new TLS context gets new agents, so that no request uses a connection or session that a removed CA vouched for. */
+  /**
+   * Returns the agents, and replaces them if the TLS context has changed. So no request uses a connection or TLS
+   * session that was verified with a CA which has since been removed.
+   */
   #currentAgents(): Agents {
     const { tls } = this.#credentials;
     if (this.#agents && this.#agents.tls === tls) return this.#agents;
@@ -115,7 +139,10 @@ export class Node {
     return this.#agents;
   }
 
-  /** What may use a reserved connection takes an idle shared one before it opens another. */
+  /**
+   * Chooses the agent for a request. A request that may use reserved connections takes an idle shared one rather than
+   * open a new connection.
+   */
   #agent(purpose: Purpose): http.Agent {
     const { shared, reserved } = this.#currentAgents();
     if (isShared(purpose)) return shared;
@@ -132,11 +159,12 @@ export class Node {
     return this.hasIdleConnection || hasBusy(shared) || hasBusy(reserved);
   }
 
+  /** Whether a request now would need a TLS handshake. */
   get needsHandshake(): boolean {
     return this.#secure && !this.hasIdleConnection;
   }
 
-  /** Whether no connection is idle now, but one should soon be. */
+  /** Whether no connection is idle now, but one should be soon, because a request other than a wait is in flight. */
   get busy(): boolean {
     return this.#shortExchanges > 0 && !this.hasIdleConnection;
   }
@@ -145,7 +173,7 @@ export class Node {
     return hostOf(this.url) === this.address ? this.url.host : `${this.url.host} (${this.address})`;
   }
 
-  /** Asks for /livez, and returns whether there was any answer. It never throws. */
+  /** Requests /livez, and reports whether there was any answer. It never throws. */
   async ping(signal: Signal): Promise<boolean> {
     const message: Message = { method: "GET", path: "/livez", purpose: "ping" };
     this.pinging = true;
@@ -155,7 +183,10 @@ export class Node {
     return answer !== undefined;
   }
 
-  /** Sends a request, and reads the whole answer within the time. */
+  /**
+   * Sends a request, and reads the whole answer. It throws a NetworkError if that fails, or takes longer than
+   * `limitMs`.
+   */
   async exchange(message: Message, limitMs: number, signal?: Signal): Promise<Answer> {
     const scope = new Scope(signal).timeout(limitMs);
     const short = message.purpose !== "wait";
@@ -164,8 +195,9 @@ export class Node {
       const response = await this.open(message, scope.signal);
       const socket = response.socket as Socket | undefined; // other runtimes may have none
       const answer = await this.read(response, scope.signal);
-      // A process that was paused reads the answer before it learns that its write is done. Until then,
-      // the request has not let go of the connection, and the abort below would close that.
+      // A process that was paused can read the answer before it learns that it has finished writing the request
+      // (writableLength is then not 0). Until it does, the request still owns the connection, and scope.abort() below
+      // would close it. So let the event loop run once.
       if (socket?.writableLength) await sleep(0, undefined);
       return answer;
     } finally {
@@ -174,13 +206,18 @@ export class Node {
     }
   }
 
-  /** @internal Sends a request, and waits for the head of its answer. The signal also ends the body. */
+  /**
+   * @internal Sends a request, and resolves when the headers of the answer arrive. Aborting the signal also ends the
+   * body.
+   */
   open(message: Message, signal: Signal): Promise<http.IncomingMessage> {
     const { method, path, headers, body, purpose = "call", onConnected } = message;
     return new Promise((resolve, reject) => {
       if (signal.aborted) return reject(this.failure(signal.reason, false, signal));
       const agent = this.#agent(purpose);
       if (purpose === "wait") closeLongIdle(agent);
+      // Fail if the request needs a new connection while the last descriptors are reserved for more urgent requests.
+      // `false`, here and above, means that the request was not sent.
       if (!mayConnect(purpose) && !hasIdle(agent)) return reject(shortage(false));
       let sent = false;
       const request = (this.#secure ? https : http).request({
@@ -207,13 +244,15 @@ export class Node {
       if (OLD_BUN) connected();
       request.on("socket", (socket) => {
         if (OLD_BUN) return;
+        // Register the connection, so that it can be closed for a more urgent request if descriptors run out.
         track(socket, request, purpose);
         if (request.reusedSocket) connected();
         else socket.once(this.#secure ? "secureConnect" : "connect", connected);
       });
       request.on("error", (error: NodeJS.ErrnoException) => {
+        // The process is out of descriptors. makeRoom closes idle and less urgent connections, for the next attempt.
         if (isShortage(error)) {
-          if (error.syscall) makeRoom(purpose); // else this request was closed to make room
+          if (error.syscall) makeRoom(purpose); // without a syscall, makeRoom closed this request for another one
           return reject(shortage(sent));
         }
         reject(this.failure(error, sent && !CERTIFICATE_REFUSED.test(error.code ?? ""), signal));
@@ -227,11 +266,12 @@ export class Node {
     });
   }
 
-  /** @internal */
+  /** @internal Reads the body of a response that `open` has returned. */
   read(response: http.IncomingMessage, signal: Signal): Promise<Answer> {
     return new Promise((resolve, reject) => {
       const chunks: Buffer[] = [];
       let bytes = 0;
+      // The node has begun to answer, so the request counts as sent (`true`).
       const fail = (error: unknown) => reject(this.failure(error, true, signal));
       const closed = () => {
         if (!response.readableEnded) fail(response.errored ?? "the answer was cut short");
@@ -253,6 +293,7 @@ export class Node {
     });
   }
 
+  /** Wraps an error in a NetworkError that names this node. If the signal has aborted, its reason replaces the error. */
   failure(error: unknown, sent: boolean, signal: Signal): NetworkError {
     let text = describe(signal.aborted ? signal.reason : error).trim();
     if (NOT_TLS.test(text)) text = "the server does not speak TLS: to use it unencrypted, write its endpoint with http://";
@@ -265,6 +306,7 @@ export class Node {
   }
 }
 
+/** Returns the URLs that refer to a node: by its host name, with and without a final dot, and by its IP address. */
 function spellings(url: URL, address: string): string[] {
   const name = url.hostname.replace(/\.$/, "");
   const hosts = [name, `${name}.`, isIP(address) === 6 ? `[${address}]` : address];
@@ -291,6 +333,7 @@ function hasBusy(agent: http.Agent): boolean {
   return Object.values(agent.sockets).some((sockets) => sockets?.some((socket) => !socket.destroyed));
 }
 
+/** Returns the error for a request that found no free file descriptor. It is not `silent`, and it is `local`. */
 function shortage(sent: boolean): NetworkError {
   return new NetworkError(
     "too many open files (EMFILE): this process has no descriptor left; raise ulimit -n",
@@ -300,7 +343,7 @@ function shortage(sent: boolean): NetworkError {
   );
 }
 
-/** The name or address in a URL, without the brackets of IPv6. */
+/** Returns the host name or address in a URL, without the brackets around an IPv6 address. */
 export function hostOf(url: URL): string {
   return url.hostname.replace(/^\[|\]$/g, "");
 }

@@ -1,3 +1,10 @@
+// Implements Client.once: runs a job once per period, or once per value, across all machines that start it (C14).
+//
+// The runs are noted in a key, the job's record (record.ts). A run "counts" if it has succeeded or, with `atMostOnce`,
+// if it has started. If a run counts for the period or value, the job is not run again.
+// A run's `state` is "trying" while it runs or after it has failed, "done" after a success, and "started" with
+// `atMostOnce`.
+
 import { randomUUID } from "node:crypto";
 import type { LeaseOptions } from "./acquire.js";
 import { Calendar } from "./calendar.js";
@@ -12,13 +19,13 @@ import { duration, Stopwatch } from "./time.js";
 interface PerPeriod {
   /** The length of a period, from a second to a year. Days begin at midnight, and weeks on Monday. */
   perMs: number;
-  /** Whose midnight that is, such as "Europe/Berlin". Default: UTC. */
+  /** The time zone in which periods begin, such as "Europe/Berlin". Default: UTC. */
   zone?: string | undefined;
   for?: undefined;
 }
 
 interface ForValue {
-  /** Names the run, such as by its scheduled time, in up to 128 bytes. */
+  /** A value that identifies the run, such as its scheduled time. It may have up to 128 bytes. */
   for: string;
   perMs?: undefined;
   zone?: undefined;
@@ -29,23 +36,30 @@ export type OnceOptions = (PerPeriod | ForValue) &
   Omit<LeaseOptions, "slots" | "take"> & {
     /** Record the run before it starts, so that it is not repeated if it fails. */
     atMostOnce?: boolean | undefined;
-    /** Tells apart jobs that share a lease: this one's record is NAME/once/ONCENAME. A new name starts an empty record. */
+    /**
+     * Distinguishes jobs that share a lease. The job's record is then the key NAME/once/ONCENAME, where NAME is the
+     * lease. A new name starts with an empty record.
+     */
     onceName?: string | undefined;
   };
 
 export type Job<T> = (lease: Lease, signal: AbortSignal, run: Run) => T | Promise<T>;
 
-/** `run` is the run that counts: this one, or else an earlier one. */
+/**
+ * `ran` says whether this call ran the job. `run` is this call's run if so, and otherwise the earlier run that counts.
+ */
 export type OnceResult<T> = { ran: true; run: Run; result: T } | { ran: false; run: Run };
 
 const DAY_MS = 86_400_000;
 const MAX_VALUE_BYTES = 128;
 const MAX_KEY_BYTES = 512;
+/** The longest time for which the record of a success is retried. */
 const MAX_RECORD_MS = 5 * 60_000;
 
+/** Returns the name of the key that holds a job's record. */
 function recordKey(lease: string, onceName: string | undefined): string {
   if (onceName === undefined) return `${lease}/once`;
-  // The key LEASE/once/once is the record of the lease LEASE/once.
+  // The name "once" is refused because the key LEASE/once/once is already the record of the lease LEASE/once.
   if (typeof onceName !== "string" || !/^[A-Za-z0-9][\w.-]{0,63}$/.test(onceName) || onceName === "once") {
     throw new TypeError('onceName must be 1 to 64 characters of A-Z a-z 0-9 . _ -, begin with a letter or digit, and not be "once"');
   }
@@ -55,12 +69,19 @@ function recordKey(lease: string, onceName: string | undefined): string {
   return key;
 }
 
-/** One machine's attempt at a run. The period depends on when it was made, not on how long the lease takes to get. */
+/**
+ * Reads and writes the job's record for one call of `once`. The run's period is decided by the time of that call, so it
+ * doesn't depend on how long the call waits for the lease.
+ */
 class Turn {
+  /** When `once` was called. */
   readonly #asked = Date.now();
   readonly #key: string;
+  /** The calendar for `perMs`, or the value of `for`. */
   readonly #when: Calendar | string;
+  /** The record as it was last read. */
   #record: RunRecord = { runs: [] };
+  /** The version and size of the record's key, as last read or written. Both are 0 if the key has no value. */
   #stored = { version: 0, bytes: 0 };
 
   constructor(
@@ -75,6 +96,7 @@ class Turn {
       return;
     }
     if (zone !== undefined) throw new TypeError("a zone needs perMs");
+    // \p{Cc} matches control characters, and \p{Cs} halves of surrogate pairs.
     if (typeof value !== "string" || !/^[^\p{Cc}\p{Cs}]+$/u.test(value)) {
       throw new TypeError(`for must be text of 1 to ${MAX_VALUE_BYTES} bytes, without control characters`);
     }
@@ -83,12 +105,17 @@ class Turn {
     this.#when = value;
   }
 
-  /** Returns the run that counts already, or else the beginning of a new one. */
+  /**
+   * Reads the record. If a run already counts for this period or value, it returns that run. Otherwise it returns the
+   * first fields of a new run, which has no `state` yet.
+   */
   async check(signal: AbortSignal | undefined): Promise<Run | Pick<Run, "period" | "value" | "started">> {
     await this.#read(signal);
     const [when, started] = [this.#when, rfc3339(this.#asked)];
     if (typeof when === "string") {
       const last = find(this.#record, when);
+      // The record keeps only the latest values. `forgot` means that this one is so old that its run may have been
+      // dropped. `forgotten` is the latest date among the dropped values.
       if (!last && forgot(this.#record, when)) {
         throw new FencepostError(
           `can't tell whether ${this.name} has run for ${when}: key ${this.#key} has the last ${MAX_VALUES} values, and none up to ${this.#record.forgotten}`,
@@ -96,6 +123,7 @@ class Turn {
       }
       return last ?? { value: when, started };
     }
+    // Without a value, `find` returns the run that counts for the latest period.
     const last = find(this.#record);
     const past = last && { period: Date.parse(last.period ?? ""), started: Date.parse(last.started) };
     if (past && when.ahead(past, Date.now())) {
@@ -108,7 +136,7 @@ class Turn {
     return last && !due ? last : { period: rfc3339(period), started };
   }
 
-  /** Says whether the record has grown. */
+  /** Writes the record with this run added, and reports whether the key's value has become longer. */
   async write(lease: Lease, run: Run): Promise<boolean> {
     const value = this.#encode(run);
     const grown = value.length > this.#stored.bytes;
@@ -117,8 +145,13 @@ class Turn {
     return grown;
   }
 
-  /** Outlasts the default patience while the lease is held. The signal ends only that extension. */
+  /**
+   * Writes the record with the successful run. If an outage outlasts the default patience, it keeps retrying while the
+   * lease is held, for up to MAX_RECORD_MS in all. If the user has set a patience, there are no such additional
+   * retries. The signal aborts only the additional retries.
+   */
   async recordSuccess(lease: Lease, run: Run, signal: AbortSignal | undefined): Promise<void> {
+    // Both sends below use this idempotency key. `awaitsRoute` also treats a proxy's 404 as an outage.
     const call = { ...this.#put(lease, this.#encode(run)), key: randomUUID(), awaitsRoute: true };
     const began = new Stopwatch();
     try {
@@ -127,6 +160,7 @@ class Turn {
       const outage = first instanceof UnavailableError || first instanceof OutcomeUnknownError || this.cluster.awaitsRoute(first);
       if (!outage || this.cluster.settings.patienceGiven || signal?.aborted) throw first;
       await Lease.send(lease, { ...call, patienceMs: MAX_RECORD_MS - began.elapsedMs }, { signal }).catch((second: unknown) => {
+        // If the first call may have been applied, the outcome stays unknown, whatever the second error says.
         throw first instanceof OutcomeUnknownError ? first : second;
       });
     }
@@ -151,9 +185,13 @@ class Turn {
   }
 }
 
-/** Runs a job under its lease, unless another run counts. */
+/**
+ * Runs a job under its lease, unless a run already counts. It checks the record before it waits for the lease, and
+ * again once it holds the lease.
+ */
 export async function once<T>(renewer: Renewer, name: string, options: OnceOptions, job: Job<T>): Promise<OnceResult<T>> {
   const turn = new Turn(renewer.cluster, name, options);
+  // `early` is the result of the first check. If it has a `state`, it is an earlier run that counts.
   const early = await turn.check(options.signal);
   if ("state" in early) return { ran: false, run: early };
 
@@ -167,11 +205,13 @@ export async function once<T>(renewer: Renewer, name: string, options: OnceOptio
         const next = await turn.check(signal);
         if ("state" in next) return (settled = { ran: false, run: next });
         let run: Run = { ...next, holder: lease.holder, token: lease.token, state: options.atMostOnce ? "started" : "trying" };
-        // This shows that the run can be recorded. The quota counts a write on top of the value that it replaces.
+        // Record the run before the job starts. The cluster's quota on data needs room for the new value in addition to
+        // the old one. So if this write made the value longer, and a success is still to be recorded, write it again.
+        // That proves that the write of the success will fit, too.
         if ((await turn.write(lease, run)) && run.state === "trying") await turn.write(lease, run);
         lease.check();
         const result = await job(lease, signal, { ...run });
-        signal.throwIfAborted(); // the job may have returned because of that
+        signal.throwIfAborted(); // the job may have returned early because of the abort
         if (run.state === "trying") {
           run = { ...run, state: "done" };
           await turn.recordSuccess(lease, run, options.signal).catch((cause: unknown) => {
@@ -184,7 +224,7 @@ export async function once<T>(renewer: Renewer, name: string, options: OnceOptio
       },
     );
   } catch (error) {
-    if (settled) return settled; // losing the lease after that changes nothing
+    if (settled) return settled; // once the result is settled, losing the lease changes nothing
     throw error;
   }
 }

@@ -92,7 +92,7 @@ export interface paths {
         post: operations["putState"];
         /**
          * Delete a state and its earlier ones
-         * @description Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock. 405: the request has a body or Content-MD5, as an unlock by Terraform with unlock_method set to DELETE has.
+         * @description It needs either all=true or earlier=true. Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock. 405: the request has neither parameter, or has a body or Content-MD5. It may be an unlock by Terraform with unlock_method set to DELETE.
          */
         delete: operations["deleteState"];
         options?: never;
@@ -700,7 +700,7 @@ export interface components {
             ttl_ms?: number;
             /**
              * Format: int64
-             * @description How long to wait in the queue, in milliseconds. 0: refuse rather than queue. A repetition with the same Idempotency-Key keeps its place, and waits for as long as it says.
+             * @description How long to wait in the queue, in milliseconds. With 0, the acquire is refused instead of queued. A retry with the same Idempotency-Key keeps its place in the queue, and waits for its own wait_ms.
              * @default 0
              */
             wait_ms?: number;
@@ -755,7 +755,7 @@ export interface components {
             waited_ms: number;
             /**
              * Format: int64
-             * @description Token that was issued for this name before; 0: none on record. If it is your own last token, nobody held the lease in between.
+             * @description The previous token of this lease, or 0 if none is on record. If it is your own last token, nobody held the lease in between.
              */
             previous_token: number;
             /**
@@ -785,11 +785,11 @@ export interface components {
         };
         /** @description BackupSavedRequest is the body of POST /v1/snapshot/saved. */
         BackupSavedRequest: {
-            /** @description The cluster that the backup is of, as 'fencepost snapshot inspect' shows it. */
+            /** @description The id of the cluster from which the backup was taken, as 'fencepost snapshot inspect' shows it. */
             cluster_id: string;
             /**
              * Format: int64
-             * @description The index that the backup is at.
+             * @description The log index at which the backup was taken.
              */
             index: number;
         };
@@ -797,7 +797,7 @@ export interface components {
         BlockedLease: {
             /** @description The name of the lease. */
             name: string;
-            /** @description Who was granted it last, and may still be at work. */
+            /** @description The label of its last holder, which may still be at work. */
             holder: string;
             /**
              * Format: int64
@@ -805,7 +805,7 @@ export interface components {
              */
             blocked_ms: number;
         };
-        /** @description Caller is the answer to GET /v1/whoami. Names are allowed by what they begin with: "" is all of them. */
+        /** @description Caller is the answer to GET /v1/whoami: the caller's permissions. They are given as prefixes of names, and the prefix "" matches all names. */
         Caller: {
             /** @description The name under which the caller is authenticated. Empty: nobody has to authenticate, and everybody may do everything. */
             principal: string;
@@ -817,40 +817,40 @@ export interface components {
             write: string[];
             /** @description Prefixes of the leases and keys that it may watch. */
             watch: string[];
-            /** @description It may manage the cluster, and release anybody's lease. That includes none of the four permissions above. */
+            /** @description True if it may manage the cluster, and release anybody's lease. That implies none of the four permissions above. */
             admin: boolean;
-            /** @description It may take backups, even if it is no admin. */
+            /** @description True if it may take backups even without being an admin. */
             backup?: boolean;
-            /** @description When the bearer token of this request expires, in RFC 3339. Absent: never. */
+            /** @description When the auth token of this request expires, in RFC 3339. Absent if it never does. */
             token_expires?: string;
-            /** @description The bearer token of this request is the old one of a rotation, and is going to be dropped. */
+            /** @description True if the auth token of this request is being replaced by a rotation, and will stop working. */
             old_token?: boolean;
         };
         /** @description CancelRequest is the body of POST /v1/leases/{name}/cancel. */
         CancelRequest: {
             /**
              * Format: int64
-             * @description The place in the queue to give up, in place of the acquire's Idempotency-Key.
+             * @description The ticket of the waiter to remove from the queue. Give either this, or the acquire's Idempotency-Key.
              */
             ticket?: number;
             /**
              * Format: int64
-             * @description With an Idempotency-Key: cancel only if the acquire has been received at most this many times. So cancelling an early attempt doesn't end the lease that a retry got.
+             * @description With an Idempotency-Key: cancel only if the acquire has been received at most this many times. That keeps the cancel of an early attempt from ending a lease that a retry was granted.
              */
             attempt?: number;
         };
         /** @description Cancelled is the answer to a cancel. */
         Cancelled: {
-            /** @description false: the request had no place in the queue and no lease any more. */
+            /** @description True if the acquire is cancelled. That includes an unknown Idempotency-Key, whose acquire will be refused if it arrives later. False if the acquire no longer had a place in the queue or the lease. */
             cancelled: boolean;
         };
         /** @description The acquire was cancelled */
         CancelledProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -862,7 +862,7 @@ export interface components {
         Cluster: {
             /** @description The id of the cluster. Empty: the node is not a member of a cluster yet. */
             cluster_id: string;
-            /** @description Name of the node that leads; empty: unknown. */
+            /** @description The name of the leader. Empty if it is unknown. */
             leader: string;
             /**
              * Format: int64
@@ -876,53 +876,53 @@ export interface components {
             index: number;
             /**
              * Format: int64
-             * @description The cluster clock.
+             * @description The cluster clock, in milliseconds.
              */
             clock_ms: number;
             /**
              * Format: int64
-             * @description Tokens at or below it are refused on every key.
+             * @description Fencing tokens at or below the floor are refused for every key.
              */
             floor: number;
             /** @description The members of the cluster. */
             nodes: components["schemas"]["Node"][];
             /** @description The lease that keeps the cluster from forgetting deleted keys. Absent if there is none. */
             floor_lease?: components["schemas"]["FloorLease"];
-            /** @description The cluster no longer has the node that answers, so nothing else here is current. */
+            /** @description True if the answering node was removed from the cluster. The other fields are then outdated. */
             removed?: boolean;
-            /** @description The id of the cluster that a recovery has put in the place of this one. The node that answers has stopped serving. */
+            /** @description If a recovery has replaced this cluster, the id of the new cluster. The answering node has then stopped serving. */
             replaced_by?: string;
-            /** @description The limits of each node that answers. */
+            /** @description The usage of limits, for each node that could be reached. */
             limits?: components["schemas"]["Limit"][];
-            /** @description Files that a node could not reload. Absent if all nodes that answer use their files as they are on disk. */
+            /** @description Files that a node could not reload. Absent if all nodes that could be reached use their files as they are on disk. */
             rejected_files?: components["schemas"]["RejectedFile"][];
-            /** @description For people: what is wrong, and what to do. Examples are a copy of a node, a wrong address, a certificate that is about to expire, or why no leader is elected. */
+            /** @description Human-readable: what is wrong, and what to do. Examples are a copy of a node, a wrong address, a certificate that is about to expire, or why no leader is elected. */
             problems?: string[];
-            /** @description For people: what is worth knowing, though the cluster works. Examples are names that are blocked since a restore, or an old backup. */
+            /** @description Human-readable: what is worth knowing, although the cluster works. Examples are names that are blocked since a restore, or an old backup. */
             notes?: string[];
         };
-        /** @description Compacted is what a watch ends with that was too slow: list again, and watch from there. */
+        /** @description Compacted is the last message of a watch that has fallen so far behind that its next events are no longer kept. List the leases or keys again, and watch from the index of that list. */
         Compacted: {
             /** @description Always compacted. */
             code: string;
             /**
              * Format: int64
-             * @description The index up to which nothing was missed.
+             * @description The index up to which the watch has delivered all events.
              */
             reached: number;
             /**
              * Format: int64
-             * @description The first index that can be watched from.
+             * @description The lowest index from which a watch can start.
              */
             oldest: number;
         };
         /** @description Some events are no longer kept */
         CompactedProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -931,17 +931,17 @@ export interface components {
             code: "compacted";
             /**
              * Format: int64
-             * @description The first index that can be watched from.
+             * @description The lowest index from which a watch can start.
              */
             oldest: number;
         };
-        /** @description DeletePrefixRequest is the body of POST /v1/delete-prefix. */
+        /** @description DeletePrefixRequest is the body of POST /v1/delete-prefix. One request deletes a limited number of keys, so a large deletion takes several requests, called steps. */
         DeletePrefixRequest: {
             /** @description Keys that begin with these bytes are deleted. There are no wildcards. */
             prefix: string;
             /** @description Change nothing, and list the keys that would be deleted. */
             dry_run?: boolean;
-            /** @description The next of the previous answer. */
+            /** @description Continue after this key. Pass the field `next` of the previous answer. */
             after?: string;
             /**
              * Format: int64
@@ -953,7 +953,7 @@ export interface components {
         Deleted: {
             /** @description The name of the key. */
             key: string;
-            /** @description false: there was no value. */
+            /** @description False if the key had no value. */
             deleted: boolean;
             /**
              * Format: int64
@@ -985,12 +985,12 @@ export interface components {
             as_of: number;
             /** @description True if this was a dry run, which changed nothing. */
             dry_run: boolean;
-            /** @description The field after of the next request; empty: this was the last step. */
+            /** @description Pass this as the field `after` of the next request. Empty if this was the last step. */
             next: string;
             /** @description The keys that would be deleted. Only in a dry run. */
             keys?: components["schemas"]["MatchedKey"][];
         };
-        /** @description Event is one thing that an entry did, or refused to do. Its fields say how things are after the entry, those that begin with previous how they were before. Fields that are zero or empty are left out. */
+        /** @description Event is one thing that a log entry did, or refused to do. Fields whose names begin with "previous" describe the state before the entry, and the others the state after it. Fields that are zero or empty are omitted. */
         Event: {
             /**
              * Format: int64
@@ -998,20 +998,20 @@ export interface components {
              */
             index: number;
             /**
-             * @description granted: a lease was granted. renewed: a lease was extended; only with `renewals=true`. queued: somebody waits for a lease. dequeued: a waiter left the queue without a grant; `reason` is `timeout`, `cancelled` or `restored`. released: a holder gave its lease back, or its acquisition was cancelled. expired: the time of a lease ran out. put: a value was written. deleted: a value was deleted; without a `token` if an admin did it by prefix. fenced: the watermark of a key was raised, and its value left alone. moved: a key was given to another lease, or opened to all. refused: a guarded write was refused, and changed nothing. restored: a backup took the place of all keys, and all leases are over: list again. Every watch gets it. gap: only with `since`, and first: events up to `index` and `time` are not kept any more.
+             * @description granted: a lease was granted. renewed: a lease was extended; only with `renewals=true`. queued: somebody waits for a lease. dequeued: a waiter left the queue without a grant; `reason` is `timeout`, `cancelled` or `restored`. released: a holder released its lease, or its acquisition was cancelled. expired: a lease expired. put: a value was written. deleted: a value was deleted; without a `token` if an admin did it by prefix. fenced: the watermark of a key was raised, and its value left alone. moved: a key was given to another lease, or opened to all. refused: a guarded write was refused, and changed nothing. restored: a backup replaced all keys, and all leases have ended, so list them again. Every watch gets this event. gap: the events up to `index` and `time` are no longer kept; sent only with `since`, as the first event.
              * @enum {string}
              */
             kind: "granted" | "renewed" | "queued" | "dequeued" | "released" | "expired" | "put" | "deleted" | "fenced" | "moved" | "refused" | "restored" | "gap";
             /**
              * Format: date-time
-             * @description When it happened, for people: by the wall clock of the node that led then, which may be wrong.
+             * @description When it happened, by the wall clock of the node that was the leader then. That clock may be wrong, so use the time only for display.
              */
             time?: string;
             /** @description The name of the lease. */
             name?: string;
             /** @description The key that was changed, or whose write was refused. */
             key?: string;
-            /** @description Who holds the lease, waits for it, or writes. Nobody after released and expired. */
+            /** @description The label of the holder, waiter or writer. Absent in the events released and expired. */
             holder?: string;
             /**
              * Format: int64
@@ -1027,7 +1027,7 @@ export interface components {
             previous_token?: number;
             /**
              * Format: int64
-             * @description Place in the queue; granted: absent if the holder did not wait.
+             * @description The waiter's place in the queue. In the event granted, it is absent if the holder did not wait.
              */
             ticket?: number;
             /**
@@ -1052,18 +1052,18 @@ export interface components {
             grace_ms?: number;
             /**
              * Format: int64
-             * @description How many wait for the lease.
+             * @description How many clients wait for the lease.
              */
             queue_length?: number;
             /** @description The metadata that the holder gave in its acquire. */
             metadata?: {
                 [key: string]: string;
             };
-            /** @description The lease that the key belongs to; absent: any lease can change it, or there is no such key. */
+            /** @description The lease that owns the key. Absent if the key has no owner, or doesn't exist. */
             lease?: string;
             /**
              * Format: int64
-             * @description Greatest token that was recorded for the key.
+             * @description The key's watermark: tokens below it can't change the key.
              */
             watermark?: number;
             /**
@@ -1071,13 +1071,13 @@ export interface components {
              * @description The version of the value.
              */
             version?: number;
-            /** @description refused: as in the answer to the write, or its code if it has no reason. dequeued: why. */
+            /** @description refused: the reason in the answer to the write, or that answer's code if it has no reason. dequeued: why the waiter left the queue. */
             reason?: string;
-            /** @description refused, and deleted by prefix: who asked. */
+            /** @description refused, and deleted by prefix: the principal that sent the request. */
             principal?: string;
-            /** @description refused: the lease that the token is of, if the node still knows that, or else the one that the write named. */
+            /** @description refused: the lease that the token belongs to if the node still knows it, and otherwise the lease that the write named. */
             writer_lease?: string;
-            /** @description refused: who held that lease then, or the key's lease if there is no writer_lease. */
+            /** @description refused: who held writer_lease at that time or, if writer_lease is absent, who held the lease that owns the key. */
             current_holder?: string;
             /**
              * Format: int64
@@ -1095,7 +1095,7 @@ export interface components {
              */
             watermark: number;
         };
-        /** @description FloorLease is the live lease with the oldest token. It keeps the floor from rising, so that watermarks of deleted keys stay, which count against the data quota. */
+        /** @description FloorLease is the live lease with the oldest token. The floor can't rise to that token, so the cluster has to keep the watermarks of keys that were deleted with newer tokens. Those count against the data quota. */
         FloorLease: {
             /** @description The name of the lease. */
             name: string;
@@ -1109,11 +1109,11 @@ export interface components {
         };
         /** @description The caller may not do this */
         ForbiddenProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1121,12 +1121,12 @@ export interface components {
              */
             code: "forbidden";
             /**
-             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
         };
-        /** @description Gap is a range of entries of which something may be missing. */
+        /** @description Gap is a range of log entries for which the history may be incomplete. */
         Gap: {
             /**
              * @description Which part of the history may be incomplete.
@@ -1134,13 +1134,13 @@ export interface components {
              */
             missing: "holders" | "refusals" | "both";
             /**
-             * @description not_recorded: no node that answered has recorded it. dropped: it was deleted to make room for newer records. limit: it is kept, but beyond the limit of the request.
+             * @description not_recorded: none of the nodes that answered has records of these entries. dropped: the records were deleted to make room for newer ones. limit: the records exist, but exceed the request's limit.
              * @enum {string}
              */
             reason: "not_recorded" | "dropped" | "limit";
             /**
              * Format: int64
-             * @description The last entry before the gap; absent: it reaches back to the beginning.
+             * @description The index of the last entry before the gap. Absent if the gap reaches back to the beginning.
              */
             after_index?: number;
             /**
@@ -1150,7 +1150,7 @@ export interface components {
             from?: string;
             /**
              * Format: int64
-             * @description The last entry in the gap.
+             * @description The index of the last entry in the gap.
              */
             through_index: number;
             /**
@@ -1159,11 +1159,11 @@ export interface components {
              */
             until?: string;
         };
-        /** @description History is who held a lease, and which writes were refused. Its times are by the wall clock of the node that led then. */
+        /** @description History lists who held a lease, and which writes were refused. Its times come from the wall clock of the node that was the leader at the time. */
         History: {
             /** @description The name of the lease. */
             name: string;
-            /** @description By token, the oldest first. */
+            /** @description The tenures of the lease, ordered by token, oldest first. */
             holders: components["schemas"]["Tenure"][];
             /** @description Events of the kind refused, the oldest first: writes with the lease's tokens, to its keys, or to a key of this name. */
             refusals: components["schemas"]["Event"][];
@@ -1206,11 +1206,11 @@ export interface components {
         };
         /** @description Internal error */
         InternalProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1220,11 +1220,11 @@ export interface components {
         };
         /** @description The request is not valid */
         InvalidRequestProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1234,28 +1234,28 @@ export interface components {
             /** @description The field, header or parameter that is wrong. */
             field: string;
         };
-        /** @description JoinRequest is the body of POST /v1/cluster/members. Joining again corrects the record, so it may be repeated freely. */
+        /** @description JoinRequest is the body of POST /v1/cluster/members. It is safe to repeat: joining again updates the member's record. */
         JoinRequest: {
             /** @description The name of the node that joins. */
             name: string;
-            /** @description Raft id, made with the data directory. */
+            /** @description The node's Raft id, which is generated when its data directory is created. */
             id: string;
-            /** @description As host:port. */
+            /** @description Where the other nodes send it Raft's messages, as host:port. */
             raft_addr: string;
-            /** @description As host:port. */
+            /** @description Where it serves this API, as host:port. */
             http_addr: string;
             /**
-             * @description Whether it is to vote.
+             * @description Whether it should become a voter.
              * @default true
              */
             voter?: boolean;
             /** @description The version of fencepost that it runs. */
             version?: string;
-            /** @description Highest command version that it can apply. */
+            /** @description The highest version of the log format that it supports. */
             understands?: number;
-            /** @description The cluster that it takes itself to be of; another one's member is refused. */
+            /** @description The id of the cluster that the node's data belongs to. A node of another cluster is refused. */
             cluster_id?: string;
-            /** @description It has been a member before. It is not made one again: refused as removed if it is none any more. */
+            /** @description True if the node has already been a member. If it has been removed since, it is not added again, but refused with the code removed. */
             member?: boolean;
         };
         /** @description Joined is the answer to a join. */
@@ -1263,11 +1263,11 @@ export interface components {
             /** @description Always true. */
             joined: boolean;
         };
-        /** @description Key is a guarded key that has a value. */
+        /** @description Key is a key that has a value. */
         Key: {
             /** @description The name of the key. */
             key: string;
-            /** @description In standard base64 with padding. Lists have it only with values=true. */
+            /** @description The value, in standard base64 with padding. Lists include it only with values=true. */
             value_base64?: string;
             /**
              * Format: int64
@@ -1281,7 +1281,7 @@ export interface components {
             token: number;
             /**
              * Format: int64
-             * @description Greatest token that was recorded for the key. It never falls.
+             * @description The key's watermark: tokens below it can't change the key. It never falls.
              */
             watermark: number;
             /** @description The stored Content-Type; empty if none was given. */
@@ -1291,11 +1291,11 @@ export interface components {
         };
         /** @description The Idempotency-Key has expired */
         KeyExpiredProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1305,11 +1305,11 @@ export interface components {
         };
         /** @description The Idempotency-Key belongs to another request */
         KeyReusedProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1321,7 +1321,7 @@ export interface components {
         Keys: {
             /** @description The keys of this page. */
             keys: components["schemas"]["Key"][];
-            /** @description The parameter after of the next page; empty: this is the last. */
+            /** @description Pass this as the parameter `after` to get the next page. Empty on the last page. */
             next: string;
         };
         /** @description Lease is a lease that is held, or has ended recently. If it has several holders, the fields from holder through metadata describe the one whose lease ends first. */
@@ -1358,20 +1358,20 @@ export interface components {
             };
             /**
              * Format: int64
-             * @description Newest token of the name.
+             * @description The newest token that was issued for this lease.
              */
             last_token: number;
             /**
              * Format: int64
-             * @description How many wait for it.
+             * @description How many clients wait for the lease.
              */
             queue_length: number;
             /**
              * Format: int64
-             * @description For how many more milliseconds nobody is granted the lease, because it has expired.
+             * @description The rest of the grace period after an expiry, in milliseconds. Until it ends, nobody is granted the lease.
              */
             grace_ms: number;
-            /** @description grace_ms is what was left of a lease from before a restore or recovery. An admin can end that wait: POST /v1/unblock. */
+            /** @description True if a lease from before a restore or recovery blocks the name. grace_ms then says for how much longer. An admin can end that wait with POST /v1/unblock. */
             blocked?: boolean;
             /**
              * Format: int64
@@ -1385,23 +1385,23 @@ export interface components {
             free: number;
             /** @description All present holders. Only a shared lease can have more than one. */
             holders: components["schemas"]["Holder"][];
-            /** @description Who waits for it: the first 100, in the order in which they will get it. Lists don't have it. */
+            /** @description The first 100 waiters, in the order in which they will get the lease. Lists of leases omit this field. */
             waiters?: components["schemas"]["Waiter"][];
         };
         /** @description Somebody holds the lease */
         LeaseHeldProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
              * @enum {string}
              */
             code: "lease_held";
-            /** @description Who has the lease. */
+            /** @description The label of the lease's holder. */
             holder?: string;
             /**
              * Format: int64
@@ -1410,12 +1410,12 @@ export interface components {
             holder_token?: number;
             /**
              * Format: int64
-             * @description When the lease ends, unless it is renewed.
+             * @description In how many milliseconds the lease expires, unless it is renewed.
              */
             expires_in_ms?: number;
             /**
              * Format: int64
-             * @description How many wait for the lease.
+             * @description How many clients wait for the lease.
              */
             queue_length: number;
             /**
@@ -1431,11 +1431,11 @@ export interface components {
         };
         /** @description The token does not hold the lease */
         LeaseLostProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1443,18 +1443,18 @@ export interface components {
              */
             code: "lease_lost";
             /**
-             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
             /**
              * Format: int64
-             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
+             * @description The caller's own token, which was refused.
              */
             token?: number;
             /**
              * Format: int64
-             * @description Newest token of the lease; 0: none on record.
+             * @description The newest token of the lease, or 0 if none is on record.
              */
             last_token: number;
         };
@@ -1462,14 +1462,14 @@ export interface components {
         Leases: {
             /** @description The leases of this page. */
             leases: components["schemas"]["Lease"][];
-            /** @description The parameter after of the next page; empty: this is the last. */
+            /** @description Pass this as the parameter `after` to get the next page. Empty on the last page. */
             next: string;
         };
         /** @description Limit is how much of one limit a node uses. */
         Limit: {
             /** @description The name of the node. */
             node: string;
-            /** @description The server flag that sets it, such as max-leases. For one principal's share, " per principal" follows. terraform-state is no flag, but the size of the largest state. */
+            /** @description The server flag that sets the limit, such as max-leases, followed by " per principal" if it is one principal's share. The name terraform-state is not a flag: that limit is on the size of the largest Terraform state. */
             name: string;
             /** @description What is counted, such as bytes or leases. */
             unit: string;
@@ -1480,14 +1480,14 @@ export interface components {
             used: number;
             /**
              * Format: int64
-             * @description Where refusals begin. For memory-limit, that is 60% of the flag.
+             * @description The usage at which the node begins to refuse requests. For memory-limit, that is 60% of the flag's value.
              */
             max: number;
-            /** @description The limit is reached, or has just refused a request. */
+            /** @description True if the limit is reached, or has just caused a refusal. */
             full: boolean;
-            /** @description The lease, principal or client that uses this much, if each has the limit. Only for admins. */
+            /** @description If the limit applies to each lease, principal or client separately: the one whose usage is shown. Only admins get this field. */
             by?: string;
-            /** @description What to do, for people. Present if the limit is full, or 80% of it is used; with large Terraform states, earlier. */
+            /** @description Human-readable advice. Present if the limit is full or 80% used, and earlier if there are large Terraform states. */
             remedy?: string;
         };
         /** @description MatchedKey is a key that a deletion by prefix would delete. */
@@ -1504,7 +1504,7 @@ export interface components {
              * @description The size of the value.
              */
             bytes: number;
-            /** @description The lease that the key belongs to. Empty: it is open. */
+            /** @description The lease that owns the key. Empty if the key has no owner. */
             lease: string;
         };
         /** @description MemberRemoved is the answer to DELETE /v1/cluster/members/{name}. */
@@ -1516,11 +1516,11 @@ export interface components {
         };
         /** @description Method not allowed */
         MethodNotAllowedProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1530,11 +1530,11 @@ export interface components {
         };
         /** @description A healthy member has this name */
         NameInUseProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1544,11 +1544,11 @@ export interface components {
         };
         /** @description No leader can be reached */
         NoLeaderProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1560,7 +1560,7 @@ export interface components {
         Node: {
             /** @description The name of the node. */
             name: string;
-            /** @description Raft id, made with the data directory. */
+            /** @description The node's Raft id, which is generated when its data directory is created. */
             id: string;
             /** @description Where the other nodes send it Raft's messages, as host:port. */
             raft_addr: string;
@@ -1573,7 +1573,7 @@ export interface components {
             role: "voter" | "nonvoter";
             /** @description True if it is the leader. */
             leader: boolean;
-            /** @description It is up, and has caught up with the leader. */
+            /** @description True if it is up, and has caught up with the leader. */
             healthy: boolean;
             /**
              * Format: int64
@@ -1587,16 +1587,16 @@ export interface components {
             last_contact_ms: number;
             /** @description The version of fencepost that it last reported. */
             version: string;
-            /** @description Equal on all nodes that use the same permissions. Absent if it is not known, or if there are none. */
+            /** @description A digest of the node's permissions file, which is equal on all nodes with the same permissions. Absent if it is unknown, or if the node has no permissions file. */
             permissions?: string;
         };
         /** @description The node cannot lead now */
         NotEligibleProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1606,11 +1606,11 @@ export interface components {
         };
         /** @description Not found */
         NotFoundProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1619,7 +1619,7 @@ export interface components {
             code: "not_found";
             /**
              * Format: int64
-             * @description Greatest token that was recorded for the key.
+             * @description The key's watermark: tokens below it can't change the key.
              */
             watermark?: number;
             /** @description Which operation of a transaction was refused. */
@@ -1627,11 +1627,11 @@ export interface components {
         };
         /** @description The process should be restarted */
         NotLiveProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1641,11 +1641,11 @@ export interface components {
         };
         /** @description The node is not ready */
         NotReadyProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1655,11 +1655,11 @@ export interface components {
         };
         /** @description The backup is another cluster's */
         OtherClusterProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1669,11 +1669,11 @@ export interface components {
         };
         /** @description The outcome is unknown: it may have happened */
         OutcomeUnknownProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1683,11 +1683,11 @@ export interface components {
         };
         /** @description The node is overloaded */
         OverloadedProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1695,24 +1695,24 @@ export interface components {
              */
             code: "overloaded";
         };
-        /** @description Problem is the document of every answer that is not a success. Programs branch on the code; title and detail are for people. The tag codes says which codes have a field; a question mark, that it may be missing. The pointers are nil where a code has no use for the field, since zero means something in them. */
+        /** @description Problem is the body of every answer that is not a success. Programs branch on the code; title and detail are human-readable.  The tag `codes` lists the error codes with which a field is present. A question mark after a code means that the field is optional with it. A field is a pointer if its zero value has a meaning, and is nil if it is absent. */
         Problem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /** @description The error code, on which programs branch. */
             code: string;
             /** @description The field, header or parameter that is wrong. */
             field?: string;
             /**
-             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
-            /** @description Who has the lease. */
+            /** @description The label of the lease's holder. */
             holder?: string;
             /**
              * Format: int64
@@ -1721,22 +1721,22 @@ export interface components {
             holder_token?: number;
             /**
              * Format: int64
-             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
+             * @description The caller's own token, which was refused.
              */
             token?: number;
             /**
              * Format: int64
-             * @description Newest token of the lease; 0: none on record.
+             * @description The newest token of the lease, or 0 if none is on record.
              */
             last_token?: number;
             /**
              * Format: int64
-             * @description When the lease ends, unless it is renewed.
+             * @description In how many milliseconds the lease expires, unless it is renewed.
              */
             expires_in_ms?: number;
             /**
              * Format: int64
-             * @description How many wait for the lease.
+             * @description How many clients wait for the lease.
              */
             queue_length?: number;
             /**
@@ -1751,12 +1751,12 @@ export interface components {
             grace_ms?: number;
             /**
              * Format: int64
-             * @description The slots of the lease that is held.
+             * @description How many slots the lease currently has.
              */
             slots?: number;
             /**
              * Format: int64
-             * @description Greatest token that was recorded for the key.
+             * @description The key's watermark: tokens below it can't change the key.
              */
             watermark?: number;
             /**
@@ -1766,18 +1766,18 @@ export interface components {
             version?: number;
             /** @description Which operation of a transaction was refused. */
             op_index?: number;
-            /** @description The key that belongs to another lease. Absent if it is the token that does. */
+            /** @description The key that belongs to another lease. Absent if the token, and not a key, belongs to another lease. */
             key?: string;
-            /** @description wrong_lease: the lease that the key belongs to, or else the token. stale_token: the lease that holder was granted since. */
+            /** @description wrong_lease: the lease that owns the key or, if `key` is absent, the lease that the token belongs to. stale_token: the lease that has since been granted to `holder`. */
             lease?: string;
             /**
              * Format: int64
-             * @description The first index that can be watched from.
+             * @description The lowest index from which a watch can start.
              */
             oldest?: number;
             /**
              * Format: int64
-             * @description The size that the body or value may have at most.
+             * @description The greatest allowed size of the body or value.
              */
             limit_bytes?: number;
         };
@@ -1787,22 +1787,22 @@ export interface components {
             key: string;
             /**
              * Format: int64
-             * @description Index of the write.
+             * @description The new version of the key, which is the log index of the write.
              */
             version: number;
             /**
              * Format: int64
-             * @description Greatest token that was recorded for the key. It never falls.
+             * @description The key's watermark: tokens below it can't change the key. It never falls.
              */
             watermark: number;
         };
         /** @description The queue is full */
         QueueFullProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1812,11 +1812,11 @@ export interface components {
         };
         /** @description A limit was reached */
         QuotaReachedProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1835,9 +1835,9 @@ export interface components {
         RejectedFile: {
             /** @description The name of the node. */
             node: string;
-            /** @description What the file is for: permissions, or the TLS of http or raft. */
+            /** @description What the file is for: the permissions, or TLS for http or raft. */
             use: string;
-            /** @description For people. Only for admins. */
+            /** @description Why the file was rejected, in human-readable form. Only admins get this field. */
             reason?: string;
         };
         /** @description ReleaseRequest is the body of POST /v1/leases/{name}/release. */
@@ -1850,18 +1850,18 @@ export interface components {
         };
         /** @description Released is the answer to a release. */
         Released: {
-            /** @description false: the token no longer held the lease. */
+            /** @description False if the token no longer held the lease. */
             released: boolean;
-            /** @description For people. Present if nothing was released, and a lease from before a restore or recovery blocks the name. */
+            /** @description A human-readable note. Present if nothing was released, and a lease from before a restore or recovery blocks the name. */
             detail?: string;
         };
         /** @description The node was removed from the cluster */
         RemovedProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -1883,11 +1883,11 @@ export interface components {
             token: number;
             /**
              * Format: int64
-             * @description A new TTL in milliseconds; without it, the lease keeps the one that it has.
+             * @description A new TTL in milliseconds. If it is omitted, the lease keeps its TTL.
              */
             ttl_ms?: number;
         };
-        /** @description RenewResult is a renewal if it has no code, else a refusal. */
+        /** @description RenewResult is the result of one renewal. It is a refusal if it has a code, and otherwise a success. */
         RenewResult: {
             /** @description The name of the lease. */
             name: string;
@@ -1901,15 +1901,15 @@ export interface components {
              * @description The lease is held for at least this long, counted from when the client sent the request. Absent in a refusal.
              */
             expires_in_ms?: number;
-            /** @description The code that a single renewal would have been answered with. */
+            /** @description The error code that this renewal would have got as a single request. */
             code?: string;
             /**
-             * @description Why, for lease_lost. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
+             * @description With the code lease_lost: why the lease was lost. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
         };
-        /** @description Renewal asks for one lease of many. */
+        /** @description Renewal is one renewal in a RenewManyRequest. */
         Renewal: {
             /** @description The name of the lease. */
             name: string;
@@ -1920,7 +1920,7 @@ export interface components {
             token: number;
             /**
              * Format: int64
-             * @description A new TTL in milliseconds; without it, the lease keeps the one that it has.
+             * @description A new TTL in milliseconds. If it is omitted, the lease keeps its TTL.
              */
             ttl_ms?: number;
         };
@@ -1944,9 +1944,9 @@ export interface components {
              */
             expires_in_ms: number;
         };
-        /** @description RenewedMany answers each renewal by itself, in the order asked. */
+        /** @description RenewedMany is the answer to POST /v1/renew. Each renewal succeeds or fails separately. */
         RenewedMany: {
-            /** @description One result for each lease of the request. */
+            /** @description One result for each lease, in the order of the request. */
             results: components["schemas"]["RenewResult"][];
         };
         /** @description Restored is the answer to POST /v1/snapshot/restore. */
@@ -1958,11 +1958,11 @@ export interface components {
              * @description The restore's index, which is the new floor. No earlier token is greater, and all later tokens are.
              */
             index: number;
-            /** @description The cluster that the backup is of. */
+            /** @description The id of the cluster from which the backup was taken. */
             cluster_id: string;
             /**
              * Format: int64
-             * @description The index that the backup is at.
+             * @description The log index at which the backup was taken.
              */
             backup_index: number;
             /**
@@ -1982,17 +1982,17 @@ export interface components {
             data_bytes: number;
             /**
              * Format: int64
-             * @description How many of the backup's keys were renamed, because they began or ended with a space, which names may not. 'fencepost snapshot inspect' lists them.
+             * @description How many of the backup's keys were renamed, because they began or ended with a space, which is not allowed. 'fencepost snapshot inspect' lists them.
              */
             renamed_keys?: number;
         };
         /** @description The node is shutting down */
         ShuttingDownProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2002,11 +2002,11 @@ export interface components {
         };
         /** @description The lease has a different number of slots */
         SlotsDifferProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2015,17 +2015,17 @@ export interface components {
             code: "slots_differ";
             /**
              * Format: int64
-             * @description The slots of the lease that is held.
+             * @description How many slots the lease currently has.
              */
             slots: number;
         };
         /** @description The fence refused the token */
         StaleTokenProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2033,45 +2033,45 @@ export interface components {
              */
             code: "stale_token";
             /**
-             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
-            /** @description Who has the lease. */
+            /** @description The label of the lease's holder. */
             holder?: string;
             /**
              * Format: int64
-             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
+             * @description The caller's own token, which was refused.
              */
             token: number;
             /**
              * Format: int64
-             * @description Newest token of the lease; 0: none on record.
+             * @description The newest token of the lease, or 0 if none is on record.
              */
             last_token?: number;
             /**
              * Format: int64
-             * @description Greatest token that was recorded for the key.
+             * @description The key's watermark: tokens below it can't change the key.
              */
             watermark: number;
             /** @description Which operation of a transaction was refused. */
             op_index?: number;
-            /** @description wrong_lease: the lease that the key belongs to, or else the token. stale_token: the lease that holder was granted since. */
+            /** @description wrong_lease: the lease that owns the key or, if `key` is absent, the lease that the token belongs to. stale_token: the lease that has since been granted to `holder`. */
             lease?: string;
         };
         /** @description StreamAnswer is a line that a node sends on a stream. It has a result or a problem. */
         StreamAnswer: {
             /**
              * Format: int64
-             * @description The id of the request. 0: this is the last line, and its problem says why. Requests that are unanswered by then were not applied.
+             * @description The id of the request. It is 0 in the stream's last line, whose problem says why the stream is closed. Requests that are still unanswered then were not applied.
              */
             id: number;
             /**
              * Format: int64
-             * @description As the header Fencepost-Index.
+             * @description The log index that the answer reflects, like the header Fencepost-Index.
              */
             index: number;
-            /** @description The document that answers the plain request. */
+            /** @description The result, which is the body of the answer to the equivalent plain request. */
             result?: Record<string, never>;
             /** @description Why the request failed, as in the answer to the plain request. */
             problem?: components["schemas"]["Problem"];
@@ -2084,41 +2084,41 @@ export interface components {
              */
             id: number;
             /**
-             * @description acquire: without a wait. release: gives a lease back. get_lease: reads a lease, linearizably. put: writes a value. delete: deletes a value. fence: raises a watermark. txn: writes many keys. get: reads a key, linearizably.
+             * @description acquire: acquires a lease, without waiting for it. release: releases a lease. get_lease: reads a lease, linearizably. put: writes a value. delete: deletes a value. fence: raises a watermark. txn: writes many keys. get: reads a key, linearizably.
              * @enum {string}
              */
             op: "acquire" | "release" | "get_lease" | "put" | "delete" | "fence" | "txn" | "get";
             /** @description The name of the lease or key. A txn has none. */
             name?: string;
-            /** @description Required of all but reads. */
+            /** @description The idempotency key. Required for all operations except reads. */
             idempotency_key?: string;
             /** @description acquire, release, txn: the body of the plain request. A retry must have the same bytes. */
             body?: Record<string, never>;
             /**
              * Format: int64
-             * @description put, delete, fence: as the header Fencing-Token.
+             * @description put, delete, fence: the fencing token, like the header Fencing-Token.
              */
             token?: number;
             /**
-             * @description As Fencing-Guard. latest: the token must be on record. held: and its lease live.
+             * @description The guard mode, like the header Fencing-Guard. latest: the token must be on record. held: the token must be on record, and its lease must be live.
              * @enum {string}
              */
             guard?: "latest" | "held";
-            /** @description As Fencing-Lease. */
+            /** @description The lease that the token must belong to, like the header Fencing-Lease. */
             lease?: string;
-            /** @description As Fencing-Open: true. */
+            /** @description If true, a key that this write creates has no owner, like the header Fencing-Open. */
             open?: boolean;
             /**
              * Format: int64
-             * @description As If-Match; 0 is If-None-Match: *.
+             * @description The version that the key must have, like the header If-Match. 0 requires that it has no value, like If-None-Match: *.
              */
             if_version?: number;
-            /** @description put: as Content-Type. */
+            /** @description put: the Content-Type to store with the value. */
             content_type?: string;
             /** @description put: the value, in standard base64 with padding. */
             value_base64?: string;
         };
-        /** @description Tenure is the time that one token held a lease. */
+        /** @description Tenure is the period in which one token held a lease. */
         Tenure: {
             /** @description The label that the holder gave in its acquire. */
             holder: string;
@@ -2128,7 +2128,7 @@ export interface components {
              */
             token: number;
             /**
-             * @description held: it goes on. released: the lease was given back, or its acquisition was cancelled. forced: an admin released another principal's lease, or Terraform's force-unlock did. expired: its time ran out. restored: a restore or recovery ended it. unknown: it ended in a gap.
+             * @description held: the lease is still held. released: the lease was released, or its acquisition was cancelled. forced: an admin released another principal's lease, or Terraform's force-unlock did. expired: the lease expired. restored: a restore or recovery ended it. unknown: it ended within a gap of the history.
              * @enum {string}
              */
             state: "held" | "released" | "forced" | "expired" | "restored" | "unknown";
@@ -2139,7 +2139,7 @@ export interface components {
             granted?: string;
             /**
              * Format: date-time
-             * @description When it ended. Absent if it goes on, or if that time falls in a gap of the history.
+             * @description When the tenure ended. Absent if the lease is still held, or if that time falls in a gap of the history.
              */
             ended?: string;
             /**
@@ -2148,9 +2148,9 @@ export interface components {
              */
             ended_index?: number;
         };
-        /** @description TerraformLock is what Terraform and OpenTofu say of a lock. They send more, which is ignored. */
+        /** @description TerraformLock describes the lock on a Terraform state, as Terraform and OpenTofu send it. Their other fields are ignored. */
         TerraformLock: {
-            /** @description Made by Terraform for each lock. Of a lock that somebody else has, also who that is, and for how long. */
+            /** @description The id that Terraform generates for each lock. In an answer about another client's lock, it also says who holds that lock, and for how long. */
             ID: string;
             /** @description What Terraform does under the lock, such as OperationTypeApply. */
             Operation: string;
@@ -2159,11 +2159,11 @@ export interface components {
         };
         /** @description The token was never issued */
         TokenNotIssuedProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2172,12 +2172,12 @@ export interface components {
             code: "token_not_issued";
             /**
              * Format: int64
-             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
+             * @description The caller's own token, which was refused.
              */
             token: number;
             /**
              * Format: int64
-             * @description Greatest token that was recorded for the key.
+             * @description The key's watermark: tokens below it can't change the key.
              */
             watermark?: number;
             /** @description Which operation of a transaction was refused. */
@@ -2185,11 +2185,11 @@ export interface components {
         };
         /** @description A write needs a token */
         TokenRequiredProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2201,11 +2201,11 @@ export interface components {
         };
         /** @description The request is too large */
         TooLargeProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2216,17 +2216,17 @@ export interface components {
             field: string;
             /**
              * Format: int64
-             * @description The size that the body or value may have at most.
+             * @description The greatest allowed size of the body or value.
              */
             limit_bytes: number;
         };
         /** @description Too many requests */
         TooManyRequestsProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2236,7 +2236,7 @@ export interface components {
         };
         /** @description TransferRequest is the body of POST /v1/cluster/transfer. */
         TransferRequest: {
-            /** @description Name of a member; without it, the voter whose log is most up to date. */
+            /** @description The name of the member that should become the leader. The default is the voter whose log is most up to date. */
             to?: string;
         };
         /** @description Transferred is the answer to a transfer. */
@@ -2257,7 +2257,7 @@ export interface components {
         /** @description TxnOp is one operation of a transaction. No key may occur twice. */
         TxnOp: {
             /**
-             * @description put: writes a value. delete: deletes the value, and keeps the watermark. fence: raises the watermark, and leaves the value alone. check: demands a version, and changes nothing. move: gives the key to another lease, or opens it to all.
+             * @description put: writes a value. delete: deletes the value, and keeps the watermark. fence: raises the watermark, and leaves the value alone. check: requires the key to have a given version, and changes nothing. move: gives the key to another lease, or opens it to all.
              * @enum {string}
              */
             op: "put" | "delete" | "fence" | "check" | "move";
@@ -2269,33 +2269,33 @@ export interface components {
             content_type?: string;
             /**
              * Format: int64
-             * @description The key must have this version; 0: no value. check needs it.
+             * @description If given, the key must have this version, where 0 means that it has no value. Required for a check.
              */
             if_version?: number;
-            /** @description With tokens: the lease whose token acts here. Required of all but a check and a forced move. */
+            /** @description If the transaction has tokens: the lease whose token this operation uses. Required except for a check and a forced move. */
             lease?: string;
-            /** @description put: if this creates the key, it belongs to no lease. move: it belongs to none from now on. */
+            /** @description put: if this creates the key, it has no owner. move: the key has no owner from now on. */
             open?: boolean;
             /** @description move: the lease that gets the key. Its token must be in tokens, and not below the key's watermark. */
             to?: string;
-            /** @description move: without a token of the lease that has the key. For operators. */
+            /** @description move: move the key without a token of the lease that owns it. For operators. */
             force?: boolean;
         };
-        /** @description TxnRequest is the body of POST /v1/txn: all operations or none. It has either token, or tokens if it writes under several leases. */
+        /** @description TxnRequest is the body of POST /v1/txn. Either all its operations are applied, or none. It has the field token or, to write under several leases, the field tokens. */
         TxnRequest: {
             /**
              * Format: int64
              * @description The fencing token under which all operations write.
              */
             token?: number;
-            /** @description If given, the token must be this lease's. */
+            /** @description If given, the token must belong to this lease. */
             lease?: string;
-            /** @description A token for each lease that writes, by the lease's name. Each operation but a check then names its lease. */
+            /** @description The token of each lease that writes, by the lease's name. Every operation except a check must then name its lease. */
             tokens?: {
                 [key: string]: number;
             };
             /**
-             * @description With a move it is always held. latest: the token must be on record. held: and its lease live.
+             * @description The guard mode. A transaction with a move always uses held. latest: the token must be on record. held: the token must be on record, and its lease must be live.
              * @default latest
              * @enum {string}
              */
@@ -2306,7 +2306,7 @@ export interface components {
         /** @description TxnResult is what one operation did. */
         TxnResult: {
             /**
-             * @description put: writes a value. delete: deletes the value, and keeps the watermark. fence: raises the watermark, and leaves the value alone. check: demands a version, and changes nothing. move: gives the key to another lease, or opens it to all.
+             * @description put: writes a value. delete: deletes the value, and keeps the watermark. fence: raises the watermark, and leaves the value alone. check: requires the key to have a given version, and changes nothing. move: gives the key to another lease, or opens it to all.
              * @enum {string}
              */
             op: "put" | "delete" | "fence" | "check" | "move";
@@ -2327,11 +2327,11 @@ export interface components {
         };
         /** @description Authentication required */
         UnauthenticatedProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2339,7 +2339,7 @@ export interface components {
              */
             code: "unauthenticated";
             /**
-             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -2348,16 +2348,16 @@ export interface components {
         UnblockRequest: {
             /** @description The name of the lease to unblock. */
             name?: string;
-            /** @description Every name that is blocked. */
+            /** @description Unblock all blocked names. */
             all?: boolean;
-            /** @description Change nothing, and only tell what is blocked. */
+            /** @description Change nothing, and only list what is blocked. */
             dry_run?: boolean;
         };
         /** @description Unblocked is the answer to POST /v1/unblock. */
         Unblocked: {
             /**
              * Format: int64
-             * @description How many names this request has freed, or would free. 0: none was blocked.
+             * @description How many names this request has unblocked, or would unblock in a dry run.
              */
             count: number;
             /** @description The first 1,000 of them, in name order. */
@@ -2367,11 +2367,11 @@ export interface components {
         };
         /** @description The member does not answer at these addresses */
         UnprovenAddressProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2381,11 +2381,11 @@ export interface components {
         };
         /** @description The key has another version */
         VersionMismatchProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2406,12 +2406,12 @@ export interface components {
             holder: string;
             /**
              * Format: int64
-             * @description Place in the queue: the least goes first.
+             * @description The waiter's place in the queue. The lowest ticket goes first.
              */
             ticket: number;
             /**
              * Format: int64
-             * @description How many slots it asks the lease to have.
+             * @description How many slots the lease should have, according to the waiter's acquire.
              */
             slots: number;
             /**
@@ -2431,11 +2431,11 @@ export interface components {
         };
         /** @description The rest could not form a majority of live nodes */
         WouldLoseQuorumProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2445,11 +2445,11 @@ export interface components {
         };
         /** @description The node is of another cluster */
         WrongClusterProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2459,11 +2459,11 @@ export interface components {
         };
         /** @description Wrong lease */
         WrongLeaseProblem: {
-            /** @description For people. */
+            /** @description A human-readable summary, which is the same for all problems with this code. */
             title: string;
             /** @description The HTTP status of the answer. */
             status: number;
-            /** @description For people. */
+            /** @description A human-readable explanation. */
             detail?: string;
             /**
              * @description The error code, on which programs branch.
@@ -2472,14 +2472,14 @@ export interface components {
             code: "wrong_lease";
             /**
              * Format: int64
-             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
+             * @description The caller's own token, which was refused.
              */
             token: number;
             /** @description Which operation of a transaction was refused. */
             op_index?: number;
-            /** @description The key that belongs to another lease. Absent if it is the token that does. */
+            /** @description The key that belongs to another lease. Absent if the token, and not a key, belongs to another lease. */
             key?: string;
-            /** @description wrong_lease: the lease that the key belongs to, or else the token. stale_token: the lease that holder was granted since. */
+            /** @description wrong_lease: the lease that owns the key or, if `key` is absent, the lease that the token belongs to. stale_token: the lease that has since been granted to `holder`. */
             lease: string;
         };
     };
@@ -5352,7 +5352,7 @@ export interface operations {
             query?: {
                 /** @description Only leases and keys whose name begins so. */
                 prefix?: components["parameters"]["prefix"];
-                /** @description Only these events; repeated or separated by commas. refusal is a deprecated alias of refused. */
+                /** @description Only these events; repeated or separated by commas. */
                 kind?: components["parameters"]["kind"];
                 /** @description First index wanted; one that has not been reached is waited for. Without it and without Last-Event-ID: from now on. */
                 from?: components["parameters"]["from"];

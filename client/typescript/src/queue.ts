@@ -1,3 +1,5 @@
+// Sends the request with which an acquire waits in the cluster's queue, and decides when it must be sent again (C9).
+
 import { ATTEMPT_MS, type Cluster } from "./cluster.js";
 import { type Credentials, REREAD_MS } from "./credentials.js";
 import type { Answer, Message, Node } from "./node.js";
@@ -5,14 +7,20 @@ import { whenHung } from "./prober.js";
 import { Scope } from "./scope.js";
 import { type Signal, sleep } from "./time.js";
 
-// Proxies take a request that is silent for 30 or 60 seconds as a sign that the node is dead.
+// A waiting request is resent after this time, because proxies take 30 or 60 seconds of silence to mean a dead node.
 const RESEND_MS = 22_000;
-// The old request stays open for this long, so the waiter is never disconnected.
+// When a request is resent, the old one stays open for this long, so that the cluster never sees the waiter as
+// disconnected.
 const OVERLAP_MS = 3000;
 
 /**
- * Sends an acquire that waits. The result is undefined when it is time to send it again. The old request's
- * answer is then ignored: under the same key, the new one gets that answer, too. `stretch` multiplies the timeouts.
+ * Stands in the cluster's queue: sends one attempt of an acquire that waits for up to `waitMs`, and returns the answer.
+ * It throws a NetworkError if the request fails, or the node hangs. `stretch` multiplies the timeouts; the caller
+ * raises it after attempts have timed out.
+ *
+ * It returns undefined when the caller must resend the request: after RESEND_MS, or when the auth token has changed. A
+ * later answer to the old request is ignored. The new request has the same idempotency key, so it gets that answer,
+ * too.
  */
 export async function stand(
   cluster: Cluster,
@@ -23,19 +31,25 @@ export async function stand(
   signal: Signal,
 ): Promise<Answer | undefined> {
   const { credentials } = cluster.settings;
+  // Aborting `request` closes the HTTP request. Aborting `watching` stops only the probes and timers that watch it.
   const request = new Scope(signal);
   const watching = new Scope(request.signal);
   const long = waitMs > RESEND_MS;
+  // For a long wait, this request stays open until just after the next one is sent. For a short wait, its timeout is
+  // the wait plus the usual timeout of an attempt.
   const answer = node
     .exchange(message, long ? RESEND_MS + OVERLAP_MS : waitMs + stretch * ATTEMPT_MS, request.signal)
     .finally(() => request.abort());
+  // Probe the node during the wait, and abort the request if the node hangs.
   whenHung(cluster, node, stretch, watching.signal, () => request.abort(new Error("the node has stopped answering")));
   try {
-    // If the request ends first, it aborts the sleep, and its answer counts.
+    // The promises in `due` resolve when it is time to resend. They also resolve when the request ends, since that
+    // aborts `watching`. In that case, the request's own outcome is returned.
     const due = [
       ...(credentials.tokenCanChange ? [newToken(credentials, watching.signal)] : []),
       ...(long ? [sleep(RESEND_MS, watching.signal)] : []),
     ];
+    // Return the answer if the request has ended, and undefined if it is time to resend.
     return await Promise.race([answer, Promise.race(due).then(() => (watching.signal.aborted ? answer : undefined))]);
   } finally {
     watching.abort();
@@ -43,7 +57,10 @@ export async function stand(
   }
 }
 
-/** Resolves when the token has changed, or the signal aborts. A node ends a wait when it drops the old token. */
+/**
+ * Resolves when the auth token has changed, or the signal aborts. The wait must then be resent, because a node ends it
+ * once the old auth token is no longer accepted.
+ */
 async function newToken(credentials: Credentials, signal: Signal): Promise<void> {
   for (const { token } = credentials; token === credentials.token && !signal.aborted; ) {
     await sleep(REREAD_MS, signal);

@@ -19,8 +19,9 @@ const CAUSE_FIELDS = ["cause", "errors", "original", "driverError", "meta", "dri
 const MAX_CAUSES = 1000;
 
 /**
- * Says whether an error of any database driver or ORM is a refusal of the SQL guard, and which.
- * It looks through the error's causes for the SQLSTATE. It ignores messages, because they can quote the user's data.
+ * Returns why the SQL guard refused a transaction, given an error of any database driver or ORM. It returns undefined
+ * if the error is not such a refusal. It searches the error and its causes for the SQLSTATE, and ignores messages,
+ * because they can quote the user's data.
  */
 export function refusal(error: unknown): Refusal | undefined {
   for (const cause of causes(error)) {
@@ -34,7 +35,7 @@ export function refusal(error: unknown): Refusal | undefined {
   return undefined;
 }
 
-/** An error and the errors that it wraps, outermost first. */
+/** Returns an error and all the errors that it wraps, outermost first. */
 export function causes(error: unknown): Set<Fields> {
   const found = new Set<Fields>();
   const add = (value: unknown) => {

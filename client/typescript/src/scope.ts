@@ -1,8 +1,10 @@
 import { type Cancel, type Signal, startTimeout } from "./time.js";
 
-// All scopes under a caller's signal share one listener, since Node warns of a leak from the eleventh.
+// The one Scope that mirrors each of the user's signals. Other scopes listen to that Scope and not to the signal,
+// because Node warns of a leak when a signal has more than ten listeners.
 const followers = new WeakMap<Signal, Scope>();
 
+/** Returns a Scope that aborts when the signal does. */
 function scopeOf(signal: Signal): Scope {
   if (signal instanceof Scope) return signal;
   const known = followers.get(signal);
@@ -14,12 +16,17 @@ function scopeOf(signal: Signal): Scope {
 }
 
 /**
- * A signal that its owner aborts, and that also aborts with its parents, or at a timeout. Its owner has to abort it in the end.
- * A lock needs over a dozen, and as many AbortControllers cost more than its requests.
+ * A cheap replacement for an AbortController and its signal. It aborts when `abort` is called, when one of its parent
+ * signals aborts, or after its timeout. The owner must always abort it in the end, which detaches it from its parents.
+ *
+ * Acquiring and releasing a lease needs over a dozen scopes. As many AbortControllers would cost more than the
+ * requests.
  */
 export class Scope implements Signal {
+  /** The scope itself, so that code can use it like an AbortController. */
   readonly signal: Signal = this;
   readonly #parents: Scope[] = [];
+  /** The child scopes to abort, and the functions to call, when this scope aborts. */
   #listeners: Set<Scope | (() => void)> | undefined;
   #aborted = false;
   #reason: unknown;
@@ -55,7 +62,7 @@ export class Scope implements Signal {
     this.#listeners?.delete(listener);
   }
 
-  /** Replaces the timeout. Infinity is none. */
+  /** Aborts the scope after `ms`, in place of any earlier timeout. Infinity only cancels the earlier timeout. */
   timeout(ms: number): this {
     this.#cancelTimeout?.();
     if (ms === Infinity || this.#aborted) return this;

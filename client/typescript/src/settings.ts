@@ -8,38 +8,46 @@ import { checkHooks, checkOptions, OPTIONS } from "./options.js";
 import { duration } from "./time.js";
 
 export interface ClientOptions {
-  /** URLs of nodes, as a list or with commas. Default: FENCEPOST_ENDPOINTS, or else ports 7001 to 7003 of 127.0.0.1. */
+  /**
+   * URLs of nodes, as a list or with commas. Default: FENCEPOST_ENDPOINTS, or else ports 7001 to 7003 of 127.0.0.1.
+   * `host:port` means https if the client has TLS settings or another endpoint is https, and otherwise http.
+   */
   endpoints?: string | readonly string[] | undefined;
-  /** A bearer token. Default: FENCEPOST_AUTH_TOKEN. */
+  /** The auth token, which is sent as a bearer token. Default: FENCEPOST_AUTH_TOKEN. */
   authToken?: string | undefined;
-  /** In place of `authToken`, a file with it, which is reread when it changes. Default: FENCEPOST_AUTH_TOKEN_FILE. */
+  /**
+   * A file with the auth token, in place of `authToken`. It is reread when it changes. Default:
+   * FENCEPOST_AUTH_TOKEN_FILE.
+   */
   authTokenFile?: string | undefined;
-  /** `ca`, `cert` and `key` as PEM text, and other settings. */
+  /** Node's TLS options, such as `ca`, `cert` and `key` as PEM text. */
   tls?: SecureContextOptions | undefined;
   /** Paths of PEM files, which are reread when they change. Default, without `tls`: FENCEPOST_TLS_CA, _CERT and _KEY. */
   tlsFiles?: { ca?: string | undefined; cert?: string | undefined; key?: string | undefined } | undefined;
-  /** How long a call is retried, beyond its wait. Default: 30 seconds. */
+  /** How long a call is retried, in addition to any wait for a lease. Default: 30 seconds. */
   patienceMs?: number | undefined;
-  /** Are told what happens to this client's leases. */
+  /** Callbacks for the events of all of this client's leases. */
   hooks?: Hooks | undefined;
-  /** Takes all warnings, such as that a lease is lost. Default: the console, and process warnings. */
+  /** Receives all warnings, such as that a lease is lost. Default: the console, and process warnings. */
   logger?: Logger | undefined;
 }
 
+/** A client's options, after validation and with the defaults filled in. */
 export interface Settings {
   endpoints: string[];
   credentials: Credentials;
   patienceMs: number;
+  /** Whether the user has set patienceMs. */
   patienceGiven: boolean;
   hooks: Hooks | undefined;
   log: Log;
 }
 
-// The cluster remembers an Idempotency-Key for ten minutes. A later retry would be applied again.
+// The cluster remembers an idempotency key for ten minutes. A later retry would be applied a second time.
 const MAX_PATIENCE_MS = 9 * 60_000;
 const LOCAL_NODES = "http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003";
 
-/** Checks the options, and fills them in from the environment. No error repeats a secret. */
+/** Validates the options, and fills in missing ones from the environment. Its errors never quote a secret. */
 export function settings(options: ClientOptions): Settings {
   const log = new Log(options.logger);
   checkOptions("new Client", options, OPTIONS.client, log);
@@ -70,7 +78,10 @@ export function settings(options: ClientOptions): Settings {
   };
 }
 
-/** Warns of endpoints without TLS, if TLS was meant. An auth token alone is no sign of that: a sidecar may add TLS. */
+/**
+ * Warns of http:// endpoints if the user seems to want TLS: there are TLS settings, or another endpoint is https://. An
+ * auth token alone is no sign of that, because a sidecar may add TLS.
+ */
 export function warnOfClearText(options: ClientOptions, { endpoints, log }: Settings): void {
   const plain = endpoints.filter((url) => url.startsWith("http:"));
   if (plain.length === 0) return;
@@ -83,7 +94,7 @@ function hasTlsSettings(options: ClientOptions): boolean {
     const { ca, cert, key } = tlsPaths(options);
     return [ca, cert, key].some(Boolean) || Object.values(options.tls ?? {}).some(Boolean);
   } catch {
-    return true; // a getter may read a file that only exists where TLS is used
+    return true; // a getter in the options has thrown; it may read a file that exists only where TLS is used
   }
 }
 
@@ -91,9 +102,12 @@ function variable(name: string): string | undefined {
   return process.env[`FENCEPOST_${name}`]?.trim();
 }
 
+/** Returns the auth token or its file. The environment is used only if neither option is given. */
 function tokenSources({ authToken, authTokenFile }: ClientOptions): Sources {
+  // An option that is null counts as not given.
   if ((authToken ?? authTokenFile ?? null) === null) [authToken, authTokenFile] = [variable("AUTH_TOKEN"), variable("AUTH_TOKEN_FILE")];
   const token = (authToken ?? "").trim();
+  // "!" to "~" are the visible ASCII characters.
   if (/[^!-~]/.test(token)) throw new TypeError("a bearer token must be printable ASCII, without spaces or line breaks");
   if (token && authTokenFile) {
     throw new TypeError("give a bearer token (FENCEPOST_AUTH_TOKEN) or a token file (FENCEPOST_AUTH_TOKEN_FILE), not both");
@@ -101,6 +115,7 @@ function tokenSources({ authToken, authTokenFile }: ClientOptions): Sources {
   return { token, tokenFile: authTokenFile ? tokenFile(authTokenFile) : undefined };
 }
 
+/** Returns the paths of the TLS files. The environment is used only if neither `tls` nor `tlsFiles` is given. */
 function tlsPaths({ tls, tlsFiles }: ClientOptions): NonNullable<ClientOptions["tlsFiles"]> {
   return tlsFiles ?? (tls ? {} : { ca: variable("TLS_CA"), cert: variable("TLS_CERT"), key: variable("TLS_KEY") });
 }
@@ -108,11 +123,12 @@ function tlsPaths({ tls, tlsFiles }: ClientOptions): NonNullable<ClientOptions["
 function tlsSources(options: ClientOptions): Partial<Sources> {
   const { tls } = options;
   const { ca, cert, key } = tlsPaths(options);
+  // Refuse a certificate without its private key, or the reverse, both among the files and in `tls`.
   if (!cert !== !key || !tls?.cert !== !tls?.key) throw new TypeError("a client certificate and its key must be given together");
   return { tls: tls ?? {}, ca: ca ? caFile(ca) : undefined, pair: cert && key ? pairFiles(cert, key) : undefined };
 }
 
-/** Spells an endpoint with a scheme, and without a slash at the end. */
+/** Validates an endpoint that has a scheme, and returns its normalized URL, without a slash at the end. */
 export function baseUrl(endpoint: string): string {
   if (/[?#]/.test(endpoint)) throw new TypeError("an endpoint must not have a query or fragment");
   // The pattern allows no white space, and no colon at the end of the host or in the path. So it also catches two URLs

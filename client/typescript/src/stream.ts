@@ -1,4 +1,4 @@
-/** One message of a stream of server-sent events. */
+/** One message of the server-sent events with which a node answers a watch. */
 export interface StreamMessage {
   event?: string;
   id?: string;
@@ -7,15 +7,19 @@ export interface StreamMessage {
 
 const MAX_MESSAGE_LENGTH = 1 << 20;
 
-/** Parses server-sent events from pieces of text. A message that is cut off never comes out. */
+/** Parses server-sent events from chunks of text. It yields only complete messages. */
 export class StreamParser {
+  /** The incomplete line at the end of the last chunk. */
   #rest = "";
   #message: StreamMessage = {};
 
+  /** Takes the next chunk, and yields the messages that it completes. */
   *push(text: string): Generator<StreamMessage> {
     const lines = (this.#rest + text).split("\n");
     this.#rest = lines.pop() ?? "";
     for (const line of lines) {
+      // A line is "field: value". Several data lines are joined, an empty line ends the message, and others are
+      // ignored.
       const [, field, value = ""] = /^(event|id|data): ?(.*?)\r?$/s.exec(line) ?? [];
       if (field === "event" || field === "id") this.#message[field] = value;
       else if (field === "data")

@@ -1,4 +1,5 @@
-// A real fencepost node for a test, which can take leases away and replace their holders.
+// A test fixture that starts a real fencepost node. A test can use it to revoke leases, and to replace their holders.
+
 import { AsyncResource } from "node:async_hooks";
 import { Client } from "./client.js";
 import { DevProcess } from "./devprocess.js";
@@ -6,7 +7,8 @@ import { heldLeases, type Keeper } from "./keeper.js";
 import type { Lease } from "./lease.js";
 import { enter, leave } from "./testenvironment.js";
 
-const DAY_MS = 86_400_000; // the TTL of a successor, and what the node tells a replaced holder
+const DAY_MS = 86_400_000; // the TTL of a successor, and the time that the node's renewals report to a replaced holder
+/** How long a successor, the new holder that `replace` creates, waits for the lease. */
 const HANDOVER_MS = 60_000;
 
 /** The context that node:test or Vitest passes to a test. */
@@ -36,6 +38,7 @@ export async function start(test?: TestContext): Promise<Server> {
   return started;
 }
 
+/** Returns a function that registers a clean-up with the test runner. */
 function cleanupHook(test: TestContext): (cleanup: () => Promise<void>) => void {
   if ("onTestFinished" in test) return (cleanup) => test.onTestFinished(cleanup);
   if ("after" in test) return (cleanup) => test.after(cleanup);
@@ -43,16 +46,19 @@ function cleanupHook(test: TestContext): (cleanup: () => Promise<void>) => void 
 }
 
 /**
- * While it runs, FENCEPOST_ENDPOINTS names its node, and the other FENCEPOST_ settings are unset.
- * So child processes reach it, and so does every client without endpoints of its own.
+ * A running test node. While it runs, FENCEPOST_ENDPOINTS names it, and the other FENCEPOST_ settings are unset. So
+ * child processes use this node, and so does every client without endpoints of its own.
  */
 class Server {
   readonly endpoint: string;
   readonly client: Client;
   readonly #node: DevProcess;
-  /** Each one releases a successor's lease. */
+  /** For each successor that `replace` has created, a function that releases its lease. */
   readonly #releases: (() => Promise<unknown>)[] = [];
-  /** A successor is acquired in this context. In that of the former holder, it would be warned of waiting for itself. */
+  /**
+   * The async context in which successors acquire their leases. In the former holder's context, the client would warn
+   * that a task waits for a lease that it holds.
+   */
   readonly #outside = new AsyncResource("fencepost.testing");
   #stopped: Promise<void> | undefined;
 
@@ -60,26 +66,34 @@ class Server {
   constructor(node: DevProcess, endpoint: string) {
     this.#node = node;
     this.endpoint = endpoint;
+    // Point FENCEPOST_ENDPOINTS at this node. `leave` undoes that.
     enter(endpoint);
     this.client = new Client({ endpoints: endpoint });
   }
 
-  /** Takes a lease away. A holder in this process knows when this resolves. Others find out at their next renewal or write. */
+  /**
+   * Takes a lease away from its holder. A holder in this process has noticed the loss by the time this resolves.
+   * Holders in other processes notice at their next renewal or write.
+   */
   async revoke(name: string, { token }: HolderOptions = {}): Promise<void> {
     const { tokens } = await this.#node.ask("revoke", name, token);
     for (const keeper of this.#heldHere(name, tokens)) keeper.end("released");
   }
 
   /**
-   * Replaces the holder of a lease without telling it, as a pause would.
+   * Gives a lease to a new holder, the successor, without telling the current holder, as if that one had been paused.
    * It returns the successor's lease, which is held until it is revoked or the server stops.
    */
   async replace(name: string, { token }: HolderOptions = {}): Promise<Lease> {
+    // The node answers with the tokens of the replaced holders, and the options with which the successor must acquire.
     const { tokens, successor } = await this.#node.ask("replace", name, token);
-    // Their next renewal would do the same, unless the test blocks the event loop.
+    // The node keeps answering a replaced holder's renewals, and reports a day as its remaining time. But a test that
+    // blocks the event loop sends no renewals. So give that day to the replaced holders in this process directly.
     for (const keeper of this.#heldHere(name, tokens)) keeper.extend(DAY_MS);
 
     return new Promise((acquired, failed) => {
+      // `hold` is the successor's work. It hands its lease to the caller, and then runs until #stop calls `finish`.
+      // `released`, declared below, resolves when withLease has then released the lease.
       const hold = (lease: Lease) =>
         new Promise<void>((finish) => {
           this.#releases.push(() => {
@@ -104,6 +118,7 @@ class Server {
     await this.#node.stop();
   }
 
+  /** Returns the keepers in this process that hold the named lease on this node, with one of the tokens. */
   #heldHere(name: string, tokens: number[]): Keeper[] {
     const named = heldLeases().filter(({ granted }) => granted.name === name && tokens.includes(granted.token));
     return named.filter((keeper) => keeper.endpoints.includes(this.endpoint));

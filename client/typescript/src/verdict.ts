@@ -1,3 +1,6 @@
+// Decides what an HTTP answer other than a success means for its call: whether the request may have been applied, and
+// whether a retry can help. A "problem" is the JSON document in which a node describes an error.
+
 import { STATUS_CODES } from "node:http";
 import { RefusedError } from "./errors.js";
 import type { Answer, Node } from "./node.js";
@@ -5,16 +8,24 @@ import { type Code, parse, type Problem } from "./wire.js";
 
 /** What a failed attempt says about its call (P10). */
 export type Verdict =
-  | "refused" // no attempt has changed anything
-  | "rejected" // this attempt changed nothing, and a retry would fare no better
-  | "unavailable" // this attempt changed nothing
+  | "refused" // the cluster has decided, and no attempt of the call has changed anything
+  | "rejected" // this attempt changed nothing, and a retry would fare no better; earlier attempts may have been applied
+  | "unavailable" // this attempt changed nothing, and a retry may succeed
   | "unknown"; // this attempt may have been applied
 
+/**
+ * The codes with which a node's 503 says that it has not accepted the request. Any other 503 leaves the outcome
+ * unknown.
+ */
 const NOT_ACCEPTED: readonly string[] = ["no_leader", "shutting_down", "overloaded", "not_ready", "not_live"] satisfies Code[];
 /** What a node with TLS answers to plain HTTP. It comes from Go's server, so it has none of our headers. */
 const NEEDS_TLS = "Client sent an HTTP request to an HTTPS server";
 
-/** Judges an answer that is not the document that was asked for. The error quotes no foreign page, which could show our credentials. */
+/**
+ * Returns the verdict and the error for an answer that is not the expected success (C1, C2). `what` names the call, and
+ * `sentBytes` is the size of the request's body. The error never quotes a page from a proxy or other server, because
+ * that could show our credentials.
+ */
 export function judge(
   what: string,
   node: Node,
@@ -22,17 +33,26 @@ export function judge(
   sentBytes = 0,
 ): { verdict: Verdict; error: Error } {
   const problem = headers["content-type"]?.startsWith("application/problem+json") ? parse<Problem>(body, "code") : undefined;
+  // `ours` is the problem, if it can be trusted to come from a node: the status must be an error, and a 503 must have
+  // one of the codes in NOT_ACCEPTED. Otherwise it is undefined.
   const ours = status >= 400 && problem && (status !== 503 || NOT_ACCEPTED.includes(problem.code)) ? problem : undefined;
   const text = ours
     ? `${ours.code}: ${ours.detail ?? ours.title}${sizes(ours, sentBytes)}`
     : describeForeign(node, status, body, sentBytes);
+  // Three kinds of answer leave the outcome unknown:
+  // - A 2xx. It gets here only without the expected body, so it may be a proxy's.
+  // - A 5xx. The exception is a node's own 503, which says that the request was not accepted.
+  // - "key_expired", which means that the cluster no longer remembers whether it applied the request.
   if (status < 300 || status >= 500 || ours?.code === "key_expired") {
     return { verdict: ours && status === 503 ? "unavailable" : "unknown", error: new Error(text) };
   }
+  // With these statuses, the cluster has decided on the request itself, which settles earlier attempts, too (C1). Any
+  // other, such as a 401 or a proxy's 4xx, says nothing about earlier attempts.
   const verdict = ours && [404, 409, 412, 422].includes(status) ? "refused" : "rejected";
   return { verdict, error: new RefusedError(`${what}: ${text}`, status, ours) };
 }
 
+/** Describes an answer that did not come from fencepost's API. */
 function describeForeign(node: Node, status: number, body: Buffer, sentBytes: number): string {
   const title = `${status} ${STATUS_CODES[status] ?? ""}`;
   if (status === 400 && node.url.protocol === "http:" && body.includes(NEEDS_TLS)) {
@@ -42,7 +62,10 @@ function describeForeign(node: Node, status: number, body: Buffer, sentBytes: nu
   return `${title} from a proxy or other server at ${node.toString()}, not from fencepost${size}`;
 }
 
-/** Older nodes leave the size and the limit out of their text. */
+/**
+ * Returns the size and the limit, to append to the "too_large" message of an older node, which omits them. Otherwise it
+ * returns "".
+ */
 function sizes(problem: Problem, sentBytes: number): string {
   if (problem.code !== "too_large" || !problem.detail?.endsWith("larger than allowed")) return "";
   return ` (the request has ${sentBytes} bytes, and the limit for ${problem.field} is ${problem.limit_bytes})`;

@@ -1,18 +1,29 @@
-// The API's documents, under short names. `npm run generate` writes openapi.ts.
+// Short names for the types of the API's JSON bodies, and helpers that parse bodies and escape names. `npm run
+// generate` writes openapi.ts from the OpenAPI document.
+
 import type { components } from "./openapi.js";
 
 export type Schemas = components["schemas"];
 
-/** An error document. Its `code` decides which other fields it has. */
+/**
+ * An error document: the union of all schemas whose names end in "Problem", except the general one of just that name.
+ * Its `code` decides which other fields it has.
+ */
 export type Problem = Schemas[Exclude<Extract<keyof Schemas, `${string}Problem`>, "Problem">];
 export type Code = Problem["code"];
 export type WatchEvent = Schemas["Event"];
 export type TxnResult = Schemas["Txn"];
 
-/** What tells a document from other JSON: a field with an uncommon name, or a test. */
+/**
+ * How to tell the expected JSON body from other JSON, such as a proxy's (C2): either the name of an uncommon field that
+ * the body must have, or a function that tests it.
+ */
 export type Expect<T> = keyof T | ((document: Partial<T>) => boolean);
 
-/** Whether an answer has an uncommon name of the API, or only these fields. A test's fake node may leave some out. */
+/**
+ * Reports whether a JSON body looks like the cluster's: it has a field name that is peculiar to the API, or it has no
+ * fields but the given ones. It need not have them all, because a test's fake node may leave some out.
+ */
 export function isOurs(answer: object, fields: readonly string[]): boolean {
   const uncommon = ["watermark", "value_base64", "expires_in_ms"].some((name) => name in answer);
   return uncommon || Object.keys(answer).every((name) => fields.includes(name));
@@ -29,18 +40,21 @@ export function parse<T extends object>(text: Buffer | string, expect: Expect<T>
   }
 }
 
-/** Refuses text that UTF-8 would change. */
+/** Returns the text, or throws if UTF-8 can't encode it unchanged. */
 export function wellFormed(text: string): string {
   if (/\p{Surrogate}/u.test(text)) throw new TypeError("the text has half of a surrogate pair, which UTF-8 can't encode");
   return text;
 }
 
-/** A bad argument that a node would refuse, too. It has the code of that refusal. */
+/** The error for an invalid name of a lease or key. Its `code` is the one with which a node would refuse that name. */
 class InvalidNameError extends TypeError {
   readonly code: Code = "invalid_request";
 }
 
-/** Escapes a name for a path. It refuses what a proxy could clean into another name; the cluster checks the rest. */
+/**
+ * Escapes the name of a lease or key for a URL's path. It throws for a name that a proxy could normalize into another
+ * name. The cluster does all other validation.
+ */
 export function escape(name: string): string {
   const segments = wellFormed(name).split("/");
   if (segments.some((segment) => ["", ".", ".."].includes(segment))) {

@@ -1,5 +1,6 @@
-// The parts of node-postgres that the adapter uses. They are declared here, so that the package needs no other.
-// Those that pg or knex don't document are marked as internal. The adapter checks that they exist, or can do without.
+// The types of the parts of node-postgres (pg) and knex that the adapter uses. They are declared here, so that this
+// package depends on neither. "Internal" marks what those libraries don't document. The adapter either checks that such
+// a part exists, or can do without it.
 
 export type Callback = (error: unknown, result?: unknown) => void;
 
@@ -12,21 +13,24 @@ export interface Emitter {
   emit(event: string, ...args: unknown[]): boolean;
 }
 
+/** A pg.Client: one connection to the database. */
 export interface Client extends Emitter {
   /** Internal. Emits the server's messages, and has the text of each named statement. */
   connection: Emitter & { parsedStatements?: Record<string, unknown> };
   /** Internal. */
   connectionParameters?: { query_timeout?: number };
-  /** Internal. knex sets it for the time of a transaction. Older releases leave it behind. */
+  /** Internal. knex sets it while the client is in a transaction. Older releases don't remove it afterwards. */
   __knexTxId?: string;
+  /** Whether the client sends queries without waiting for the answers to earlier ones. */
   pipeline?: boolean;
+  /** Returns "I" outside of a transaction, "T" in one, and "E" in a failed one. Older releases of pg lack it. */
   getTransactionStatus?: () => string | null;
   /** Internal. Whether all queries have been answered. */
   readyForQuery?: boolean;
   query(config: unknown, values?: unknown, callback?: unknown): unknown;
   connect(): Promise<unknown>;
   end(...args: unknown[]): Promise<unknown>;
-  /** pg.Pool sets it anew for each checkout. */
+  /** Returns the client to its pool. pg.Pool sets a new function at each checkout. */
   release?: (error?: unknown) => void;
 }
 
@@ -38,14 +42,17 @@ export interface QueryConfig {
   query_timeout?: number;
 }
 
-/** A query that speaks the protocol by itself, such as a cursor or a COPY stream. */
+/** A query object that handles the protocol itself, such as a cursor or a COPY stream. */
 export interface Submittable extends QueryConfig {
   /** pg-query-stream keeps its text in a pg-cursor. */
   cursor?: Submittable;
   read?: unknown;
   close?: (callback?: () => void) => unknown;
+  /** pg recognizes a submittable by this method. */
   submit: unknown;
+  /** pg calls this when the query has failed. */
   handleError: (error: unknown, connection: unknown) => void;
+  /** pg calls this when the server has completed the query. */
   handleReadyForQuery: (connection: unknown) => void;
 }
 
@@ -55,17 +62,21 @@ export interface PgPool extends Emitter {
   totalCount: number;
   idleCount: number;
   waitingCount: number;
-  /** Internal. It has the clients that were checked out before the first `fenced`. */
+  /**
+   * Internal. All clients of the pool. The adapter needs it for those that were checked out before the first `fenced`.
+   */
   _clients?: Client[];
   query(config: string | QueryConfig | undefined, ...rest: unknown[]): unknown;
   connect(callback?: (error: unknown, client?: Client, release?: unknown) => void): Promise<Client> | undefined;
 }
 
-/** The pool of knex. */
+/** A pool of the library tarn, which knex uses. */
 export interface TarnPool {
-  /** Internal, like creator and validate. */
+  /** Internal. The clients that are checked out. */
   used: { resource: Client }[];
+  /** Internal. Opens a new client. It either returns a promise, or calls the callback. */
   creator(callback: (error: Error | null, client: Client) => void): Promise<Client> | undefined;
+  /** Internal. Is called before each checkout. If the result is false, the pool drops the client. */
   validate(client: Client): boolean | Promise<boolean>;
   numUsed(): number;
   numFree(): number;
@@ -75,20 +86,24 @@ export interface TarnPool {
   release(client: Client): boolean;
 }
 
+/** The `client` property of a knex instance. It is not a connection: it holds knex's driver and pool. */
 export interface KnexClient {
   driverName?: string;
+  /** `connectionPool` is a pool that the program has given to knex, in place of knex's own. */
   config?: { connectionPool?: object };
   pool?: TarnPool;
   driver: Pick<PgPool, "Client"> & { Pool: { prototype: object } };
 }
 
+/** A value for pg's option `types` that leaves each column as a string. */
 const AS_TEXT = { getTypeParser: () => String };
 
-/** The program's type parsers don't see the results of the adapter's statements. */
+/** Returns a Send that uses this query function. Its results are plain text, and bypass the program's type parsers. */
 export function senderOf(query: Client["query"]): Send {
   return (text, values) => query({ text, values, types: AS_TEXT }) as ReturnType<Send>;
 }
 
+/** Returns the error for a driver that lacks something which the adapter needs. */
 export function unsupported(missing: string): TypeError {
   return new TypeError(`fenced doesn't support this driver, because it lacks ${missing}; use pg 8, and knex 3 if you use knex`);
 }

@@ -1,7 +1,10 @@
-// Hooks into a pool once, so that each of its clients has a Session, which knows who checked it out.
+// Hooks into a pool of pg or knex, once per pool. Each of its clients gets a Session (session.ts), which intercepts the
+// client's queries. The hooks tell the Session of each checkout and release, and within which fences (calls of
+// `fenced`) the checkout was made.
 //
-// A pool opens connections and serves waiters in the async context of whoever calls it. So it is always called outside
-// of all fences, or one caller's fences would pass to others.
+// A pool opens connections and serves waiting checkouts in the async context of whoever calls it. So the hooks always
+// call the pool outside of all fences. Otherwise, one caller's fences would leak to other callers.
+
 import { EventEmitter } from "node:events";
 import { FencepostError } from "../errors.js";
 import { hookCallbacks, hookCheckouts } from "./callbacks.js";
@@ -25,11 +28,14 @@ const BEGIN_ON_POOL = "the fence can't follow a transaction through pool.query; 
 const pools = new WeakMap<object, Pool>();
 const sessions = new WeakMap<Client, Session>();
 
+/** Returns the adapter's view of the pool behind a database object. The first call for a pool installs the hooks. */
 export function poolOf(database: Database): Pool {
   const given = Object(database) as { $client?: object; client?: KnexClient };
-  // In both ORMs, the object of a transaction has no pool.
+  // In Drizzle and knex, a transaction's object has no pool, so it ends up at the TypeError below.
   const knex = given.client?.driverName === "pg" && given.client.pool ? given.client : undefined;
+  // The actual pool is one that the program gave to knex, knex's own, Drizzle's ($client), or the argument itself.
   const inner = knex?.config?.connectionPool ?? knex?.pool ?? given.$client ?? given;
+  // Warn if a library is newer than the tested releases.
   checkVersion("pg");
   if (knex) checkVersion("knex");
   let pool = pools.get(inner);
@@ -48,7 +54,7 @@ function sessionOf(pool: Pool, client: Client): Session {
   return session;
 }
 
-/** Fails before anything is hooked. The client that it makes is never connected. */
+/** Throws if the driver is unsupported, before any hook is installed. The client that it creates is never connected. */
 function checkDriver(Client: PgPool["Client"]): void {
   if (!(new Client({}).connection instanceof EventEmitter)) throw unsupported("client.connection, as pg-native does");
 }
@@ -56,12 +62,14 @@ function checkDriver(Client: PgPool["Client"]): void {
 function hookPgPool(pool: PgPool): Pool {
   checkDriver(pool.Client);
   if (!Array.isArray(pool._clients)) throw unsupported("pool._clients");
+  // Make pg run each callback within the fences of the code that passed it.
   hookCallbacks(pool, pool.Client.prototype as object);
   const hooked: Pool = {
     inUse: () => pool.totalCount - pool.idleCount,
     spare: () => pool.idleCount - pool.waitingCount,
     async borrow(use) {
       const client = (await pool.connect()) as Client;
+      // `lend` lets `use` send the adapter's own statements on the client.
       return sessionOf(hooked, client).lend(use).finally(client.release);
     },
     async connectApart() {
@@ -74,20 +82,25 @@ function hookPgPool(pool: PgPool): Pool {
       pool.emit("connect", client);
     },
   };
-  // The guard can end a session just after its release. The pool then drops the client, and emits an error.
+  // The SQL guard can terminate a session just after its client was released. The pool then drops the client, and emits
+  // an error, which would crash the process without a listener.
   pool.on("error", ignore);
   const takeBack = (client: Client) => sessionOf(hooked, client).release();
-  // The events also cover the checkouts that began before these hooks.
+  // Unlike the hook on pool.connect, these events also cover checkouts that began before the hooks were installed.
   pool.on("acquire", (client: Client) => (sessionOf(hooked, client).checkedOut = true));
   pool.on("release", (_: unknown, client: Client) => takeBack(client));
   for (const client of pool._clients) sessionOf(hooked, client);
   skipDiscarded(pool, hooked);
   refuseBegin(pool, hooked);
+  // At each checkout, tell the client's Session the fences (`context`) of the code that has checked it out.
   hookCheckouts(pool, (client, context) => sessionOf(hooked, client).handOver(context), takeBack);
   return hooked;
 }
 
-/** pool.query releases its client after BEGIN, so the job's next statements would commit one by one. */
+/**
+ * Makes pool.query refuse a job's BEGIN. pool.query would release the client right after BEGIN, and the job's next
+ * statements would commit one by one.
+ */
 function refuseBegin(pool: PgPool, hooked: Pool): void {
   const query = pool.query.bind(pool);
   pool.query = (config, ...rest) => {
@@ -100,13 +113,18 @@ function refuseBegin(pool: PgPool, hooked: Pool): void {
   };
 }
 
-/** Makes a checkout drop a client that must not be reused, and take the next one. */
+/**
+ * Makes a checkout wait for the statements that the client's last user left running. If the client must then not be
+ * reused, the checkout drops it, and takes another.
+ * `session.leftovers` is a promise for those statements, or undefined if there are none.
+ */
 function skipDiscarded(pool: PgPool, hooked: Pool): void {
   const connect = pool.connect.bind(pool);
   const usable = async (client: Client): Promise<Client> => {
     const session = sessionOf(hooked, client);
     await session.leftovers;
     if (session.reusable) return client;
+    // With `true`, pg closes the client instead of keeping it.
     client.release?.(true);
     return usable((await connect()) as Client);
   };
@@ -123,6 +141,7 @@ function skipDiscarded(pool: PgPool, hooked: Pool): void {
   };
 }
 
+/** Hooks into knex's pool, which is from the library tarn. */
 function hookTarnPool(pool: TarnPool, knex: KnexClient): Pool {
   checkDriver(knex.driver.Client);
   if (!Array.isArray(pool.used) || typeof pool.creator !== "function" || typeof pool.validate !== "function") {
@@ -137,7 +156,7 @@ function hookTarnPool(pool: TarnPool, knex: KnexClient): Pool {
       const client = await pool.acquire().promise;
       return sessionOf(hooked, client).lend(use).finally(() => pool.release(client));
     },
-    // The creator either returns a promise or calls back. That of knex also runs afterCreate.
+    // The creator either returns a promise or calls back. knex's creator also runs afterCreate, so no setUp is needed.
     connectApart: () =>
       new Promise((resolve, reject) => {
         pool.creator((error, client) => (error ? reject(error) : resolve(client)))?.then(resolve, reject);
@@ -146,11 +165,13 @@ function hookTarnPool(pool: TarnPool, knex: KnexClient): Pool {
   pool.on("acquireSuccess", (_, client) => (sessionOf(hooked, client).checkedOut = true));
   for (const { resource } of pool.used) sessionOf(hooked, resource);
 
+  // The pool validates a client before each checkout, and drops it if the result is false.
   const validate = pool.validate.bind(pool);
   pool.validate = async (client) => {
     const session = sessionOf(hooked, client);
     session.checkedOut = true;
-    // First, because knex drops a client whose statement has timed out, and that statement may never end.
+    // Validate before waiting for leftover statements: knex drops a client whose statement has timed out, and that
+    // statement may never end.
     if (!session.reusable || !(await validate(client))) return false;
     await session.leftovers;
     return session.reusable;
@@ -161,6 +182,7 @@ function hookTarnPool(pool: TarnPool, knex: KnexClient): Pool {
     const context = fencesInScope();
     const pending = within(undefined, acquire);
     pending.promise = pending.promise.then((client) => {
+      // Older releases of knex leave this mark of a transaction behind, which would mislead pool.release below.
       delete client.__knexTxId;
       sessionOf(hooked, client).handOver(context);
       return client;
@@ -170,9 +192,11 @@ function hookTarnPool(pool: TarnPool, knex: KnexClient): Pool {
 
   const release = pool.release.bind(pool);
   pool.release = (client) => {
-    // knex releases a stream's client a second time when the stream closes. By then, a transaction may have it.
+    // knex releases a stream's client a second time when the stream closes. Ignore that release if a transaction has
+    // checked out the client in the meantime.
+    // knex sets __knexTxId on a client while it uses the client for a transaction.
     if (client.__knexTxId && sessionOf(hooked, client).inMidTransaction) return false;
-    // First, because the pool hands the client on at once.
+    // Tell the Session first, because the pool may immediately give the client to a waiter.
     if (pool.used.some(({ resource }) => resource === client)) sessionOf(hooked, client).release();
     return within(undefined, () => release(client));
   };

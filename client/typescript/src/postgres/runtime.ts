@@ -2,14 +2,20 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 let keepsContext: Promise<boolean> | undefined;
 
-/** Fails on a runtime in which a job's queries would leave its scope, and so run unfenced. */
+/**
+ * Throws on a JavaScript runtime whose AsyncLocalStorage loses its context, because a job's queries would run unfenced
+ * there.
+ */
 export async function checkRuntime(): Promise<void> {
   keepsContext ??= probe();
   if (await keepsContext) return;
   throw new TypeError("fenced can't follow a job in this runtime, whose AsyncLocalStorage loses its context; use Node.js, or Bun 1.5 or newer");
 }
 
-/** The query builders of ORMs are no promises. They run when the runtime calls their `then`. */
+/**
+ * Reports whether the async context reaches the `then` method of an object that is not a promise. The query builders of
+ * ORMs are such objects, and send their query when the runtime calls `then`. This tries four ways of awaiting one.
+ */
 async function probe(): Promise<boolean> {
   const storage = new AsyncLocalStorage<true>();
   const builder = { then: (resolve: (kept: unknown) => void) => resolve(storage.getStore()) };

@@ -1,4 +1,6 @@
-// A new release of pg or knex could send statements past the hooks, and no check can find that.
+// Warns if pg or knex is newer than the releases with which the adapter was tested. A new release could send statements
+// in a way that bypasses the adapter's hooks, and no check at run time could detect that.
+
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve, sep } from "node:path";
@@ -13,18 +15,24 @@ export function checkVersion(library: keyof typeof NEWEST_TESTED): void {
   if (checked.has(library)) return;
   checked.add(library);
   const tested = NEWEST_TESTED[library];
+  // Compare only the major and minor version, as numbers.
   const newer = versionsOf(library).find((version) => version.split(".", 2).join(".").localeCompare(tested, "en", { numeric: true }) > 0);
   if (!newer) return;
   const risk = `${newer} may have new ways to send statements that it doesn't fence`;
   process.emitWarning(`fenced knows ${library} up to ${tested}, and ${risk}; upgrade the fencepost package`, "FencepostWarning");
 }
 
-/** Reads the versions of the loaded copies. Node lists no ES modules, so it falls back to the copy that the program would import. */
+/**
+ * Returns the versions of the library's loaded copies. Node's module cache doesn't list ES modules, so if it has no
+ * copy, this returns the version that the program would import.
+ */
 function versionsOf(library: string): string[] {
   try {
+    // Resolve modules as the program's main script does. Without a script, any name in the working directory will do.
     const modules = createRequire(resolve(process.argv[1] ?? "main"));
     const folder = join(sep, "node_modules", library, sep);
     const files = Object.keys(modules.cache).filter((file) => file.includes(folder));
+    // `loaded` has the directory of each loaded copy, and `installed` those that an import could find, nearest first.
     const loaded = new Set(files.map((file) => file.slice(0, file.lastIndexOf(folder)) + folder));
     const installed = (modules.resolve.paths(library) ?? []).map((path) => join(path, library)).filter(existsSync);
     const roots = loaded.size > 0 ? [...loaded] : installed.slice(0, 1);
