@@ -5,10 +5,10 @@ import java.util.List;
 /**
  * The state of a cluster.
  *
- * @param clusterId its identity
- * @param leader the name of the node that leads
+ * @param clusterId the ID of the cluster
+ * @param leader the name of the leader
  * @param members its nodes
- * @param problems what an operator should look at, in words
+ * @param problems human-readable descriptions of what an operator should look at
  */
 public record ClusterStatus(String clusterId, String leader, List<Member> members, List<String> problems) {
     /**

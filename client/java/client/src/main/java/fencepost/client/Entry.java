@@ -4,23 +4,23 @@ import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
 import java.util.Objects;
 
-/** A key with its value. */
+/** A key of the key-value store, with its value. It is immutable. */
 public final class Entry {
     private final KeyInfo info;
     private final byte[] value;
 
-    /** Makes an entry with a copy of the value. */
+    /** Creates an entry with a copy of the value. */
     public Entry(KeyInfo info, byte[] value) {
         this.info = Objects.requireNonNull(info, "info");
         this.value = value.clone();
     }
 
-    /** Returns what is known of the key, beside its value. */
+    /** Returns the key's name and metadata, such as its version and its owner. */
     public KeyInfo info() {
         return info;
     }
 
-    /** Returns the version, for {@link Operation#ifVersion}. */
+    /** Returns the key's version, which you can pass to {@link Operation#ifVersion}. */
     public long version() {
         return info.version();
     }

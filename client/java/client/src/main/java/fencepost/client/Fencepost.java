@@ -16,11 +16,12 @@ import javax.net.ssl.SSLContext;
  * }
  * }</pre>
  *
- * <p>Every call is retried at any node until its patience ends. It can throw a {@link RefusedException}, an
- * {@link UnavailableException} or a {@link CallInterruptedException}, and a change also an {@link OutcomeUnknownException}.
+ * <p>The client retries a failed call at any node, for as long as {@link Builder#patience} allows. Every call can throw a
+ * {@link RefusedException}, an {@link UnavailableException} or a {@link CallInterruptedException}. A call that changes
+ * something can also throw an {@link OutcomeUnknownException}.
  */
 public interface Fencepost extends AutoCloseable {
-    /** Returns a client that takes all its settings from the {@code FENCEPOST_} variables. */
+    /** Returns a client that takes all its settings from the {@code FENCEPOST_*} environment variables. */
     static Fencepost fromEnvironment() {
         return builder().build();
     }
@@ -30,40 +31,44 @@ public interface Fencepost extends AutoCloseable {
         return new ClientBuilder();
     }
 
-    /** Begins a request for the lease with this name. Nothing is sent yet. */
+    /** Returns a request for the lease with this name, which you can configure and then run. Nothing is sent yet. */
     LeaseRequest lease(String name);
 
-    /** Reads who holds a lease. The result is empty if the lease is not on record; see also {@link LeaseInfo#held}. */
+    /**
+     * Reads who holds a lease. The result is empty if the cluster has no record of the lease. A result can also
+     * describe a lease that nobody holds: see {@link LeaseInfo#held}.
+     */
     Optional<LeaseInfo> getLease(String name);
 
-    /** Reads a key. The result is empty if it has no value. */
+    /** Reads a key. The result is empty if the key does not exist or was deleted. */
     Optional<Entry> get(String key);
 
     /** Lists the keys with a prefix, in order. It reads them page by page, so a long list is not a snapshot of one moment. */
     List<KeyInfo> list(String prefix);
 
     /**
-     * Applies all operations or none, each {@linkplain Operation#under under its own lease}. Only a check needs no lease.
+     * Applies all operations atomically, or none of them. Each operation names the lease that writes it, with
+     * {@link Operation#under}. Only an {@link Operation#check} needs no lease.
      *
-     * @return the version of the keys that were written
+     * @return the new version of the keys that were written
      * @throws LeaseLostException if one of the leases has ended
      */
     long txn(List<Operation> operations);
 
-    /** Begins a request for the events of the leases and keys whose names have this prefix. Nothing is sent yet. */
+    /** Returns a request for the events of the leases and keys whose names have this prefix. Nothing is sent yet. */
     WatchRequest watch(String prefix);
 
     /**
      * Reads the state of the cluster from its leader, as for a health check.
      *
-     * @param timeout when to give up
-     * @throws UnavailableException if no leader with a quorum has answered by then
+     * @param timeout how long the call may take
+     * @throws UnavailableException if no leader with a quorum has answered in time
      */
     ClusterStatus status(Duration timeout);
 
     /**
-     * Ends waits and watches, and closes the connections. Leases that are still open are lost. They are not released,
-     * because their work may still be running; {@link Lease#close} still releases them.
+     * Stops all watches and all waits for leases, and closes the connections. Leases that are still held count as lost.
+     * They are not released, because their work may still be running; {@link Lease#close} can still release them.
      */
     @Override
     void close();
@@ -71,15 +76,16 @@ public interface Fencepost extends AutoCloseable {
     /** The settings of a client. A builder is not thread-safe. */
     interface Builder {
         /**
-         * Sets the URLs of the nodes. Each string may have several, with commas between them.
+         * Sets the URLs of the nodes. Each string may contain several URLs, separated by commas.
+         * {@code host:port} means https if the client has TLS settings or another endpoint is https, and otherwise http.
          * Default: {@code FENCEPOST_ENDPOINTS}, or else ports 7001 to 7003 of 127.0.0.1.
          */
         Builder endpoints(String... urls);
 
-        /** Sets a bearer token. Default: {@code FENCEPOST_AUTH_TOKEN}. */
+        /** Sets the auth token, which is sent as a bearer token. Default: {@code FENCEPOST_AUTH_TOKEN}. */
         Builder authToken(String token);
 
-        /** Sets a file with the bearer token, which is reread when it changes. Default: {@code FENCEPOST_AUTH_TOKEN_FILE}. */
+        /** Sets a file with the auth token, which is reread when it changes. Default: {@code FENCEPOST_AUTH_TOKEN_FILE}. */
         Builder authTokenFile(Path file);
 
         /** Sets a PEM file with the CAs to trust, which is reread when it changes. Default: {@code FENCEPOST_TLS_CA}, or the JVM's. */
@@ -91,20 +97,23 @@ public interface Fencepost extends AutoCloseable {
          */
         Builder tlsCertificate(Path certificate, Path key);
 
-        /** Sets fixed TLS settings, in place of the files. The client still verifies the endpoint's name. */
+        /** Sets a TLS context to use instead of the PEM files. The client still verifies the endpoint's name. */
         Builder sslContext(SSLContext context);
 
-        /** Sets how long a call is retried, beyond its wait. Default: 30 seconds. The limit is 9 minutes. */
+        /**
+         * Sets how long the client retries a call that no node can serve, in addition to any wait for a lease. Default:
+         * 30 seconds. The limit is 9 minutes.
+         */
         Builder patience(Duration patience);
 
-        /** Sets the label under which people see this client's leases. Default: the host's name and the process ID. */
+        /** Sets the human-readable holder label of this client's leases. Default: the host's name and the process ID. */
         Builder holder(String holder);
 
         /** Adds hooks for all leases of the client. */
         Builder hooks(Hooks hooks);
 
         /**
-         * Returns the client. It reads the files, but does not connect yet.
+         * Returns the client. This reads the auth token and TLS files, but does not connect yet.
          *
          * @throws IllegalArgumentException if a setting or a file can't be used
          */

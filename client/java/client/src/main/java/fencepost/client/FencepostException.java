@@ -4,12 +4,12 @@ package fencepost.client;
 public class FencepostException extends RuntimeException {
     private static final long serialVersionUID = 1L;
 
-    /** Makes an exception without a cause. */
+    /** Creates an exception without a cause. */
     public FencepostException(String message) {
         super(message);
     }
 
-    /** Makes an exception with a cause, which may be null. */
+    /** Creates an exception with a cause, which may be null. */
     public FencepostException(String message, Throwable cause) {
         super(message, cause);
     }

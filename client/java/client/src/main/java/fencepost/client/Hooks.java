@@ -3,25 +3,28 @@ package fencepost.client;
 import java.time.Duration;
 
 /**
- * Is told what happens to leases, for logs and metrics. A lease gets {@link #acquired}, and then exactly one of {@link #lost}
- * and {@link #released}.
+ * Callbacks that report what happens to leases, for logs and metrics. For each granted lease, the client calls
+ * {@link #acquired}, and later exactly one of {@link #lost} and {@link #released}.
  *
- * <p>The hooks of a lease are called in order, on threads of the client that renew nothing. So one that blocks delays
- * the later hooks of its lease, but costs no lease. An exception is logged.
+ * <p>The hooks of one lease are called in order, on client threads that don't renew leases. So a hook that blocks
+ * delays the later hooks of its lease, but never causes the loss of a lease. An exception from a hook is logged.
  */
 public interface Hooks {
-    /** The lease is held by others, so the call has to queue. */
+    /** Called when others hold the lease, so that the acquire has to wait in the queue. */
     default void waiting(String name) { }
 
-    /** The lease was granted, after so long. */
+    /** Called when the lease was granted. {@code waited} is how long the acquire took. */
     default void acquired(Lease lease, Duration waited) { }
 
-    /** A renewal has failed, and is retried until the lease ends. This is left out while 16 hooks of the lease are pending. */
+    /**
+     * Called when a renewal has failed. The client keeps retrying until the lease ends. If slow hooks have let 16 calls
+     * queue up for this lease, further failures are not reported until that queue is shorter.
+     */
     default void renewalFailed(Lease lease, FencepostException cause) { }
 
-    /** The lease has ended before it was released. */
+    /** Called when the lease has ended before the program released it. */
     default void lost(Lease lease, LeaseLostException loss) { }
 
-    /** The program has given the lease up. */
+    /** Called when the program has released the lease, or has called {@link Lease#stopRenewing}. */
     default void released(Lease lease) { }
 }

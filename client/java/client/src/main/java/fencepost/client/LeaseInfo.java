@@ -5,12 +5,12 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * What the cluster knows of a lease.
+ * The state of a lease, as {@link Fencepost#getLease} has read it from the cluster.
  *
  * @param name its name
  * @param holders who holds it
  * @param slots how many slots it has
- * @param queueLength how many are waiting for it
+ * @param queueLength how many requests are waiting for it
  * @param lastToken the last token that was issued for it
  */
 public record LeaseInfo(String name, List<Holder> holders, int slots, long queueLength, long lastToken) {
@@ -26,7 +26,7 @@ public record LeaseInfo(String name, List<Holder> holders, int slots, long queue
      * @param token its fencing token
      * @param take how many slots it takes
      * @param expiresIn how long it would keep the lease without a renewal
-     * @param metadata what it gave with its acquire
+     * @param metadata the metadata that it gave when it acquired the lease
      */
     public record Holder(String holder, long token, int take, Duration expiresIn, Map<String, String> metadata) { }
 }

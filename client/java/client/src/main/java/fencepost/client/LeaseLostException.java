@@ -2,7 +2,7 @@ package fencepost.client;
 
 import fencepost.client.internal.runtime.Log;
 
-/** The lease has ended, so somebody else may have it. */
+/** The lease has ended, so somebody else may hold it now. */
 public class LeaseLostException extends FencepostException {
     private static final long serialVersionUID = 1L;
 
@@ -10,7 +10,7 @@ public class LeaseLostException extends FencepostException {
     private final long token;
     private final String reason;
 
-    /** Makes the exception for a lease. The cause may be null. */
+    /** Creates the exception for a lease. The cause may be null. */
     public LeaseLostException(String leaseName, long token, String reason, Throwable cause) {
         super("lease " + leaseName + " (token " + token + ") is lost: " + explain(reason, cause), cause);
         this.leaseName = leaseName;
@@ -33,14 +33,15 @@ public class LeaseLostException extends FencepostException {
         return leaseName;
     }
 
-    /** Returns the token under which it was held. */
+    /** Returns the fencing token under which the lease was held. */
     public long token() {
         return token;
     }
 
     /**
-     * Returns why: {@code deadline} if the lease could not be renewed in time, {@code stale} after {@link Lease#reportStale},
-     * {@code closed} after {@link Fencepost#close}, or else the cluster's reason, such as {@code released}.
+     * Returns why the lease ended: {@code deadline} if it could not be renewed in time, {@code stale} after
+     * {@link Lease#reportStale}, {@code closed} after {@link Fencepost#close}, or else the cluster's reason, such as
+     * {@code released}.
      */
     public String reason() {
         return reason;

@@ -9,19 +9,21 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
- * How to get a lease. A request is immutable: each setting returns a new one, so you can keep it and use it again.
+ * The settings for acquiring one lease, and the methods that acquire it. A request is immutable: each setter returns a
+ * new request, so you can keep one and use it again.
  *
- * <p>{@link #call} and {@link #run} hold the lease for a piece of work. {@link #acquire} returns a lease that you close yourself.
- * If the thread is interrupted before it has the lease, they all give back its place or its grant, and throw a
- * {@link CallInterruptedException}.
+ * <p>{@link #call} and {@link #run} hold the lease while a piece of work runs. {@link #acquire} returns a lease that
+ * you close yourself. If the thread is interrupted before it has the lease, all of them cancel the acquire, which
+ * removes it from the queue or releases its grant, and throw a {@link CallInterruptedException}.
  */
 public interface LeaseRequest {
-    /** Sets how long the lease outlives its last renewal, from 100 ms to a day. Default: 10 seconds. */
+    /** Sets how long the lease lasts after its last renewal, from 100 ms to a day. Default: 10 seconds. */
     LeaseRequest ttl(Duration ttl);
 
     /**
-     * Sets the TTL of the grant alone; renewals use {@link #ttl}. A renewal never shortens a lease. So unless it is released,
-     * the lease lasts at least this long, even if the process dies.
+     * Sets a separate TTL for the acquisition; renewals still use {@link #ttl}. For example, with an initial TTL of an
+     * hour, the lease lasts for at least an hour unless you release it, even if the process dies. Renewals with a
+     * shorter TTL don't change that, because a renewal never shortens a lease.
      */
     LeaseRequest initialTtl(Duration ttl);
 
@@ -31,7 +33,7 @@ public interface LeaseRequest {
     /** Waits without a limit, also through outages. */
     LeaseRequest waitForever();
 
-    /** Sets the label under which people see the lease. Default: that of the client. */
+    /** Sets the human-readable holder label. Default: the client's label. */
     LeaseRequest holder(String holder);
 
     /** Sets names and values that are shown with the lease. */
@@ -43,7 +45,7 @@ public interface LeaseRequest {
     /** Sets how many of the slots this holder takes. Default: 1. */
     LeaseRequest take(int take);
 
-    /** Sets for how long nobody gets the lease after it has expired, up to a minute. Default: no time. */
+    /** Sets for how long nobody gets the lease after it has expired, up to a minute. Default: zero. */
     LeaseRequest grace(Duration grace);
 
     /** Adds hooks for this lease. They are called after those of the client. */
@@ -53,7 +55,7 @@ public interface LeaseRequest {
     LeaseRequest interruptOnLoss(boolean interrupt);
 
     /**
-     * Acquires the lease, and renews it until it is closed. It belongs to no thread, so a loss interrupts none.
+     * Acquires the lease, and renews it until it is closed. The lease is not tied to a thread, so a loss interrupts no thread.
      *
      * @throws LeaseHeldException if others hold the lease at the end of the wait
      */
@@ -65,10 +67,12 @@ public interface LeaseRequest {
     /**
      * Acquires the lease, runs the work on this thread, and releases the lease.
      *
-     * <p>If the lease is lost, the thread is interrupted, and again every five seconds. No such interrupt outlives the call.
-     * An exception of the work passes through, unless that interrupt has caused it.
+     * <p>If the lease is lost, the client interrupts the thread, and repeats that every five seconds until the work
+     * ends. It clears its own interrupt before the call returns. An exception from the work is rethrown, but one that
+     * the client's interrupt has caused is replaced by a {@link LeaseLostException}.
      *
-     * <p>If this thread is already running work under the lease, with the same slots, the new work shares that lease.
+     * <p>Calls can be nested: if this thread is already running work under the lease, with the same slots, the new work
+     * shares that lease instead of acquiring it again.
      *
      * @return what the work returns
      * @throws LeaseHeldException if others hold the lease at the end of the wait
@@ -82,12 +86,12 @@ public interface LeaseRequest {
     /** Like {@link #run}, but it returns false, and runs nothing, if others hold the lease. An outage still throws. */
     <E extends Throwable> boolean tryRun(Task<E> task) throws E;
 
-    /** Like {@link #call}, without the type of a checked exception, which Kotlin can't infer. */
+    /** Like {@link #call}, but for Kotlin, which can't infer the type parameter for the checked exception. */
     default <T> T execute(Function<Lease, T> work) {
         return call(Objects.requireNonNull(work, "work")::apply);
     }
 
-    /** Like {@link #tryRun}, without the type of a checked exception, which Kotlin can't infer. */
+    /** Like {@link #tryRun}, but for Kotlin, which can't infer the type parameter for the checked exception. */
     default boolean tryExecute(Consumer<Lease> task) {
         return tryRun(Objects.requireNonNull(task, "task")::accept);
     }
@@ -120,12 +124,18 @@ public interface LeaseRequest {
      */
     <T, E extends Throwable> T lead(Work<T, E> work) throws E;
 
-    /** Runs a job once in each period, from a second to a year. Days begin at midnight in UTC, and weeks on Monday. */
+    /**
+     * Returns a request to run a job once in each period. A period lasts from a second to a year. Days begin at
+     * midnight in UTC, and weeks on Monday.
+     */
     OnceRequest oncePer(Duration period);
 
-    /** Runs a job once in each period, by the clocks of a time zone. */
+    /** Like {@link #oncePer(Duration)}, but the periods follow the local time of this zone. */
     OnceRequest oncePer(Duration period, ZoneId zone);
 
-    /** Runs a job once for a value of up to 128 bytes that names the run, such as its scheduled time. */
+    /**
+     * Returns a request to run a job once for a value of up to 128 bytes that names the run, such as its scheduled
+     * time.
+     */
     OnceRequest onceFor(String value);
 }

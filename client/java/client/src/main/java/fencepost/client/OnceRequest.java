@@ -4,14 +4,19 @@ import java.util.Objects;
 import java.util.function.Function;
 
 /**
- * A job that several machines start, and that is to run once in each period or for each value. It is immutable.
+ * A request to run a job once per period, or once per value, although several machines start it. Get one from
+ * {@link LeaseRequest#oncePer} or {@link LeaseRequest#onceFor}. It is immutable.
  *
- * <p>While the job runs elsewhere, a call waits, and takes over if that run fails. Unless the request has a wait of its own,
- * it waits for one period, or with a value for a day. Runs are recorded in the key {@code NAME/once}. If a machine dies between
- * the job's end and that record, the run is repeated. To notice that, store {@link Lease#onceRun} with the job's results.
+ * <p>While the job runs on another machine, a call waits for the lease, and takes over if that run fails. Unless the
+ * {@link LeaseRequest} sets a wait, the call waits for up to one period with {@code oncePer}, and for up to a day with
+ * {@code onceFor}.
+ *
+ * <p>Runs are recorded in the key {@code NAME/once}, where NAME is the lease's name. If a machine dies after the job
+ * has finished but before its success is recorded, the job runs again. To detect such a repeat, store the run's period
+ * or value, which {@link Lease#onceRun} returns, with the job's results.
  */
 public interface OnceRequest {
-    /** Records the run before it starts, so that it is not repeated if it fails. */
+    /** Records the job as run as soon as it starts, and not when it has succeeded. So a job that fails is not repeated. */
     OnceRequest atMostOnce();
 
     /**
@@ -24,17 +29,17 @@ public interface OnceRequest {
     OnceRequest named(String job);
 
     /**
-     * Runs the job as {@link LeaseRequest#call} does, unless another run counts.
-     * A job that returns with its thread's interrupt flag set counts as failed.
+     * Runs the job as {@link LeaseRequest#call} does, unless it has already run for this period or value. A job that
+     * returns with its thread's interrupt flag set counts as failed.
      *
-     * @throws NotRecordedException if the job has succeeded, but may be repeated
+     * @throws NotRecordedException if the job has succeeded, but recording that may have failed, so the job may run again
      */
     <T, E extends Throwable> OnceResult<T> call(Work<T, E> job) throws E;
 
     /** Like {@link #call}, for a job without a result. */
     <E extends Throwable> OnceResult<Void> run(Task<E> job) throws E;
 
-    /** Like {@link #call}, without the type of a checked exception, which Kotlin can't infer. */
+    /** Like {@link #call}, but for Kotlin, which can't infer the type parameter for the checked exception. */
     default <T> OnceResult<T> execute(Function<Lease, T> job) {
         return call(Objects.requireNonNull(job, "job")::apply);
     }

@@ -9,7 +9,7 @@ public class RefusedException extends FencepostException {
     private final int status;
     private final String code;
 
-    /** Makes a refusal. The code is null for that of a proxy. */
+    /** Creates a refusal. The code is null if a proxy, and not a node, has refused the request. */
     public RefusedException(String message, int status, String code) {
         super(message);
         this.status = status;
@@ -21,7 +21,7 @@ public class RefusedException extends FencepostException {
         return status;
     }
 
-    /** Returns why, such as {@code version_mismatch}. The result is empty if a proxy has refused. */
+    /** Returns the error code, such as {@code version_mismatch}. The result is empty if a proxy has refused. */
     public Optional<String> code() {
         return Optional.ofNullable(code);
     }

@@ -4,7 +4,7 @@ package fencepost.client;
 public class UnavailableException extends FencepostException {
     private static final long serialVersionUID = 1L;
 
-    /** Makes the exception. The cause may be null. */
+    /** Creates the exception. The cause may be null. */
     public UnavailableException(String message, Throwable cause) {
         super(message, cause);
     }

@@ -7,13 +7,21 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 
-/** What a statement has queued. If the batch fails, its update counts must tell what was stored. */
+/**
+ * Tracks and runs the JDBC batch of one statement. If the batch fails, the update counts in the exception must match
+ * what the database has stored, even if the guard or the commit caused the failure.
+ */
 final class Batch {
+    /** The state of the statement's connection. Its {@code driver()} is the connection without the fence's proxy. */
     private final Session session;
     private final Statement statement;
+    /** The SQL of a prepared statement. It is empty for a plain statement. */
     private final List<String> prepared;
+    /** The SQL that has been queued with {@code addBatch(String)}. */
     private final List<String> texts = new ArrayList<>();
+    /** The number of entries that are queued in the batch. */
     private int size;
+    /** True if the driver's own executeBatch has thrown during the latest {@link #execute}. */
     private boolean driverFailed;
 
     Batch(Session session, Statement statement, List<String> prepared) {
@@ -22,7 +30,7 @@ final class Batch {
         this.prepared = prepared;
     }
 
-    /** The text is null for the parameters of a prepared statement. */
+    /** Records a call of addBatch. The text is null if the call has queued the parameters of a prepared statement. */
     void add(String text) {
         size++;
         if (text != null) {
@@ -35,7 +43,10 @@ final class Batch {
         size = 0;
     }
 
-    /** The texts are forgotten only once the driver has them no more. After a refusal, they are still queued. */
+    /**
+     * Runs the batch through the session, which fences it. {@code driver} calls the driver's own executeBatch. If the
+     * fence refuses the batch, the driver still has it queued, so this object keeps the SQL texts too.
+     */
     Object execute(SqlCall<Object> driver) throws SQLException {
         List<String> all = new ArrayList<>(prepared);
         all.addAll(texts);
@@ -44,19 +55,22 @@ final class Batch {
         try {
             return session.execute(all, () -> send(all, driver));
         } catch (SQLException e) {
+            // Pass on unchanged the driver's own report on the batch, an error that the fence has created (such as a
+            // refusal), and an error without an SQLSTATE.
             if (driverFailed || SqlErrors.isOurs(e) || e.getSQLState() == null) {
                 throw e;
             }
             if (count == 0 && SqlErrors.isFailedTransaction(e)) {
-                return driver.call(); // it sends nothing, so it doesn't meet that error
+                // An empty batch sends nothing, so without the fence it would succeed even in a failed transaction.
+                return driver.call();
             }
-            // The guard or the commit has met what the batch would have met.
+            // The guard or the commit has failed with a database error. Report that as a failure of the whole batch.
             clearAfter(e);
             throw allFailed(e.getMessage(), count, e);
         }
     }
 
-    /** A driver forgets a batch that has failed, so the program queues it again. */
+    /** Empties the batch, as a driver does after a batch has failed. The application expects to queue it again. */
     private void clearAfter(SQLException failure) {
         try {
             statement.clearBatch();
@@ -66,7 +80,15 @@ final class Batch {
         }
     }
 
+    /**
+     * Makes the driver run the batch.
+     *
+     * <p>In auto-commit mode, the fence wraps the batch in a transaction, which MySQL may roll back halfway through. To
+     * detect that, this first sets a savepoint, which disappears in such a rollback.
+     */
     private Object send(List<String> all, SqlCall<Object> driver) throws SQLException {
+        // True if the fence has wrapped the batch in a MySQL transaction, and the batch's SQL keeps that transaction
+        // open. SQL that may commit would remove the savepoint, too.
         boolean mayLosePart = session.isWrappingInMySql() && Effect.of(all, Dialect.MYSQL) == Effect.KEEPS;
         if (mayLosePart) {
             Guard.execute(session.driver(), "SAVEPOINT fencepost_batch");
@@ -85,7 +107,10 @@ final class Batch {
         }
     }
 
-    /** After a deadlock, MySQL has undone the earlier statements, while the driver counts them as done and sends the later ones. */
+    /**
+     * Rolls back and returns true if the batch's savepoint no longer exists. That happens after a deadlock: MySQL has
+     * undone the earlier statements, while the driver counts them as done and sends the later ones.
+     */
     private boolean rollBackIfLost() {
         try {
             Guard.execute(session.driver(), "RELEASE SAVEPOINT fencepost_batch");

@@ -9,8 +9,9 @@ import java.util.Objects;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 
-/** The public calls of drivers, pools and ShedLock. They are found by name, because this module depends on none of them. */
+/** Calls public methods of JDBC drivers, pools and ShedLock by reflection, because this module depends on none of them. */
 final class Drivers {
+    // Each of these classes is null if the application doesn't have its library.
     private final Class<?> postgres = find("org.postgresql.PGConnection");
     private final Class<?> autosave = find("org.postgresql.jdbc.AutoSave");
     private final Class<?> hikari = find("com.zaxxer.hikari.HikariDataSource");
@@ -20,10 +21,11 @@ final class Drivers {
             Stream.of(postgres, find("org.mariadb.jdbc.Connection"), find("com.mysql.cj.jdbc.JdbcConnection"))
                     .filter(Objects::nonNull).toList();
 
-    /** Returns null if the program lacks the class. */
+    /** Loads a class by its name. It returns null if the application doesn't have the class. */
     private static Class<?> find(String name) {
         for (ClassLoader loader : new ClassLoader[] {Thread.currentThread().getContextClassLoader(), Drivers.class.getClassLoader()}) {
             try {
+                // false: don't initialize the class.
                 return Class.forName(name, false, loader);
             } catch (ClassNotFoundException | LinkageError e) {
                 // The next loader may have it.
@@ -32,7 +34,13 @@ final class Drivers {
         return null;
     }
 
-    /** Returns the driver's connection if the pool shows it at once, or else null. This doesn't make a lazy proxy connect. */
+    /**
+     * Returns the driver's own connection behind a <i>handle</i>, the wrapper that a pool hands out. It unwraps the
+     * handle only once, and returns null if that is not enough.
+     *
+     * <p>Some handles are lazy proxies, which get a real connection only when they are first used. Unlike
+     * {@link #physical}, this method doesn't make them connect.
+     */
     Connection peek(Connection handle) {
         Connection inner = unwrap(handle, Connection.class);
         return connectionTypes.stream().anyMatch(type -> type.isInstance(inner)) ? inner : null;
@@ -48,6 +56,7 @@ final class Drivers {
         return Objects.requireNonNullElse(unwrap(handle, Connection.class), handle);
     }
 
+    /** Returns the object of that type behind the handle, or null if unwrapping fails. */
     private static <T> T unwrap(Connection handle, Class<T> type) {
         try {
             return type.cast(handle.unwrap(type));
@@ -56,6 +65,10 @@ final class Drivers {
         }
     }
 
+    /**
+     * Reports whether {@link #evict} works for this connection, which requires both the pool and the handle to be
+     * HikariCP's.
+     */
     boolean canEvict(DataSource pool, Connection handle) {
         return hikari != null && hikari.isInstance(pool) && handle.getClass().getName().startsWith(hikari.getPackageName());
     }
@@ -65,7 +78,10 @@ final class Drivers {
         hikari.getMethod("evictConnection", Connection.class).invoke(pool, closedHandle);
     }
 
-    /** Tells a pool that a borrowed connection has been aborted. Most learn that from a failed statement. */
+    /**
+     * Makes a pool notice that a borrowed connection has been aborted. Tomcat's pool is told directly. Most others
+     * learn it from a failed statement, so this runs one.
+     */
     void reportAborted(Connection handle) {
         try {
             Object pooled = tomcat == null ? null : unwrap(handle, tomcat);
@@ -79,8 +95,8 @@ final class Drivers {
     }
 
     /**
-     * Lets PostgreSQL's driver prepare a statement again after its table has changed.
-     * It does that by itself in auto-commit mode, but needs a savepoint in a transaction.
+     * Runs a statement so that PostgreSQL's driver can prepare it again if its table has changed. The driver does that
+     * automatically in auto-commit mode. In a transaction it needs a savepoint, so this turns on its autosave option.
      */
     <T> T withReprepare(Connection physical, SqlCall<T> statement) throws SQLException {
         if (autosave == null || !postgres.isInstance(physical)) {
@@ -89,6 +105,8 @@ final class Drivers {
         try {
             Method set = postgres.getMethod("setAutosave", autosave);
             Object before = postgres.getMethod("getAutosave").invoke(physical);
+            // With CONSERVATIVE, the driver sets a savepoint before the statement. It rolls back to that savepoint only
+            // to prepare an outdated statement again.
             set.invoke(physical, autosave.getField("CONSERVATIVE").get(null));
             try {
                 return statement.call();

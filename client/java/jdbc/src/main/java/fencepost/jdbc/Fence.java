@@ -14,32 +14,47 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 
 /**
- * The scope in which a thread's transactions on one {@link FencedDataSource} carry a lease's token.
- * It also covers the tasks that {@link Lease#wrap(Runnable)} has wrapped in it.
+ * The scope in which a thread's transactions on one {@link FencedDataSource} carry a lease's token. It also covers
+ * tasks on other threads, if they were wrapped with {@link Lease#wrap(Runnable)} inside the scope.
  */
 public final class Fence implements AutoCloseable {
-    /** Beyond this, the targets are forgotten, and entered again when needed. */
+    /** The size at which {@link #entered} is cleared. Targets are then entered again when needed. */
     private static final int MAX_TARGETS = 10_000;
+    /**
+     * A counter that orders the openings and expiries of all fences.
+     *
+     * <p>A fence <i>expires</i> if another thread closes it after its lease has ended, as a timer does when a ShedLock
+     * job exceeds lockAtMostFor. The expired fence stays on the job's thread, and refuses its statements. That thread
+     * may later open a new fence, which <i>supersedes</i> the expired one: only the new fence then applies.
+     */
     private static final AtomicLong EVENTS = new AtomicLong();
 
     private final FencedDataSource dataSource;
     private final Lease lease;
     private final List<String> resources;
-    /** It is null until the job has reached a database. */
+    /** The guard call for the job's database. It is null until the job has reached a database. */
     private volatile Guard guard;
+    /** The thread that opened the fence. */
     private final Thread owner = Thread.currentThread();
+    /** True if the lease was among the owner thread's current leases when the fence was opened. */
     private final boolean leaseWasCurrent;
+    /** The first error with which the database refused the token as stale. It holds null if there was none. */
     private final AtomicReference<SQLException> staleRefusal = new AtomicReference<>();
-    /** Where former holders have been shut out. */
+    /** The targets (databases and search paths) on which this fence has shut out former holders. */
     private final Set<Target> entered = ConcurrentHashMap.newKeySet();
-    /** The databases where that failed, because the user may not call the guard. */
+    /** The databases where former holders could not be shut out, because the user may not call the guard. */
     private final Set<String> denied = ConcurrentHashMap.newKeySet();
-    /** The connections that may have the job's settings and locks. Its monitor guards it. */
+    /**
+     * The pool's physical connections on which the job may have left settings or locks. Access is synchronized on the
+     * set.
+     */
     private final Set<Pool.Member> used = Collections.newSetFromMap(new WeakHashMap<>());
+    /** The value of EVENTS when the fence was opened. */
     private final long openedAt = EVENTS.incrementAndGet();
-    /** When another thread closed the fence after the end of its lease, as a timer does. */
+    /** The value of EVENTS when the fence expired, or Long.MAX_VALUE if it has not. */
     private volatile long expiredAt = Long.MAX_VALUE;
     private volatile boolean closed;
+    /** True if a thread other than the owner has closed the fence. */
     private volatile boolean closedElsewhere;
 
     Fence(FencedDataSource dataSource, Lease lease, List<String> resources) {
@@ -57,6 +72,7 @@ public final class Fence implements AutoCloseable {
     public void close() {
         closed = true;
         if (Thread.currentThread() == owner) {
+            // Remove this fence from the thread's list of fences.
             Scopes.current().without(this).install();
         } else {
             closedElsewhere = true;
@@ -74,11 +90,15 @@ public final class Fence implements AutoCloseable {
         return resources;
     }
 
-    /** Returns the guard of the first database that the job has reached. */
+    /**
+     * Returns the guard call for the job's transactions. If none is known yet, it chooses one for the connection's
+     * database.
+     */
     Guard guard(Connection connection) throws SQLException {
         if (guard == null) {
             try {
                 Dialect dialect = Dialect.of(connection);
+                // The first of the dialect's guard calls is the preferred one.
                 guard = new Guard(dialect, dialect.guardCalls().get(0), resources, lease.name(), lease.token());
             } catch (GuardSetupException e) {
                 throw SqlErrors.nonTransient(e);
@@ -87,30 +107,41 @@ public final class Fence implements AutoCloseable {
         return guard;
     }
 
-    /** Shuts out former holders where the data source leads now. */
+    /** Shuts out former holders on the target to which the data source currently leads. */
     void open() throws SQLException {
         try {
+            // true: commit the call. The entry says which guard call has worked, and on which target.
             Guard.Entry entry = dataSource.callGuard(resources, lease.name(), lease.token(), true);
             guard = entry.guard();
             markEntered(entry.target());
         } catch (IllegalStateException e) {
-            // A router without a default target leads nowhere yet. Each target is entered before its first statement.
+            // A router without a default target has no database yet. Each target is entered before the job's first statement there.
         }
     }
 
-    /** Tells whether this fence makes another one needless, which has the same lease and names no further resource. */
+    /**
+     * Reports whether this fence makes a nested fence needless, because it has the same lease and all of those
+     * resources.
+     */
     boolean covers(Lease other, List<String> names) {
         return lease == other && resources.containsAll(names);
     }
 
-    /** Tells whether another thread has ended both this fence and the lease's binding to the current thread, which opened it. */
+    /**
+     * Reports whether the current thread should drop this fence from its list of fences. That is so if another thread
+     * has closed the fence, and the lease is no longer current on this thread, which opened the fence. It happens when
+     * a ShedLock lock is unlocked on another thread.
+     */
     boolean isAbandoned() {
         return closedElsewhere && leaseWasCurrent && Thread.currentThread() == owner && !Lease.allCurrent().contains(lease);
     }
 
     /**
-     * An expired fence goes on refusing the thread that opened it, but lets it open another.
-     * If its job is known to be still running, another lease must not let that job write again.
+     * Reports whether the current thread may open a fence for the lease {@code next} in place of this one. Only the
+     * thread that opened this fence may, and only after the fence has expired.
+     *
+     * <p>If ShedLock is still running a job on the thread, {@code next} must also have the same name as this fence's
+     * lease. Otherwise the job whose fence has expired could write again, under an unrelated lease.
      */
     boolean mayBeSupersededFor(Lease next) {
         if (expiredAt == Long.MAX_VALUE || Thread.currentThread() != owner) {
@@ -119,6 +150,7 @@ public final class Fence implements AutoCloseable {
         return next.name().equals(lease.name()) || !dataSource.drivers().isInShedLockJob();
     }
 
+    /** Reports whether this fence's thread opened the fence {@code later} after this one had expired. */
     boolean isSupersededBy(Fence later) {
         return expiredAt < later.openedAt && owner == later.owner;
     }
@@ -139,8 +171,12 @@ public final class Fence implements AutoCloseable {
     }
 
     /**
-     * Shuts out former holders on a target, through a connection that is in no transaction of the job.
-     * If the job can't write there, this does nothing: it may read, and the guard of a writable transaction fails.
+     * Shuts out former holders on a target, by committing a call of the guard. The connection must not be in one of the
+     * job's transactions.
+     *
+     * <p>If the guard is missing, the user may not call it, or the resource belongs to another lease, this returns
+     * without marking the target as entered. The job may still read there, but the guard fails in each writable
+     * transaction.
      */
     void enter(Connection connection, Target target) throws SQLException {
         if (hasEntered(target)) {
@@ -148,6 +184,7 @@ public final class Fence implements AutoCloseable {
         }
         Target reached;
         try {
+            // Call the guard under the target's search path, commit (true), and note on which target the call has run.
             reached = Guard.enter(connection, target.schemas(), resources, lease.name(), lease.token(), true).target();
         } catch (GuardSetupException e) {
             if (e.getCause() instanceof SQLException cause && SqlErrors.isGuardDenied(cause)) {
@@ -163,6 +200,7 @@ public final class Fence implements AutoCloseable {
             }
             return;
         }
+        // The call has succeeded. If an earlier one was denied, the job has already used this database.
         if (denied.contains(target.database())) {
             throw SqlErrors.misuse("the job has read this database before the fence could shut out former holders, as a user who "
                     + "may not call the guard: grant that, or send the job's first statement there as the user who writes");
@@ -180,13 +218,17 @@ public final class Fence implements AutoCloseable {
         }
     }
 
+    /** Reports whether the job may have left settings or locks on the connection, as recorded by {@link #markUsed}. */
     boolean hasChanged(Pool.Member connection) {
         synchronized (used) {
             return used.contains(connection);
         }
     }
 
-    /** After a refusal, the job's clean-up may not have run. */
+    /**
+     * Keeps the pool from reusing the connections on which the job may have left settings or locks. After a refusal,
+     * the job's own clean-up may not have run.
+     */
     void discardConnections() {
         List<Pool.Member> connections;
         synchronized (used) {
@@ -196,7 +238,10 @@ public final class Fence implements AutoCloseable {
         connections.forEach(Pool.Member::discard);
     }
 
-    /** Returns why the scope may run no more statements, or null. It checks the lease's deadline. */
+    /**
+     * Returns the reason why no more statements may run in this fence: the token is stale, the lease is lost (which
+     * includes a passed deadline), or the fence is closed. It returns null if statements may still run.
+     */
     RuntimeException ended() {
         SQLException stale = staleRefusal.get();
         if (stale != null) {
@@ -214,17 +259,23 @@ public final class Fence implements AutoCloseable {
         return null;
     }
 
-    /** Turns the database's refusal into the public error. A stale token ends the lease. */
+    /**
+     * Records the database's refusal, and returns the exception for the application. After a stale token, the fence has
+     * ended and the lease counts as lost.
+     */
     FencepostException refused(Refusal refusal, SQLException cause) {
         if (refusal == Refusal.STALE_TOKEN) {
             staleRefusal.compareAndSet(null, cause);
         }
+        // TOKEN_REQUIRED only means that a statement has tried to change a protected table that is not among the
+        // resources. The other refusals come from the guard itself, and block the job's clean-up statements too.
         if (refusal != Refusal.TOKEN_REQUIRED) {
             discardConnections();
         }
         return refused(lease, refusal, cause);
     }
 
+    /** Returns the exception for a refusal. If the token is stale, it also reports that to the lease. */
     static FencepostException refused(Lease lease, Refusal refusal, SQLException cause) {
         if (refusal == Refusal.STALE_TOKEN) {
             lease.reportStale(cause);
@@ -236,14 +287,18 @@ public final class Fence implements AutoCloseable {
         return new GuardSetupException(advice + " (" + cause.getMessage() + ")", cause);
     }
 
-    /** Asks the guard on another connection whether the token is stale. If so, the scope has ended afterwards. */
+    /**
+     * Calls the guard on another connection, to find out whether the token is stale. If it is, {@link #ended} reports
+     * that afterwards.
+     */
     void askGuard() {
         try {
+            // false: roll the call back, since it is only a check.
             dataSource.callGuard(resources, lease.name(), lease.token(), false);
         } catch (SQLException e) {
             Refusal.of(e).ifPresent(refusal -> refused(refusal, e));
         } catch (GuardSetupException | IllegalStateException e) {
-            // Without a guard or a route, nobody knows. The caller reports its own error.
+            // The guard is missing, or a router has no target, so the token can't be checked. The caller reports its own error.
         }
     }
 }

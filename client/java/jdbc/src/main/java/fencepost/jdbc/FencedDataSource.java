@@ -41,7 +41,12 @@ import javax.sql.DataSource;
  */
 public final class FencedDataSource implements DataSource, AutoCloseable {
     private final DataSource pool;
+    /**
+     * Borrows from {@link #pool}, and keeps the connections that a refused job has left in an unknown state from being
+     * reused.
+     */
     private final Pool connections;
+    /** Counts the transactions that each thread has open on this data source. */
     private final ThreadLocal<AtomicInteger> openTransactions = ThreadLocal.withInitial(AtomicInteger::new);
 
     /** Wraps a pool. This opens no connection. */
@@ -74,17 +79,22 @@ public final class FencedDataSource implements DataSource, AutoCloseable {
             throw new IllegalArgumentException(
                     "lease " + lease.name() + " has slots, whose holders would refuse each other: use an exclusive lease");
         }
+        // Check the fences that this thread already has on this data source.
         for (Fence outer : Scopes.current().on(this)) {
+            // Skip a leftover fence that the new one replaces: another thread has closed it after its lease ended.
             if (outer.mayBeSupersededFor(lease)) {
                 continue;
             }
+            // This is the reason why the outer fence allows no more statements, or null if it still does.
             RuntimeException ended = outer.ended();
             if (ended != null) {
                 outer.discardConnections();
                 throw ended;
             }
             if (outer.covers(lease, names)) {
-                return new Fence(this, lease, names); // never installed, so closing it changes nothing
+                // The outer fence suffices. The new one is not added to the thread's scopes, so closing it changes
+                // nothing.
+                return new Fence(this, lease, names);
             }
         }
         if (openTransactions.get().get() > 0) {
@@ -93,10 +103,15 @@ public final class FencedDataSource implements DataSource, AutoCloseable {
         lease.check();
         Fence fence = new Fence(this, lease, names.isEmpty() ? List.of("lease:" + lease.name()) : names);
         open(fence, lease);
+        // Add the fence to this thread's scopes, so that it applies to the thread's transactions.
         Scopes.current().with(fence).install();
         return fence;
     }
 
+    /**
+     * Shuts out former holders. If that fails because of a refusal or a lost lease, it throws that instead of the SQL
+     * error.
+     */
     private static void open(Fence fence, Lease lease) throws SQLException {
         try {
             fence.open();
@@ -114,7 +129,7 @@ public final class FencedDataSource implements DataSource, AutoCloseable {
      * Lets {@link #fence} overlook the transactions that this thread has open. It is for a framework that has suspended them.
      * They still can't be used inside the new fence.
      *
-     * @return what resumes them; run it on this thread
+     * @return an action that makes those transactions count again; run it on this thread
      */
     public Runnable suspendTransactions() {
         AtomicInteger suspended = openTransactions.get();
@@ -164,7 +179,8 @@ public final class FencedDataSource implements DataSource, AutoCloseable {
      * @throws SQLException if the database fails
      */
     public void checkGuard() throws SQLException {
-        // With a name of its own, this waits for nobody.
+        // The lease name "check" and the token 1 are dummies. The resource has a unique name, so the call waits for no
+        // other transaction. It is rolled back.
         callGuard(List.of("check:" + UUID.randomUUID()), "check", 1, false);
     }
 
@@ -178,24 +194,36 @@ public final class FencedDataSource implements DataSource, AutoCloseable {
         return checkOut(() -> pool.getConnection(username, password));
     }
 
+    /**
+     * Gets a connection from the pool, and wraps it in the fence's proxy. It throws if one of the thread's fences has
+     * ended.
+     */
     private Connection checkOut(SqlCall<Connection> checkout) throws SQLException {
         List<Fence> fences = Scopes.current().on(this);
         Scopes.check(fences);
         try {
+            // false: if the pool returns a proxy that connects only on first use, don't make it connect yet.
             return new FencedConnection(new Session(this, connections.borrow(checkout, false), fences)).proxy();
         } catch (SQLException e) {
-            Scopes.check(fences); // the loss of a lease interrupts a wait for the pool
+            // The loss of a lease interrupts a wait for the pool. In that case, report the loss instead of the pool's
+            // error.
+            Scopes.check(fences);
             throw e;
         }
     }
 
-    /** Borrows a connection for the fence's own statements. */
+    /** Borrows a connection for the fence's own statements. A proxy that would connect only on first use connects now. */
     Pool.Loan borrow() throws SQLException {
         return connections.borrow(pool::getConnection, true);
     }
 
+    /**
+     * Calls the guard in a transaction of its own, on a borrowed connection. It rolls back unless {@code commit} is
+     * true.
+     */
     Guard.Entry callGuard(List<String> resources, String lease, long token, boolean commit) throws SQLException {
         try (Pool.Loan loan = borrow()) {
+            // The empty string keeps the connection's own search path.
             return Guard.enter(loan.handle(), "", resources, lease, token, commit);
         }
     }

@@ -6,7 +6,13 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 
-/** The proxy of a result set, which can change rows, and leads back to its statement. */
+/**
+ * The proxy of a result set. It fences the methods that change rows, and makes getStatement return the statement's
+ * proxy instead of the unfenced statement.
+ *
+ * <p>The base class has two ways to invoke a method on the real result set: {@code call} only invokes it, and
+ * {@code forward} also lets the fenced transaction react to an error, for example by rolling back.
+ */
 final class FencedResultSet extends Forwarder<ResultSet> {
     private final FencedConnection connection;
     private final Statement statement;
@@ -17,7 +23,10 @@ final class FencedResultSet extends Forwarder<ResultSet> {
         this.statement = statement;
     }
 
-    /** Wraps what a method has returned, if that is a result set. The statement is null for the results of metadata. */
+    /**
+     * Returns a proxy if the method's result is a result set, and otherwise the result itself. {@code statement} is
+     * null for result sets that come from metadata.
+     */
     static Object wrap(FencedConnection connection, Statement statement, Method method, Object result) {
         if (result instanceof ResultSet rows && method.getReturnType().isAssignableFrom(ResultSet.class)) {
             return new FencedResultSet(connection, statement, rows).proxy();
@@ -28,6 +37,7 @@ final class FencedResultSet extends Forwarder<ResultSet> {
     @Override
     Object handle(Method method, Object[] args) throws SQLException {
         return switch (method.getName()) {
+            // The connection's session fences these like a statement. The list is empty because they have no SQL text.
             case "insertRow", "updateRow", "deleteRow" -> session.execute(List.of(), () -> call(method, args));
             case "getStatement" -> statement;
             case "close" -> call(method, args);

@@ -5,9 +5,19 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 
-/** The proxy of a statement, which may be prepared or callable. */
+/**
+ * The proxy of a plain, prepared or callable statement. It runs each execution through the {@link Session}, which
+ * fences it.
+ *
+ * <p>The session is this package's state for the connection. It <i>is wrapping</i> while it runs an auto-commit
+ * statement inside a transaction of its own, which it needs in order to call the guard.
+ *
+ * <p>From the base class come {@code target}, the real statement, and two ways to invoke a method on it: {@code call}
+ * only invokes it, and {@code forward} also lets the fenced transaction react to an error, for example by rolling back.
+ */
 final class FencedStatement extends Forwarder<Statement> {
     private final FencedConnection connection;
+    /** The SQL of a prepared or callable statement. It is empty for a plain statement. */
     private final List<String> prepared;
     private final Batch batch;
 
@@ -22,13 +32,15 @@ final class FencedStatement extends Forwarder<Statement> {
     Object handle(Method method, Object[] args) throws SQLException {
         Object result = switch (method.getName()) {
             case "execute", "executeQuery", "executeUpdate", "executeLargeUpdate" ->
+                    // The SQL is the first argument if there is one, and otherwise the prepared SQL.
                     execute(args != null && args[0] instanceof String sql ? List.of(sql) : prepared, method, args);
             case "executeBatch", "executeLargeBatch" -> batch.execute(() -> callAndKeepWarnings(method, args));
             case "getWarnings", "clearWarnings" -> session.warnings().handle(method.getName(), () -> forward(method, args));
             case "addBatch" -> addBatch(method, args);
             case "clearBatch" -> clearBatch(method, args);
             case "getConnection" -> connection.proxy();
-            case "cancel", "close" -> call(method, args); // other threads call these
+            // Other threads may call these, so they must not touch the transaction, which is not thread-safe.
+            case "cancel", "close" -> call(method, args);
             default -> forward(method, args);
         };
         return FencedResultSet.wrap(connection, proxy(), method, result);
@@ -50,9 +62,13 @@ final class FencedStatement extends Forwarder<Statement> {
         return session.execute(texts, () -> session.isWrapping() ? fetchAll(method, args) : call(method, args));
     }
 
-    /** The commit would close a cursor. So all rows are fetched at once, as PostgreSQL's driver does in auto-commit mode. */
+    /**
+     * Runs a statement that {@link AutoCommit} has wrapped in a transaction. The commit would close a cursor, so all
+     * rows are fetched at once, as PostgreSQL's driver does in auto-commit mode.
+     */
     private Object fetchAll(Method method, Object[] args) throws SQLException {
         int fetchSize = target.getFetchSize();
+        // In MySQL's driver, a negative fetch size asks for a streamed result.
         if (fetchSize < 0) {
             throw SqlErrors.misuse("a streamed result can't be fenced in auto-commit mode: read it in a transaction");
         }
@@ -61,6 +77,8 @@ final class FencedStatement extends Forwarder<Statement> {
         }
         try {
             SqlCall<Object> statement = () -> callAndKeepWarnings(method, args);
+            // withReprepare lets PostgreSQL's driver prepare the statement again if its table has changed, as it would
+            // in real auto-commit mode.
             return prepared.isEmpty() ? statement.call() : session.withReprepare(statement);
         } finally {
             if (fetchSize > 0 && !target.isClosed()) {
@@ -69,6 +87,9 @@ final class FencedStatement extends Forwarder<Statement> {
         }
     }
 
+    /**
+     * Runs the statement. In MySQL, the commit of a wrapping transaction would erase its warnings, so this saves them.
+     */
     private Object callAndKeepWarnings(Method method, Object[] args) throws SQLException {
         Object result = call(method, args);
         if (session.isWrappingInMySql()) {

@@ -9,11 +9,13 @@ import java.sql.SQLException;
 import java.util.List;
 
 /**
- * The base of the proxies for a driver's objects. Proxies spare us hundreds of methods that only forward,
- * and they cover those that a later JDBC adds.
+ * The base class of the proxies around a driver's connections, statements, result sets and metadata. Dynamic proxies
+ * save hundreds of methods that would only forward, and they also cover methods that a later JDBC version adds.
  */
 abstract class Forwarder<T> implements InvocationHandler {
+    /** The state of the connection to which the wrapped object belongs. It fences that connection's transactions. */
     final Session session;
+    /** The object of the driver or pool that the proxy wraps. */
     final T target;
     private final Class<? extends T> type;
     private T proxy;
@@ -41,6 +43,8 @@ abstract class Forwarder<T> implements InvocationHandler {
             case "hashCode" -> System.identityHashCode(self);
             case "unwrap" -> unwrap(self, method, args);
             case "isWrapperFor" -> ((Class<?>) args[0]).isInstance(target) || (Boolean) call(method, args);
+            // In PostgreSQL, a Blob or Clob can write to the database without a statement, so the session must know of
+            // it.
             case "getBlob", "getClob", "setBlob", "setClob" -> {
                 session.exposeLargeObject();
                 yield handle(method, args);
@@ -49,6 +53,10 @@ abstract class Forwarder<T> implements InvocationHandler {
         };
     }
 
+    /**
+     * Handles unwrap. Through an object behind the proxy, the application can do two things unseen: leave settings or
+     * locks on the connection (markChanged), and write (markExposed). So this records both in the session.
+     */
     private Object unwrap(Object self, Method method, Object[] args) throws SQLException {
         Class<?> wanted = (Class<?>) args[0];
         if (wanted.isInstance(self)) {
@@ -60,11 +68,15 @@ abstract class Forwarder<T> implements InvocationHandler {
         return unwrapped;
     }
 
-    /** Calls the target, and lets the transaction react to an error. */
+    /**
+     * Calls the wrapped object, and passes an SQLException to the session. If the error is a refusal or the connection
+     * is dead, the session rolls the fenced transaction back, and may return a more precise exception to throw.
+     */
     final Object forward(Method method, Object[] args) throws SQLException {
         try {
             return call(method, args);
         } catch (SQLException e) {
+            // A method that declares only a subclass of SQLException, such as setClientInfo, must keep its exception.
             throw declares(method, SQLException.class) ? session.explain(e) : e;
         }
     }
@@ -73,7 +85,7 @@ abstract class Forwarder<T> implements InvocationHandler {
         return List.of(method.getExceptionTypes()).contains(exception);
     }
 
-    /** Calls the target, and does nothing else. */
+    /** Calls the wrapped object, and throws its exceptions unchanged. */
     final Object call(Method method, Object[] args) throws SQLException {
         try {
             return method.invoke(target, args);

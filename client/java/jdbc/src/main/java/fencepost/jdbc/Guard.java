@@ -7,23 +7,24 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 
-/** The call of the SQL guard that one database offers, with a holder's arguments. */
+/** The SQL statement that calls the guard in one database, with the resources, lease name and token to pass to it. */
 record Guard(Dialect dialect, String call, List<String> resources, String lease, long token) {
-    /** Limits how often a transaction is begun, if its guard meets a serialization failure. */
+    /** The maximum number of attempts at a transaction whose guard keeps failing with serialization failures. */
     static final int ATTEMPTS = 6;
 
-    /** A guard that has run, and where. */
+    /** The result of {@link #enter}: the guard call that worked, and the target on which it ran. */
     record Entry(Guard guard, Target target) { }
 
     /**
-     * What PostgreSQL tells along with the guard. For the other databases, both are null.
+     * What PostgreSQL's guard query returns. For the other databases, both fields are null.
      *
      * @param idleLimit the limit on idle time that the guard has imposed, such as "10s", or null
      */
     record Report(Target target, String idleLimit) { }
 
     /**
-     * Finds the best call that the database has, and runs it in a transaction of its own, which commits if asked to.
+     * Calls the guard in a transaction of its own, using the first of {@link Dialect#guardCalls} that the database has.
+     * It commits if {@code commit} is true, and otherwise rolls back.
      *
      * @param schemas the search path for that transaction, or empty for the connection's own
      */
@@ -54,6 +55,7 @@ record Guard(Dialect dialect, String call, List<String> resources, String lease,
                 statement.setString(2, lease);
                 statement.setLong(3, token);
                 statement.execute();
+                // The report is read only from the call for the first resource.
                 if (dialect == Dialect.POSTGRES && report.target() == null) {
                     report = readReport(statement.getResultSet());
                 }
@@ -62,6 +64,10 @@ record Guard(Dialect dialect, String call, List<String> resources, String lease,
         return report;
     }
 
+    /**
+     * Reads the guard query's row. It has the idle limit from before and after the guard: if they differ, the guard set
+     * one.
+     */
     private static Report readReport(ResultSet rows) throws SQLException {
         rows.next();
         String idleLimit = rows.getString("idle_after");
@@ -80,6 +86,7 @@ record Guard(Dialect dialect, String call, List<String> resources, String lease,
         }
     }
 
+    /** Runs the guard in a transaction of its own, and then restores the connection's auto-commit mode. */
     private Target runAlone(Connection connection, String schemas, boolean commit) throws SQLException {
         boolean autoCommit = connection.getAutoCommit();
         try {
@@ -103,12 +110,17 @@ record Guard(Dialect dialect, String call, List<String> resources, String lease,
                 connection.setAutoCommit(autoCommit);
             } catch (SQLException cleanup) {
                 e.addSuppressed(cleanup);
+                // The connection's state is unknown, so close it without a commit.
                 Pool.abort(connection);
             }
             throw e;
         }
     }
 
+    /**
+     * Sets PostgreSQL's search path for this transaction. {@code schemas} is an array literal, or empty to change
+     * nothing.
+     */
     private static void useSchemas(Connection connection, String schemas) throws SQLException {
         if (schemas.isEmpty()) {
             return;

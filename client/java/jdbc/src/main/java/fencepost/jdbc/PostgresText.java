@@ -10,8 +10,12 @@ final class PostgresText {
     private PostgresText() {
     }
 
-    /** Tells whether the server answers this in auto-commit mode with an error or a warning, and does nothing. */
+    /**
+     * Reports whether the SQL is a statement that works only in a transaction, such as LOCK or SAVEPOINT. In
+     * auto-commit mode, the server answers it with an error or a warning, and does nothing.
+     */
     static boolean needsTransaction(List<String> texts) {
+        // Only a single statement counts, and a plain SELECT, INSERT, UPDATE or DELETE never does.
         if (!SqlTokens.isSingle(texts) || Effect.isPlainStatement(texts.get(0))) {
             return false;
         }
@@ -20,6 +24,7 @@ final class PostgresText {
             case "LOCK", "SAVEPOINT", "RELEASE" -> true;
             case "ROLLBACK" -> words.contains("TO");
             case "SET" -> words.indexOf("LOCAL") == 1 || words.indexOf("CONSTRAINTS") == 1;
+            // A cursor needs a transaction unless it is declared WITH HOLD.
             case "DECLARE" -> !HOLD.matcher(SqlTokens.withoutComments(text, Dialect.POSTGRES)).find();
             default -> false;
         });

@@ -5,21 +5,25 @@ import java.sql.SQLNonTransientException;
 import java.sql.SQLTransactionRollbackException;
 import java.util.Set;
 
-/** Reads the errors of drivers, and makes ours. */
+/** Classifies the exceptions of drivers, mostly by their SQLSTATE, and creates the fence's own exceptions. */
 final class SqlErrors {
     static final String ACTIVE_TRANSACTION = "25001";
     static final String READ_ONLY_TRANSACTION = "25006";
     private static final String INVALID_TRANSACTION_STATE = "25000";
     private static final int MYSQL_NO_SUCH_PROCEDURE = 1305;
-    /** These refuse a statement or a setting, such as sql_log_bin, during a transaction. */
+    /**
+     * The error codes with which MariaDB and MySQL refuse a statement or a setting, such as sql_log_bin, during a
+     * transaction.
+     */
     private static final Set<Integer> MYSQL_NOT_IN_TRANSACTION = Set.of(1179, 1192, 1679, 1685, 1694, 1766, 1929, 1953);
 
     private SqlErrors() {
     }
 
     /**
-     * Wraps an error for a caller of JDBC, which cleans up only after an SQLException.
-     * Its type and SQLSTATE keep Spring and Hibernate from taking it for transient, and a pool from dropping the connection.
+     * Wraps an error in an SQLException, because callers of JDBC clean up only after those. The exception's type and
+     * SQLSTATE are chosen so that Spring and Hibernate don't treat it as transient, and a pool doesn't drop the
+     * connection.
      */
     static SQLException nonTransient(RuntimeException error) {
         String state = Refusal.of(error).map(Refusal::sqlState).orElse(INVALID_TRANSACTION_STATE);
@@ -31,7 +35,9 @@ final class SqlErrors {
         return nonTransient(new IllegalStateException(message));
     }
 
-    /** Tells whether the fence has made an error, and not the driver. */
+    /**
+     * Reports whether the fence created this exception, judging by its exact class. A subclass counts as the driver's.
+     */
     static boolean isOurs(SQLException error) {
         return error.getClass() == SQLNonTransientException.class;
     }
@@ -40,7 +46,7 @@ final class SqlErrors {
         return new SQLException(cause.getMessage() + ": " + advice, cause.getSQLState(), cause.getErrorCode(), cause);
     }
 
-    /** Names the fence in an error that only its transaction around a statement has caused. */
+    /** Adds advice to an error that occurred only because the fence wrapped an auto-commit statement in a transaction. */
     static SQLException inAutoCommit(SQLException error) {
         boolean needsNoTransaction = isActiveTransaction(error) || "2D000".equals(error.getSQLState()) // a procedure commits
                 || MYSQL_NOT_IN_TRANSACTION.contains(error.getErrorCode());
@@ -48,7 +54,11 @@ final class SqlErrors {
                 ? withAdvice(error, "the fence puts each statement into a transaction, so run it in FencedDataSource.unfenced") : error;
     }
 
-    /** Names the fence in an error of its own statements. Errors that programs retry keep their class. */
+    /**
+     * Adds advice to an error from the fence's own statements. Three kinds are returned unchanged: errors that the
+     * fence has created, errors that applications retry (which must keep their class), and errors that may mean a
+     * terminated session.
+     */
     static SQLException ofGuard(SQLException error) {
         if (isOurs(error) || error instanceof SQLTransactionRollbackException || isSerializationFailure(error)
                 || mayHaveEndedSession(error)) {
@@ -58,9 +68,11 @@ final class SqlErrors {
                 + "check its role and settings, or run the statement in FencedDataSource.unfenced");
     }
 
-    /** Names the guard in the error of a session that has ended under its limit on idle time. */
+    /** Adds advice to an error that may mean that the guard's limit on idle time has terminated the database session. */
     static SQLException underIdleLimit(SQLException error, String limit) {
-        if (!"25P03".equals(error.getSQLState()) && !isConnectionFailure(error)) { // the server's last message can get lost
+        // 25P03 is PostgreSQL's idle-in-transaction timeout. If that message gets lost, the driver reports a connection
+        // failure.
+        if (!"25P03".equals(error.getSQLState()) && !isConnectionFailure(error)) {
             return error;
         }
         return withAdvice(error, "fencepost's guard ends a transaction that is idle for " + limit + " if the guard's owner may not end "
@@ -71,7 +83,10 @@ final class SqlErrors {
         return READ_ONLY_TRANSACTION.equals(error.getSQLState());
     }
 
+    /** Reports whether a call of the guard has failed because the user lacks the privilege for it. */
     static boolean isGuardDenied(SQLException error) {
+        // 42501 is PostgreSQL's "insufficient privilege". MariaDB and MySQL report 42000 both for a missing privilege
+        // and for a missing procedure, so there the error code decides.
         return "42501".equals(error.getSQLState())
                 || "42000".equals(error.getSQLState()) && error.getErrorCode() != MYSQL_NO_SUCH_PROCEDURE;
     }
@@ -94,7 +109,10 @@ final class SqlErrors {
         return "25P02".equals(error.getSQLState());
     }
 
-    /** Returns false if the server has answered with an ordinary error. */
+    /**
+     * Reports whether the error may mean that the database session is terminated, rather than that just one statement
+     * has failed.
+     */
     static boolean mayHaveEndedSession(SQLException error) {
         String state = error.getSQLState();
         if (state == null) {
@@ -103,6 +121,7 @@ final class SqlErrors {
         return switch (state) {
             case "25P03", "25P04" -> true; // PostgreSQL's transaction timeouts
             case "70100", "HY000", "S1000" -> true; // MariaDB and MySQL report a killed connection with these
+            // 57P: PostgreSQL has terminated the session or is shutting down. 08: the connection has failed.
             default -> state.startsWith("57P") || state.startsWith("08");
         };
     }

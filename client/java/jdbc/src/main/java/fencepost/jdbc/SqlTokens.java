@@ -6,8 +6,12 @@ import java.util.Locale;
 import java.util.function.IntPredicate;
 import java.util.regex.Pattern;
 
-/** Splits a text of SQL into statements and words. It skips comments and whatever is quoted. */
+/**
+ * A small lexer that splits SQL into statements and words, and skips comments and quoted text. The methods that skip
+ * something take a position in the text, and return the position just after what they have skipped.
+ */
 final class SqlTokens {
+    /** How many words of a statement are kept. The first few are enough to classify it. */
     private static final int WORDS_KEPT = 5;
     private static final Pattern NOT_IN_NAME = Pattern.compile("\\W");
 
@@ -19,12 +23,18 @@ final class SqlTokens {
         this.postgres = dialect == Dialect.POSTGRES;
     }
 
-    /** Returns the first words of each statement, in upper case. A SET has all, and also its quoted texts and the signs @ and =. */
+    /**
+     * Returns the first few words of each statement, in upper case. For a SET statement it returns all words, and also
+     * the quoted texts and the signs @ and =.
+     */
     static List<List<String>> statements(String text, Dialect dialect) {
         return new SqlTokens(text, dialect).split();
     }
 
-    /** Tells whether this is one statement, however the server reads its quotes. */
+    /**
+     * Reports whether the texts are certainly one statement, however the server reads quotes: a semicolon is allowed
+     * only at the end.
+     */
     static boolean isSingle(List<String> texts) {
         if (texts.size() != 1) {
             return false;
@@ -40,6 +50,7 @@ final class SqlTokens {
         int at = 0;
         while (at < text.length() && text.charAt(at) != ';') {
             int end = tokens.skipMySql(at);
+            // If nothing was skipped, this is an ordinary character.
             code.append(end == at ? text.charAt(at) : ' ');
             at = Math.max(end, at + 1);
         }
@@ -52,7 +63,10 @@ final class SqlTokens {
         return mayHaveOne ? String.join("", new SqlTokens(text, dialect).tokens()) : text;
     }
 
-    /** Returns the form of a text that testdata/sql/README.md describes. */
+    /**
+     * Returns the text in upper case, without comments, and with a space after each word or sign, except around a dot.
+     * A string becomes {@code '}, and a quoted name becomes {@code "NAME}. See testdata/sql/README.md.
+     */
     static String normalize(String text, Dialect dialect) {
         StringBuilder code = new StringBuilder();
         for (String token : new SqlTokens(text, dialect).tokens()) {
@@ -67,17 +81,19 @@ final class SqlTokens {
         return code.toString().replace(" . ", ".").toUpperCase(Locale.ROOT);
     }
 
-    /** Returns each word, quoted text and other character. A comment comes as a space. */
+    /** Splits the text into words, numbers, quoted texts and single other characters. Each comment becomes a space. */
     private List<String> tokens() {
         List<String> tokens = new ArrayList<>();
         int at = 0;
         while (at < text.length()) {
             char first = text.charAt(at);
             int end = postgres ? skipPostgres(at) : skipMySql(at);
+            // Something was skipped if end > at. It is a comment if it starts like one, and otherwise a quoted text.
             boolean comment = end > at && "-/#".indexOf(first) >= 0;
             if (end == at && isLetter(first)) {
                 end = span(at, c -> isLetter(c) || isDigit(c) || c == '$');
             } else if (end == at) {
+                // A number, or else a single character.
                 end = Math.max(at + 1, span(at, SqlTokens::isDigit));
             }
             tokens.add(comment ? " " : text.substring(at, end));
@@ -86,6 +102,10 @@ final class SqlTokens {
         return tokens;
     }
 
+    /**
+     * Implements {@link #statements}. In the loop, {@code end == at} means that no comment or quoted text starts at
+     * {@code at}.
+     */
     private List<List<String>> split() {
         List<List<String>> statements = new ArrayList<>();
         List<String> words = new ArrayList<>();
@@ -113,9 +133,13 @@ final class SqlTokens {
         return statements;
     }
 
-    /** Returns the end of the comment or quoted text that starts here, or else start. It assumes standard_conforming_strings. */
+    /**
+     * Returns the end of the comment or quoted text at {@code start}, or {@code start} if there is none. It assumes
+     * that standard_conforming_strings is on.
+     */
     private int skipPostgres(int start) {
         return switch (text.charAt(start)) {
+            // false: a backslash is an ordinary character here. It escapes only in E'...'.
             case '\'', '"' -> quoted(start, false);
             case 'E', 'e' -> text.startsWith("'", start + 1) ? escapeString(start) : start;
             case '-' -> text.startsWith("--", start) ? lineComment(start) : start;
@@ -125,8 +149,10 @@ final class SqlTokens {
         };
     }
 
+    /** Like {@link #skipPostgres}, for MariaDB and MySQL. */
     private int skipMySql(int start) {
         return switch (text.charAt(start)) {
+            // A backslash escapes in strings (true), but not in quoted names (false).
             case '\'', '"' -> quoted(start, true);
             case '`' -> quoted(start, false);
             case '#' -> through(start, "\n");
@@ -136,17 +162,24 @@ final class SqlTokens {
         };
     }
 
+    /** In MySQL, two dashes start a comment only before white space, a control character or the end of the text. */
     private boolean isMySqlDashComment(int start) {
         return text.startsWith("--", start) && (start + 2 == text.length() || text.charAt(start + 2) <= ' ');
     }
 
     private int mySqlComment(int start) {
         if (text.startsWith("/*!", start) || text.startsWith("/*M!", start)) {
-            return through(start, "!"); // the server runs what is in these
+            // The server executes the content of these comments, so skip only the opening mark.
+            return through(start, "!");
         }
+        // Skip an ordinary comment, but only if it is closed.
         return text.startsWith("/*", start) && text.indexOf("*/", start + 2) >= 0 ? through(start + 2, "*/") : start;
     }
 
+    /**
+     * Returns the end of the quoted text at {@code start}. A doubled quote doesn't end it. If {@code backslashEscapes}
+     * is true, neither does a quote after a backslash.
+     */
     private int quoted(int start, boolean backslashEscapes) {
         char quote = text.charAt(start);
         int at = start + 1;
@@ -222,12 +255,13 @@ final class SqlTokens {
         return through(tagEnd + 1, text.substring(start, tagEnd + 1));
     }
 
-    /** Returns the end of the next delimiter, or of the text. */
+    /** Returns the position after the next occurrence of the delimiter, or the end of the text if there is none. */
     private int through(int from, String delimiter) {
         int found = text.indexOf(delimiter, from);
         return found < 0 ? text.length() : found + delimiter.length();
     }
 
+    /** Returns the position of the first character from {@code from} on that doesn't match, or the end of the text. */
     private int span(int from, IntPredicate matches) {
         int at = from;
         while (at < text.length() && matches.test(text.charAt(at))) {

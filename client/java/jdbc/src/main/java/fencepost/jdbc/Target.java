@@ -6,19 +6,25 @@ import java.sql.SQLException;
 import java.sql.Statement;
 
 /**
- * Where a connection leads. A routing data source has several targets, each with its own watermarks.
+ * The database and search path that a connection uses. A routing data source has several targets, each with its own
+ * watermarks.
  *
  * @param database identifies the server and the database
- * @param schemas PostgreSQL's search path, which decides what the name of a protected table means
+ * @param schemas PostgreSQL's search path, which decides what the name of a protected table means; empty in MariaDB and
+ * MySQL
  * @param replica whether the server refuses writes
  */
 record Target(String database, String schemas, boolean replica) {
-    /** The first query of each transaction returns these, which saves a round trip. */
+    /**
+     * PostgreSQL's expressions for the three fields. The server is identified by the time at which it started. The
+     * fence's first query in each transaction includes these expressions, which saves a round trip.
+     */
     static final String POSTGRES_COLUMNS = "pg_catalog.concat_ws(' ', "
             + "pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time()), pg_catalog.current_database()), "
             + "pg_catalog.current_schemas(false)::text, pg_catalog.pg_is_in_recovery()";
 
-    // It uses no table, so it begins no transaction. Newer versions of MariaDB give read_only as a word.
+    // The same three fields in MariaDB and MySQL. This query uses no table, so it begins no transaction. Newer versions
+    // of MariaDB return read_only as a word, such as OFF.
     private static final String MYSQL_QUERY = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@server_id, HEX(DATABASE())), '', "
             + "CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only LIMIT 1";
 
@@ -26,7 +32,10 @@ record Target(String database, String schemas, boolean replica) {
         return query(connection, "SELECT " + POSTGRES_COLUMNS);
     }
 
-    /** Needs the connection's address, because two containers may have one host name. */
+    /**
+     * Queries the target. The connection's address becomes part of it, because two containers may have the same host
+     * name.
+     */
     static Target ofMySql(Connection connection, String address) throws SQLException {
         Target reported = query(connection, MYSQL_QUERY);
         return new Target(address + " " + reported.database, reported.schemas, reported.replica);

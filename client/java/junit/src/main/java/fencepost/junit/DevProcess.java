@@ -17,27 +17,33 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 
-/** A node in a child process, {@code fencepost dev --control}. It ends, and removes its data, when its input ends. */
+/**
+ * Runs a node as the child process {@code fencepost dev --control}, which takes requests on stdin and answers on
+ * stdout, one line of JSON each. When its stdin is closed, the process removes its data and exits.
+ */
 final class DevProcess {
-    /** Ends a test that hangs. A busy machine stays far below it. */
+    /** How long to wait for the process, so that a test can't hang. Even a busy machine needs far less. */
     private static final long ANSWER_SECONDS = 120;
     private static final int MAX_LOG_CHARACTERS = 16_384;
+    /** The status with which fencepost exits if its command line is wrong. */
     private static final int EXIT_USAGE = 2;
     private static final String HOW_TO_GET_IT = "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. "
             + "Then put the program on the PATH, or set FENCEPOST_BIN to its path.";
 
     private final String program;
     private final Process process;
-    /** The lines of its output, and then an empty one. */
+    /** The lines of the process's stdout. An empty Optional marks the end of the output. */
     private final BlockingQueue<Optional<String>> lines = new LinkedBlockingQueue<>();
+    /** The end of the process's stderr, for error messages. */
     private final StringBuffer log = new StringBuffer();
     private final Thread logReader;
-    /** Keeps each request with its answer. */
+    /** Held from a request until its answer, so that concurrent callers don't get each other's answers. */
     private final ReentrantLock asking = new ReentrantLock();
 
     DevProcess(String program) {
         this.program = program;
         ProcessBuilder command = new ProcessBuilder(program, "dev", "--control", "--nodes", "1", "--port", "0", "-o", "json");
+        // The caller's FENCEPOST_ variables must not configure the test's node.
         command.environment().keySet().removeIf(name -> name.startsWith("FENCEPOST_"));
         try {
             process = command.start();
@@ -51,6 +57,7 @@ final class DevProcess {
         read(process.getInputStream(), lines::add);
     }
 
+    /** Starts a thread that passes each line of the stream to the consumer, and an empty Optional at the end. */
     private static Thread read(InputStream stream, Consumer<Optional<String>> consumer) {
         Thread thread = new Thread(() -> {
             try (BufferedReader reader = new BufferedReader(new InputStreamReader(stream, StandardCharsets.UTF_8))) {
@@ -72,6 +79,7 @@ final class DevProcess {
 
     /** Waits until the node is ready, and returns its URL. */
     String awaitEndpoint() {
+        // The first line of output lists the node's URLs.
         List<String> endpoints = next().texts("endpoints");
         if (endpoints.isEmpty()) {
             throw new IllegalStateException(program + " dev has named no endpoint. " + HOW_TO_GET_IT);
@@ -79,7 +87,10 @@ final class DevProcess {
         return endpoints.get(0);
     }
 
-    /** The token is 0 for all holders. */
+    /**
+     * Sends a control request to the process, and returns the answer, a parsed JSON object. {@code op} is "revoke" or
+     * "replace", {@code name} is the lease, and {@code token} selects one of its holders, or all of them if it is 0.
+     */
     Document ask(String op, String name, long token) {
         asking.lock();
         try {
@@ -98,6 +109,10 @@ final class DevProcess {
         }
     }
 
+    /**
+     * Waits for the process's next line of output, and parses it. It throws if the process has exited or doesn't
+     * answer.
+     */
     private Document next() {
         try {
             Optional<String> line = lines.poll(ANSWER_SECONDS, TimeUnit.SECONDS);
@@ -111,7 +126,8 @@ final class DevProcess {
             }
             return Document.parse(line.get());
         } catch (InterruptedException e) {
-            process.destroy(); // its late answer would be taken for that to the next request
+            // Stop the process, because its late answer would be mistaken for the answer to the next request.
+            process.destroy();
             Thread.currentThread().interrupt();
             throw new IllegalStateException("interrupted while waiting for " + program + " dev", e);
         }
@@ -126,7 +142,10 @@ final class DevProcess {
         return new IllegalStateException(program + " dev has exited with status " + status + ": " + log.toString().strip());
     }
 
-    /** Waits until the node has removed its data, even if the thread is interrupted. */
+    /**
+     * Stops the process, and waits until it has removed its data, even if the thread is interrupted. A process that
+     * has not exited after ANSWER_SECONDS is killed.
+     */
     void stop() {
         try {
             process.getOutputStream().close();

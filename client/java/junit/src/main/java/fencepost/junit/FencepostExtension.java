@@ -10,7 +10,8 @@ import org.junit.jupiter.api.extension.ExtensionContext;
 
 /**
  * Gives JUnit tests a {@link FencepostServer}. In an instance field, each test gets a fresh node.
- * In a static field, the tests of the class share one. The starter's client in a cached Spring context moves from node to node.
+ * In a static field, the tests of the class share one. If Spring reuses a cached context for several tests, the Spring Boot
+ * starter's client in that context switches to each new node.
  *
  * <pre>{@code
  * @RegisterExtension
@@ -19,7 +20,10 @@ import org.junit.jupiter.api.extension.ExtensionContext;
  */
 public final class FencepostExtension implements BeforeAllCallback, AfterAllCallback, BeforeEachCallback, AfterEachCallback {
     private volatile FencepostServer server;
-    /** The class or test that has started the server. Nested classes and their tests leave it running. */
+    /**
+     * JUnit's unique ID of the class or test that has started the server. Only the end of that class or test stops the
+     * server, so nested classes and their tests leave it running.
+     */
     private volatile String owner;
 
     /** Makes the extension. JUnit starts its node. */
@@ -40,22 +44,25 @@ public final class FencepostExtension implements BeforeAllCallback, AfterAllCall
         return running;
     }
 
-    /** See {@link FencepostServer#endpoint}. */
+    /** Returns the URL of the node. */
     public String endpoint() {
         return server().endpoint();
     }
 
-    /** See {@link FencepostServer#client}. */
+    /** Returns a client of the node, which is closed when the node stops. */
     public Fencepost client() {
         return server().client();
     }
 
-    /** See {@link FencepostServer#revoke(String)}. */
+    /** Takes a lease away from its holders. See {@link FencepostServer#revoke(String)}. */
     public void revoke(String name) {
         server().revoke(name);
     }
 
-    /** See {@link FencepostServer#replace(String)}. */
+    /**
+     * Gives a lease to a new holder without telling the old one, and returns the new holder's lease. See
+     * {@link FencepostServer#replace(String)}.
+     */
     public Lease replace(String name) {
         return server().replace(name);
     }

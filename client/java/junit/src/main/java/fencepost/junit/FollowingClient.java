@@ -8,13 +8,16 @@ import java.lang.reflect.Proxy;
 import java.util.Objects;
 import java.util.stream.Stream;
 
-/** The client of a cached Spring context, which outlives its test's node. It then moves to the latest node that is running. */
+/**
+ * Implements the client of a Spring test context as a proxy. Spring caches the context, so it outlives the node of the
+ * test that created it. Once that node has stopped, the proxy switches to the latest node that is running.
+ */
 final class FollowingClient implements InvocationHandler {
     private final Fencepost.Builder builder;
-    /** Null until a node has run. */
+    /** The test node that {@link #client} uses. It is null until a node has run. */
     private FencepostServer server;
     private Fencepost client;
-    /** Serves while no node runs, if the context began without one. Otherwise it is null. */
+    /** The client to use while no node is running. It is null unless the context was created without a node. */
     private Fencepost withoutNode;
     private boolean closed;
 
@@ -22,7 +25,7 @@ final class FollowingClient implements InvocationHandler {
         this.builder = builder;
     }
 
-    /** Begins with the given server, or with the latest one if that is null. */
+    /** Returns a client that starts with the server {@code first} or, if that is null, with the latest running server. */
     static Fencepost create(Fencepost.Builder builder, FencepostServer first) {
         FollowingClient handler = new FollowingClient(builder);
         handler.moveTo(first == null ? RunningServers.latest() : first);
@@ -45,9 +48,15 @@ final class FollowingClient implements InvocationHandler {
         }
     }
 
+    /**
+     * Returns the client for the next call. If its node has stopped and another is running, this first switches to that
+     * node.
+     */
     private synchronized Fencepost current() {
         FencepostServer latest = RunningServers.latest();
+        // Switch if the proxy is still open, a node is running, and the node that was used so far is not.
         if (!closed && latest != null && !RunningServers.contains(server)) {
+            // Keep withoutNode open, because it is used again whenever no node is running.
             if (client != withoutNode) {
                 client.close();
             }
@@ -56,8 +65,11 @@ final class FollowingClient implements InvocationHandler {
         return latest == null && withoutNode != null ? withoutNode : client;
     }
 
+    /** Builds a client for the node. If {@code next} is null, it builds the client for times when no node is running. */
     private synchronized void moveTo(FencepostServer next) {
         if (next != null) {
+            // Make this node grant higher tokens than the earlier nodes. The context's database would refuse lower ones
+            // as stale.
             next.tokens().join();
             builder.endpoints(next.endpoint());
         }

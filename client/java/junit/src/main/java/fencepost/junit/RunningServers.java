@@ -23,7 +23,7 @@ final class RunningServers {
         return SERVERS.contains(server);
     }
 
-    /** Returns null if none is running. */
+    /** Returns the running server that started last, or null if none is running. */
     static FencepostServer latest() {
         return SERVERS.peek();
     }

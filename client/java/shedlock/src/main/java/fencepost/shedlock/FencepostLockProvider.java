@@ -30,14 +30,21 @@ import net.javacrumbs.shedlock.support.LockException;
  * A thread that has left a lock to expire can take a new one.
  */
 public final class FencepostLockProvider implements ExtensibleLockProvider {
+    /** How long the timer's thread stays alive without work. */
     private static final Duration TIMER_IDLE = Duration.ofSeconds(10);
 
     private final Fencepost client;
     private final Duration ttl;
     private final List<FencedDataSource> dataSources;
     private final Map<String, List<String>> resources;
+    /**
+     * The provider that fencepost replaces: see {@link Builder#formerProvider}. If there is none, its locks always
+     * succeed.
+     */
     private final FormerLock.Provider former;
+    /** Releases leases when their {@code lockAtMostFor} or {@code lockAtLeastFor} has passed. */
     private final ScheduledThreadPoolExecutor timer = newTimer();
+    /** The locks that each thread has not unlocked, so that a new lock can replace an expired one of the same name. */
     private final ThreadLocal<ThreadLocks> threadLocks = ThreadLocal.withInitial(ThreadLocks::new);
 
     private FencepostLockProvider(Builder builder) {
@@ -92,15 +99,20 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
     }
 
     private Optional<SimpleLock> acquire(LockConfiguration configuration, FormerLock formerLock) throws SQLException {
+        // MinimumHold enforces lockAtLeastFor. Up to a day, it makes the lease's first TTL at least that long. For a
+        // longer time, which no TTL can cover, it stores the end of that time in a key.
         MinimumHold minimum = new MinimumHold(client, configuration, ttl);
         LeaseRequest request = client.lease(configuration.getName()).ttl(ttl).initialTtl(minimum.initialTtl());
         Optional<Lease> lease = request.tryAcquire();
         if (lease.isEmpty()) {
             return Optional.empty();
         }
+        // This makes the lease current on this thread. Below, held.fence opens the fences, and held.start starts the
+        // timer.
         HeldLock held = new HeldLock(lease.get(), minimum, formerLock, timer);
         boolean started = false;
         try {
+            // The lease was free, but an earlier run's lockAtLeastFor of more than a day may not have passed yet.
             if (minimum.isEarlierOneRunning()) {
                 return Optional.empty();
             }
@@ -111,6 +123,7 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
             return Optional.of(lock);
         } finally {
             if (!started) {
+                // No job will run, so close the fences and release the lease.
                 held.giveUp();
             }
         }

@@ -7,13 +7,19 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 
 /**
- * The lock of the provider that fencepost replaces. That provider often uses the job's data source,
- * and must be able to unlock after a lease is lost. So its calls run unfenced.
+ * A lock of the former provider: the ShedLock provider that the application used before fencepost. During a migration,
+ * each job takes that lock as well as its lease.
+ *
+ * <p>The former provider often keeps its locks in the job's database, where the job's fence refuses all statements once
+ * the lease is lost. Unlocking must still work then, so all calls of that provider run outside the fence.
  *
  * @param lock null if there is no former provider
  */
 record FormerLock(SimpleLock lock) {
-    /** The former provider, or null. */
+    /**
+     * Wraps the provider that fencepost replaces. If that is null, locking always succeeds, with a lock that does
+     * nothing.
+     */
     record Provider(LockProvider provider) {
         Optional<FormerLock> lock(LockConfiguration configuration) {
             if (provider == null) {
@@ -31,7 +37,7 @@ record FormerLock(SimpleLock lock) {
                 .map(FormerLock::new);
     }
 
-    /** Logs a failure, since an exception would hide that of the job. */
+    /** Unlocks the lock. A failure is only logged, because an exception from here would hide the job's own exception. */
     void unlock() {
         if (lock == null) {
             return;

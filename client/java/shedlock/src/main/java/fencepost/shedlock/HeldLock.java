@@ -16,23 +16,35 @@ import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 
-/** A lock from its acquisition to its release, through all extensions. Any thread may extend or unlock it. */
+/**
+ * One ShedLock lock, with its lease and fences, from its acquisition to its release, including all extensions. Any
+ * thread may extend or unlock it.
+ */
 final class HeldLock {
     private static final System.Logger LOG = System.getLogger(FencepostLockProvider.class.getName());
 
     private final Lease lease;
+    /** Makes the lease the locking thread's current lease, until the binding is closed. */
     private final Lease.Binding binding;
+    /**
+     * Enforces {@code lockAtLeastFor}: up to a day through the lease's first TTL, and beyond that through a stored key.
+     */
     private final MinimumHold minimum;
     private final ScheduledExecutorService timer;
+    /** One for each data source. A fence makes the locking thread's transactions check the lease's token. */
     private final List<Fence> fences = new ArrayList<>();
     private final long acquiredAt = System.nanoTime();
+    /** True once {@code lockAtMostFor} has passed without an unlock. */
     private volatile boolean expired;
+    /** True once {@link #leaveThread} has run. */
     private volatile boolean leftThread;
 
     private final ReentrantLock mutex = new ReentrantLock(); // guards the fields below
+    /** The same lock at the provider that fencepost replaces. It does nothing if there is no such provider. */
     private FormerLock former;
+    /** The scheduled call of {@link #expire}. */
     private Future<?> expiry;
-    /** How long after the acquisition the lease may be released. */
+    /** The minimum time from the acquisition to the release of the lease. */
     private Duration heldAtLeast;
 
     HeldLock(Lease lease, MinimumHold minimum, FormerLock former, ScheduledExecutorService timer) {
@@ -49,8 +61,10 @@ final class HeldLock {
         }
     }
 
-    /** Returns the lock for the job. */
+    /** Starts to enforce {@code lockAtLeastFor} and {@code lockAtMostFor}, and returns the lock to give to ShedLock. */
     SimpleLock start(LockConfiguration configuration) {
+        // A lockAtLeastFor of more than a day is stored in a key. The lease then needn't be held for it, and ofLease is
+        // zero.
         minimum.record(lease);
         heldAtLeast = minimum.ofLease();
         expiry = expireAtEndOf(configuration);
@@ -71,7 +85,10 @@ final class HeldLock {
         return timer.schedule(task, TimeUnit.NANOSECONDS.convert(delay), TimeUnit.NANOSECONDS);
     }
 
-    /** Counts from the request, as the former provider does. Otherwise the job could outlast that provider's lock. */
+    /**
+     * Schedules {@link #expire} for the end of {@code lockAtMostFor}. That time counts from the lock request, as it
+     * does for the provider that fencepost replaces. Otherwise the job could outlast that provider's lock.
+     */
     private Future<?> expireAtEndOf(LockConfiguration configuration) {
         return after(Duration.between(ClockProvider.now(), configuration.getLockAtMostUntil()), this::expire);
     }
@@ -79,7 +96,8 @@ final class HeldLock {
     private void expire() {
         LOG.log(System.Logger.Level.WARNING,
                 "lock {0} is released after lockAtMostFor, while its job still runs; the job''s transactions now fail", lease.name());
-        // The fences go on refusing the job. But by the time that the lock is free, they must let its thread take another.
+        // The closed fences keep refusing the job's statements. Close them before the release, so that the job's thread
+        // can acquire a new lock as soon as this one is free.
         lease.stopRenewing();
         fences.forEach(Fence::close);
         expired = true;
@@ -98,19 +116,24 @@ final class HeldLock {
         return leftThread;
     }
 
+    /** Closes the job's fences, and stops the lease from being the locking thread's current lease. */
     void leaveThread() {
         leftThread = true;
         fences.forEach(Fence::close);
         binding.close();
     }
 
-    /** Returns false if the lock has ended. The fences stay, so that a job which goes on is refused. */
+    /**
+     * Extends the lock. It returns false if the lock has expired or is lost, or if the former provider's lock can't be
+     * extended. The fences then stay on the thread, so that a job which continues after losing its lease is refused.
+     */
     private boolean extend(LockConfiguration configuration) {
         Optional<FormerLock> extended = lease.isHeld() ? former.extend(configuration) : Optional.empty();
         if (extended.isEmpty()) {
             return false;
         }
         former = extended.get();
+        // It is too late if the expiry can no longer be cancelled, or if the lease was lost during the call above.
         if (!expiry.cancel(false) || !lease.isHeld()) {
             return false;
         }
@@ -122,6 +145,7 @@ final class HeldLock {
         return true;
     }
 
+    /** Closes the fences, and releases the lease now or, if {@code lockAtLeastFor} has not passed yet, once it has. */
     private void unlock() {
         expiry.cancel(false);
         leaveThread();
@@ -130,7 +154,8 @@ final class HeldLock {
             lease.close();
         } else {
             if (heldAtLeast.compareTo(minimum.initialTtl()) <= 0) {
-                lease.stopRenewing(); // its first TTL lasts long enough
+                // The lease's first TTL already covers lockAtLeastFor, so it needs no more renewals.
+                lease.stopRenewing();
             }
             after(remaining, lease::close);
         }
@@ -138,8 +163,9 @@ final class HeldLock {
     }
 
     /**
-     * What ShedLock holds. Each extension replaces it with a new one. Unlike ShedLock's AbstractSimpleLock,
-     * it can still be unlocked after an extension has failed. Otherwise the thread would stay fenced for ever.
+     * The SimpleLock that ShedLock gets. Each extension replaces it with a new one. Unlike ShedLock's
+     * AbstractSimpleLock, it can still be unlocked after an extension has failed. Otherwise the thread would stay
+     * fenced for ever.
      */
     private final class Handle implements SimpleLock {
         private boolean valid = true;

@@ -4,11 +4,19 @@ import java.util.ArrayList;
 import java.util.List;
 
 /**
- * The locks that one thread has taken and not unlocked, oldest first. An expired one keeps refusing the thread's statements
- * outside newer locks, because a job that runs for too long looks like one that has left its lock to expire.
+ * The locks that one thread has taken and not unlocked, oldest first.
+ *
+ * <p>Each lock has <i>fences</i>, which make the thread's SQL transactions check the lease's token. A lock
+ * <i>expires</i> when its {@code lockAtMostFor} passes. Its fences then stay on the thread and refuse all statements,
+ * because the job may still be running. Only statements inside a newer lock are allowed.
+ *
+ * <p>A lock <i>leaves the thread</i> when it is unlocked, or dropped here. Its fences then no longer apply.
  */
 final class ThreadLocks {
-    /** One expired lock is enough to refuse the thread, so further ones are forgotten. */
+    /**
+     * How many expired locks a thread keeps. The rest are dropped, since one is enough to refuse the thread's
+     * statements.
+     */
     private static final int MAX_EXPIRED = 16;
 
     private final List<HeldLock> locks = new ArrayList<>();

@@ -18,25 +18,41 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * Hides from a job the connections and entity managers that Spring has bound to its caller's thread, until this is closed.
- * They cache what was read before the fence, and they would keep the job's connection after it.
+ * Separates a job from the transaction state of its caller. Spring binds connections and entity managers to the
+ * caller's thread. They cache data that was read before the job's fence opened, and would keep the job's connection
+ * after the fence has closed. So this unbinds those that the job must not use, and {@link #close} binds them again.
+ *
+ * <p>Spring has two flags for a thread's transaction. <i>Actual</i> means that it is a real database transaction.
+ * <i>Synchronization</i> is active while callbacks can be registered with it. Together they give four states:
+ * <ul>
+ * <li>Both: a transaction is <i>running</i>.
+ * <li>Only actual: the transaction has <i>completed</i>, and Spring is calling its listeners.
+ * <li>Only synchronization: the transaction is <i>empty</i>. It reuses connections, but begins nothing in the database.
+ * <li>Neither: there is no transaction.
+ * </ul>
  */
 final class CallerScope implements AutoCloseable {
     private static final Types ENTITY_MANAGERS = Types.named("org.springframework.orm.jpa.EntityManagerHolder");
     private static final Types CONNECTIONS = Types.named("org.springframework.jdbc.datasource.ConnectionHolder");
 
+    /** The actions that restore the caller's state, latest change first. */
     private final Deque<Runnable> undo = new ArrayDeque<>();
     private boolean wasEmptyTransaction;
 
     private CallerScope() {
     }
 
-    /** For a job that shares its caller's lease. It may join a running transaction, but not one that has completed. */
+    /**
+     * Returns the scope for a job that shares its caller's lease. The job may join the caller's transaction while that
+     * is running, but not after it has completed.
+     */
     static CallerScope share(MethodInvocation call, BeanFactory beans, List<FencedDataSource> dataSources) {
         boolean actual = TransactionSynchronizationManager.isActualTransactionActive();
+        // The caller's transaction has completed.
         if (actual && !TransactionSynchronizationManager.isSynchronizationActive()) {
             return suspend(call, beans, dataSources);
         }
+        // True if Spring itself will suspend the caller's running transaction for this method, as with REQUIRES_NEW.
         boolean leavesTransaction = actual && suspendsItself(call, beans);
         CallerScope scope = keep();
         if (leavesTransaction) {
@@ -45,18 +61,26 @@ final class CallerScope implements AutoCloseable {
         return scope;
     }
 
-    /** Hides only the entity managers outside transactions, as of open-in-view. */
+    /**
+     * Returns a scope that keeps the caller's transaction. It hides only the entity managers that belong to no
+     * transaction, such as that of Spring's open-in-view.
+     */
     private static CallerScope keep() {
         CallerScope scope = new CallerScope();
         scope.hide(CallerScope::isEntityManagerOutsideTransaction);
         return scope;
     }
 
-    /** Suspends the caller's scope, unless that is a running transaction which the method would join. */
+    /**
+     * Returns the scope for a job that acquires its own lease. It suspends the caller's transaction if that is empty,
+     * has completed, or would be suspended by the method's own propagation setting anyway. A running transaction that
+     * the method would join stays active, so that the later check in {@link LeasedInterceptor#requireNoTransaction}
+     * sees it and throws.
+     */
     static CallerScope suspend(MethodInvocation call, BeanFactory beans, List<FencedDataSource> dataSources) {
         boolean actual = TransactionSynchronizationManager.isActualTransactionActive();
-        // Spring ends the synchronization before it calls the listeners of a completed transaction.
         boolean synchronizing = TransactionSynchronizationManager.isSynchronizationActive();
+        // There is nothing to suspend if the caller has no transaction, or a running one that the method would join.
         if (!actual && !synchronizing || actual && synchronizing && !suspendsItself(call, beans)) {
             return keep();
         }
@@ -66,6 +90,8 @@ final class CallerScope implements AutoCloseable {
             if (synchronizing) {
                 scope.suspendSynchronizations();
             }
+            // Hide all of a real transaction's connections and entity managers. Of an empty one, hide the same as
+            // keep() does.
             scope.hide(actual ? CallerScope::isOfDatabase : CallerScope::isEntityManagerOutsideTransaction);
             scope.clearCharacteristics();
             scope.allowNewFences(dataSources);
@@ -76,6 +102,7 @@ final class CallerScope implements AutoCloseable {
         return scope;
     }
 
+    /** Reports whether the called method's own propagation setting suspends the caller's transaction. */
     private static boolean suspendsItself(MethodInvocation call, BeanFactory beans) {
         Class<?> beanClass = AopUtils.getTargetClass(call.getThis());
         return beans.getBeanProvider(TransactionAttributeSource.class).stream()
@@ -86,7 +113,10 @@ final class CallerScope implements AutoCloseable {
                         || propagation == TransactionDefinition.PROPAGATION_NOT_SUPPORTED);
     }
 
-    /** Runs the job. If the caller kept one connection for all statements, as with SUPPORTS, the job does so with its own. */
+    /**
+     * Runs the job. If the caller was in an {@link EmptyTransaction}, as with SUPPORTS, it used one connection for all
+     * its statements. The job then gets an empty transaction of its own, so that it does the same.
+     */
     Object run(Job job) throws Throwable {
         return wasEmptyTransaction ? EmptyTransaction.around(job) : job.run();
     }
@@ -96,6 +126,7 @@ final class CallerScope implements AutoCloseable {
         undo.forEach(Runnable::run);
     }
 
+    /** Lets the job open fences although the caller's suspended transactions are still open on these data sources. */
     private void allowNewFences(List<FencedDataSource> dataSources) {
         dataSources.forEach(dataSource -> undo.push(dataSource.suspendTransactions()));
     }
@@ -111,6 +142,7 @@ final class CallerScope implements AutoCloseable {
         });
     }
 
+    /** Unbinds the thread's transaction resources that match the predicate, until {@link #close}. */
     private void hide(Predicate<Object> wanted) {
         Map<Object, Object> hidden = new HashMap<>(TransactionSynchronizationManager.getResourceMap());
         hidden.values().removeIf(wanted.negate());
@@ -118,6 +150,7 @@ final class CallerScope implements AutoCloseable {
         undo.push(() -> hidden.forEach(TransactionSynchronizationManager::bindResource));
     }
 
+    /** Clears what Spring knows of the thread's transaction, such as its name and isolation level, until {@link #close}. */
     private void clearCharacteristics() {
         String name = TransactionSynchronizationManager.getCurrentTransactionName();
         boolean readOnly = TransactionSynchronizationManager.isCurrentTransactionReadOnly();
@@ -140,7 +173,7 @@ final class CallerScope implements AutoCloseable {
         return ENTITY_MANAGERS.include(resource.getClass()) && !((ResourceHolderSupport) resource).isSynchronizedWithTransaction();
     }
 
-    /** The rest of an intercepted call. */
+    /** The rest of an intercepted call: the remaining advice, and the method itself. */
     interface Job {
         Object run() throws Throwable;
     }

@@ -21,36 +21,50 @@ import org.springframework.core.Ordered;
 import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 
-/** Wraps the data sources that are to be fenced. Each bean keeps its class, so it can still be injected as a HikariDataSource. */
+/**
+ * Replaces each data source bean that is to be fenced with a proxy, whose connections come from a
+ * {@link FencedDataSource}. Where possible, the proxy is a subclass of the bean's class, so it can still be injected as
+ * a HikariDataSource, for example.
+ */
 final class DataSourceFences implements BeanPostProcessor, Ordered {
     static final String PROPERTY = FencepostProperties.PREFIX + ".fence.data-sources";
+    /** The name of the bean that is fenced if PROPERTY is not set. */
     private static final String DEFAULT = "dataSource";
     private static final Types TRANSACTION_AWARE = Types.named("org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy");
     private static final String ROUTER = "org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource";
 
     private final ConfigurableListableBeanFactory beans;
-    /** Null if the property is not set. */
+    /** The bean names that PROPERTY lists, or null if it is not set. */
     private final List<String> configured;
 
     DataSourceFences(ConfigurableListableBeanFactory beans, Environment environment) {
         this.beans = beans;
-        // A post-processor is created too early for the bean with the properties.
+        // Read the property directly, because a post-processor is created too early to use the FencepostProperties
+        // bean.
         this.configured = Binder.get(environment).bind(PROPERTY, Bindable.listOf(String.class)).orElse(null);
     }
 
-    /** Being ordered at all, it is registered before most other post-processors, which might need a data source. */
+    /**
+     * The value matters little. What matters is that this class is Ordered: Spring then registers it before all
+     * unordered post-processors, which might need a data source.
+     */
     @Override
     public int getOrder() {
         return LOWEST_PRECEDENCE;
     }
 
+    /** Reports whether the application has set the property that lists the data sources to fence. */
     boolean areNamed() {
         return configured != null;
     }
 
-    /** Returns the fenced data sources. It throws if the property names another bean, or leaves the choice open. */
+    /**
+     * Returns the fenced data sources. It throws if a listed name is not a fenced data source, or if the property is
+     * not set and the application has data sources, but none named "dataSource".
+     */
     List<FencedDataSource> all() {
         List<String> existing = List.of(beans.getBeanNamesForType(DataSource.class));
+        // Nothing is fenced if the application has neither the property nor a data source, or in an unfenced test.
         if (configured == null && existing.isEmpty() || new TestSettings(beans).isUnfenced()) {
             return List.of();
         }
@@ -63,11 +77,16 @@ final class DataSourceFences implements BeanPostProcessor, Ordered {
             return List.of();
         }
         return Stream.of(BeanFactoryUtils.beanNamesForTypeIncludingAncestors(beans, DataSource.class))
+                // Leave out the fenced beans, the hidden beans behind scoped proxies, and mere wrappers of a fenced
+                // data source.
                 .filter(name -> !isNamed(name) && !ScopedProxyUtils.isScopedTarget(name) && !leadsToFence(beans.getSingleton(name)))
                 .toList();
     }
 
-    /** Tells whether a bean only decorates a fenced one. A router answers for one of its targets, so it proves nothing. */
+    /**
+     * Reports whether a bean is only a wrapper of a fenced data source. A routing data source never counts: it unwraps
+     * to just one of its targets, and the others may be unfenced.
+     */
     private boolean leadsToFence(Object bean) {
         try {
             return bean instanceof DataSource other && !routes(other)
@@ -77,6 +96,7 @@ final class DataSourceFences implements BeanPostProcessor, Ordered {
         }
     }
 
+    /** Reports whether the data source is, or wraps, Spring's AbstractRoutingDataSource. */
     boolean routes(DataSource dataSource) throws SQLException {
         ClassLoader loader = beans.getBeanClassLoader();
         return ClassUtils.isPresent(ROUTER, loader) && dataSource.isWrapperFor(ClassUtils.resolveClassName(ROUTER, loader));
@@ -86,6 +106,9 @@ final class DataSourceFences implements BeanPostProcessor, Ordered {
         return configured == null ? List.of(DEFAULT) : configured;
     }
 
+    /**
+     * Returns the fenced data source behind the named bean, or throws. {@code existing} only serves the error message.
+     */
     private FencedDataSource find(String name, List<String> existing) {
         if (!beans.containsBean(name) || !(beans.getBean(name) instanceof DataSource dataSource)) {
             throw new IllegalStateException("there is no data source '" + name + "' to fence: set " + PROPERTY + " to some of " + existing
@@ -121,16 +144,23 @@ final class DataSourceFences implements BeanPostProcessor, Ordered {
         return proxy.getProxy(loader);
     }
 
-    /** A transaction manager bypasses such a proxy. A fence around it would miss the commit, and roll the writes back. */
+    /**
+     * Recognizes a TransactionAwareDataSourceProxy. A transaction manager bypasses that proxy, so a fence around it
+     * would miss the commit, and would roll the writes back.
+     */
     private static boolean isTransactionAware(DataSource dataSource) {
         return TRANSACTION_AWARE.include(dataSource.getClass());
     }
 
+    /** Reports whether the bean with this name is to be fenced, under that name or an alias. */
     private boolean isNamed(String name) {
         return names().contains(name) || List.of(beans.getAliases(name)).stream().anyMatch(names()::contains);
     }
 
-    /** A subclass can't intercept a final method, so such a connection would not be fenced. */
+    /**
+     * Reports whether the proxy can be a subclass of the pool's class. A subclass can't intercept a final method, so a
+     * connection from such a method would not be fenced.
+     */
     private static boolean canBeSubclassed(DataSource pool) {
         Class<?> type = ClassUtils.getUserClass(pool);
         return !Modifier.isFinal(type.getModifiers()) && !type.isSealed() && List.of(type.getMethods()).stream()
@@ -149,11 +179,16 @@ final class DataSourceFences implements BeanPostProcessor, Ordered {
             if (name.equals("unwrap") && args.length == 1 && args[0] == DataSource.class) {
                 return unwrapPool(((ProxyMethodInvocation) call).getProxy());
             }
+            // Call the same method on the fenced data source. An overload that DataSource doesn't declare goes to the
+            // pool.
             var method = ClassUtils.getMethodIfAvailable(DataSource.class, name, call.getMethod().getParameterTypes());
             return method == null ? call.proceed() : AopUtils.invokeJoinpointUsingReflection(fenced, method, args);
         }
 
-        /** Boot unwraps a data source to copy its URL, as for Flyway's user. It gets the pool's class, and still the fence. */
+        /**
+         * Handles {@code unwrap(DataSource.class)}, which Boot calls to copy the URL, for example when Flyway has its
+         * own user. The result has the class of the inner pool, but its connections still go through the fence.
+         */
         private Object unwrapPool(Object self) throws SQLException {
             DataSource inner = pool.isWrapperFor(DataSource.class) ? pool.unwrap(DataSource.class) : pool;
             return inner == pool ? self : proxy(inner, fenced, loader);

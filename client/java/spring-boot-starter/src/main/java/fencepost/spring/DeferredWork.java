@@ -20,20 +20,29 @@ import org.springframework.http.HttpEntity;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.util.ClassUtils;
 
-/** Keeps a method from returning work that would run after its lease has ended. */
+/**
+ * Handles {@link Leased} methods that return before their work is done. The lease is released on return, so that work
+ * would run without it.
+ * <ul>
+ * <li>A result whose work would run later, such as a reactive publisher, is refused. This class calls it a <i>task</i>.
+ * <li>A method that is declared to return a future is refused, unless it has {@code @Async}.
+ * <li>If a method that was not refused returns a future, the lease is held until that future is done.
+ * </ul>
+ */
 final class DeferredWork {
     private static final Log LOG = LogFactory.getLog(Leased.class);
     private static final String PROBLEM = "it returns before its work is done, and the lease would end then: ";
     static final String TASK_PROBLEM = PROBLEM + "put @Leased on a method of another bean, which the returned task calls";
     private static final Types FUTURES = Types.named(Future.class.getName(), CompletionStage.class.getName());
     private static final Types RESPONSES = Types.named("org.springframework.http.HttpEntity");
-    /** The work behind these runs where {@link LazyResult} can't confine it. */
+    /** Result types that are refused, because no wrapper can keep their later work inside the job's fence. */
     private static final Types TASKS = Types.named(
             "java.util.concurrent.Flow$Publisher",
             "org.springframework.web.context.request.async.DeferredResult",
             "org.springframework.web.context.request.async.WebAsyncTask",
             "org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter");
 
+    /** The methods for which {@link #warnOfUnfenced} has already logged. */
     private final Set<Method> warned = ConcurrentHashMap.newKeySet();
 
     /** Throws an IllegalArgumentException if the method's signature shows deferred work. */
@@ -46,26 +55,37 @@ final class DeferredWork {
         Class<?> type = result.toClass();
         boolean container = FUTURES.include(type) || RESPONSES.include(type) || type == Optional.class;
         Class<?> content = container ? result.getGeneric(0).toClass() : type;
+        // Refuse a task. Also refuse a class that implements Callable or StreamingResponseBody and might reach a
+        // database (an "active task"). If the declared type is an interface, LazyResult can return a fenced proxy
+        // instead.
         if (isTask(content) || !content.isInterface() && LazyResult.isActiveTask(content)) {
             throw new IllegalArgumentException(TASK_PROBLEM);
         }
     }
 
+    /** Reports whether the type is in TASKS, or is a reactive type other than a future, such as Mono or Flux. */
     private static boolean isTask(Class<?> type) {
         return TASKS.include(type) || !FUTURES.include(type) && ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
     }
 
-    /** Checks a result while the lease is still held, since a signature may just say Object. It waits for a future. */
+    /**
+     * Checks the method's actual result while the lease is still held, since the signature may just say Object. If the
+     * result is a future, this waits for it. {@code fenced} tells whether the job has a fence; if so, this warns of a
+     * future whose work ran outside it.
+     */
     void finish(Method method, Object result, Lease lease, boolean fenced) throws InterruptedException {
         Object value = contentOf(result);
         refuseTask(method, value);
         if (value instanceof CompletionStage<?> stage) {
-            // This runs on the completing thread, also if the lease's loss has ended the wait. A failure reaches the caller anyway.
+            // Unless the future is already done, the callback runs on the thread that completes it, and so can see
+            // whether that thread is inside the lease. It runs even if the loss of the lease has interrupted the wait.
+            // It is skipped if the future fails, but the caller then sees the failure anyway.
             await(stage.toCompletableFuture().thenRun(() -> {
                 if (fenced && !Lease.allCurrent().contains(lease)) {
                     warnOfUnfenced(method);
                 }
             }));
+            // The future is done. Its value must not be a task either. If it has failed, the value is null.
             refuseTask(method, stage.toCompletableFuture().handle((content, failure) -> contentOf(content)).join());
         } else if (value instanceof Future<?> future && !future.isDone()) {
             if (fenced) {
@@ -88,6 +108,7 @@ final class DeferredWork {
         }
     }
 
+    /** Returns the value inside an Optional or an HTTP entity. Any other result is returned unchanged. */
     static Object contentOf(Object result) {
         if (result instanceof Optional<?> optional) {
             return optional.orElse(null);
@@ -99,7 +120,7 @@ final class DeferredWork {
         try {
             future.get();
         } catch (ExecutionException | CancellationException e) {
-            // It has ended, which is all that the lease waits for.
+            // The future is done, which is all that matters here. The caller gets its failure from the future.
         }
     }
 }

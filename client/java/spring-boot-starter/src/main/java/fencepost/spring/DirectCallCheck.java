@@ -19,8 +19,9 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.ConcurrentReferenceHashMap;
 
 /**
- * Refuses a {@link Leased} method that Spring itself would call without the proxy, and so without the lease.
- * It has no order, so it runs after the creation of proxies, but still before {@code @PostConstruct}.
+ * Refuses a {@link Leased} method that Spring itself would call without the proxy, and so without the lease. This
+ * post-processor is not Ordered, so it runs after those that create proxies, but still before {@code @PostConstruct}
+ * methods.
  */
 final class DirectCallCheck implements BeanPostProcessor {
     private static final List<String> LIFECYCLE = List.of("jakarta.annotation.PostConstruct", "jakarta.annotation.PreDestroy");
@@ -44,7 +45,10 @@ final class DirectCallCheck implements BeanPostProcessor {
         return bean;
     }
 
-    /** In a cycle, the other beans get an early proxy, but the scheduler and the listener containers get the bean as it is here. */
+    /**
+     * Refuses a scheduled method or message listener whose bean has no proxy at this point. That happens in a circular
+     * reference: the other beans get an early proxy, but the scheduler and the listener containers get the bare bean.
+     */
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
         if (AopUtils.isAopProxy(bean)) {
@@ -67,9 +71,13 @@ final class DirectCallCheck implements BeanPostProcessor {
     }
 
     /**
-     * The listener annotations for Kafka, RabbitMQ and JMS are themselves annotated with MessageMapping.
-     * A controller that has that annotation directly, or through one of the application's own, is looked up by its name,
-     * so it keeps its proxy.
+     * Reports whether a listener container calls the method. That is so if one of the method's annotations (the
+     * <i>carrier</i>) is itself annotated with MessageMapping, as the listener annotations for Kafka, RabbitMQ and JMS
+     * are.
+     *
+     * <p>In a controller, only Spring's own carriers count. MessageMapping itself, or a carrier that the application
+     * has defined, marks an ordinary handler method there. Spring looks the controller up by its name for those, and so
+     * gets the proxy.
      */
     private static boolean isMessageListener(Method method, Object bean) {
         boolean isController = AnnotatedElementUtils.hasAnnotation(bean.getClass(), Controller.class);
@@ -84,12 +92,18 @@ final class DirectCallCheck implements BeanPostProcessor {
     }
 
     private static boolean isLifecycleMethod(Method method, Object bean) {
+        // The two interface methods below have no parameters. An overload with parameters gets "", and so matches
+        // neither.
         String signature = method.getParameterCount() == 0 ? method.getName() : "";
         return LIFECYCLE.stream().anyMatch(MergedAnnotations.from(method)::isPresent)
                 || bean instanceof InitializingBean && signature.equals("afterPropertiesSet")
                 || bean instanceof DisposableBean && signature.equals("destroy");
     }
 
+    /**
+     * Reports whether the bean's definition names the method as its init or destroy method, as
+     * {@code @Bean(initMethod)} does.
+     */
     private boolean isNamedAsLifecycleMethod(Method method, String name) {
         if (method.getParameterCount() > 0 || !beans.containsBeanDefinition(name)) {
             return false;

@@ -6,7 +6,10 @@ import org.springframework.transaction.support.AbstractPlatformTransactionManage
 import org.springframework.transaction.support.DefaultTransactionDefinition;
 import org.springframework.transaction.support.DefaultTransactionStatus;
 
-/** What Spring calls an empty transaction: a scope for connections and callbacks, with no transaction in any database. */
+/**
+ * Runs a job in what Spring calls an empty transaction: a scope in which connections are reused and transaction
+ * callbacks can be registered, but no database transaction is open.
+ */
 final class EmptyTransaction extends AbstractPlatformTransactionManager {
     private static final long serialVersionUID = 1L;
 

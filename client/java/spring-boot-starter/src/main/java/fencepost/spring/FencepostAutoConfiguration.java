@@ -18,7 +18,7 @@ import org.springframework.core.env.Environment;
 
 /**
  * Creates a {@link Fencepost} client unless the application has one, makes {@link Leased} work, and wraps the data sources.
- * Every bean of type {@link Hooks} is added to that client. With their libraries, it also creates metrics,
+ * Every bean of type {@link Hooks} is added to that client. If the necessary libraries are present, it also creates metrics,
  * a health indicator and a ShedLock provider.
  */
 @AutoConfiguration
@@ -45,34 +45,40 @@ public final class FencepostAutoConfiguration {
             builder.tlsCertificate(properties.tlsCert(), properties.tlsKey());
         }
         hooks.orderedStream().forEach(builder::hooks);
+        // Build the client. In a test with fencepost-junit, it is one that switches to each test's node.
         return new TestSettings(beans).build(builder, properties.endpoints());
     }
 
+    /** Wraps the data source beans, so that a job's transactions call the SQL guard. */
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static DataSourceFences fencepostDataSourceFences(ConfigurableListableBeanFactory beans, Environment environment) {
         return new DataSourceFences(beans, environment);
     }
 
+    /** Holds the lease, and opens the fences, around each call of a {@link Leased} method. */
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static LeasedAdvisor fencepostLeasedAdvisor(ConfigurableListableBeanFactory beans) {
         return new LeasedAdvisor(beans, new LeasedInterceptor(beans));
     }
 
+    /** Refuses {@link Leased} methods that Spring would call without their proxy, and so without the lease. */
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static DirectCallCheck fencepostDirectCallCheck(ConfigurableListableBeanFactory beans) {
         return new DirectCallCheck(beans);
     }
 
+    /** Interrupts the calls that are waiting for a lease when the application shuts down. */
     @Bean
     Waiters fencepostWaiters(ApplicationContext context) {
         return new Waiters(context);
     }
 
+    /** Fails the application's start if a {@link Leased} method can't work, or a fenced database has no usable guard. */
     @Bean
-    @DependsOnDatabaseInitialization // a migration may install the guard, and may be lazy
+    @DependsOnDatabaseInitialization // a migration may install the guard, so it must run first, even if its bean is lazy
     SetupCheck fencepostSetupCheck(ConfigurableListableBeanFactory beans, DataSourceFences fences, LeasedAdvisor advisor) {
         return new SetupCheck(beans, fences, advisor);
     }

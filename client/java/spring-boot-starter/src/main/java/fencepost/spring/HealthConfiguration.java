@@ -14,7 +14,12 @@ import org.springframework.context.annotation.Configuration;
 /** The health indicator, which is up while the cluster has a quorum. Boot 3 and Boot 4 have its interface in different packages. */
 final class HealthConfiguration {
     private static final String BEAN = "fencepostHealthIndicator";
+    /**
+     * The indicator's own property decides. If that is not set, Boot's default for all indicators does, or else it is
+     * on.
+     */
     private static final String ENABLED = "${management.health.fencepost.enabled:${management.health.defaults.enabled:true}}";
+    /** How long a health check waits for the cluster's leader to answer. */
     private static final Duration PATIENCE = Duration.ofSeconds(3);
 
     private HealthConfiguration() {

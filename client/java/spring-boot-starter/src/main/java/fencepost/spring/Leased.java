@@ -16,7 +16,8 @@ import java.lang.annotation.Target;
  * public void pay() { ... }
  * </pre>
  *
- * <p>The lease is held outside the method's transaction, and inside {@code @Async}. The method finds it in
+ * <p>The lease is acquired before the method's transaction begins, and released after it ends. With {@code @Async}, it is
+ * acquired on the asynchronous thread. The method finds the lease in
  * {@link fencepost.client.Lease#current()}. If the lease is lost, the method's thread is interrupted, its statements fail,
  * and the call throws a {@link fencepost.client.LeaseLostException}, without the wrappers of Spring and the ORM.
  *
@@ -40,16 +41,21 @@ public @interface Leased {
     String[] resources() default {};
 
     /**
-     * Runs the method only if no machine has completed it in this period, such as {@code 1d}. It must return nothing.
-     * A run is repeated if its holder dies before it is recorded, so store its period under a unique constraint:
-     * see {@link fencepost.client.Lease#onceRun()}.
+     * Runs the method only if no machine has completed it in this period, such as {@code 1d}. The method must return
+     * void.
+     *
+     * <p>If a process dies after the work but before the run is recorded, the method runs again. To make that harmless,
+     * store the run's period with your data, under a unique constraint. {@link fencepost.client.Lease#onceRun()} gives
+     * the period.
      */
     String oncePer() default "";
 
     /**
-     * The name of this job's record, if several jobs with {@link #oncePer} use one lease. Its key is {@code NAME/once/JOB},
-     * and without a name {@code NAME/once}. A new name starts an empty record, so the job runs again in the current period.
-     * It has 1 to 64 letters, digits, dots, underscores and hyphens, begins with a letter or digit, and is not {@code once}.
+     * The name of this job's record, the key in which its runs are noted. Set it if several jobs with {@link #oncePer}
+     * use one lease. The key is {@code LEASE/once/ONCE_NAME}, or {@code LEASE/once} if this is not set.
+     *
+     * <p>A new name starts an empty record, so the job runs again in the current period. The name has 1 to 64 letters,
+     * digits, dots, underscores and hyphens, begins with a letter or digit, and is not {@code once}.
      */
     String onceName() default "";
 
@@ -63,9 +69,9 @@ public @interface Leased {
     String waitUpTo() default "0s";
 
     /**
-     * Whether to return without running if somebody else holds the lease. The method must then return nothing.
-     * A void method with {@code @Scheduled} or {@link #oncePer} is always skipped.
-     * Others throw a {@link fencepost.client.LeaseHeldException}.
+     * Whether to return without running if somebody else holds the lease. The method must then return void. If this is
+     * false, the call throws a {@link fencepost.client.LeaseHeldException} instead. A void method with
+     * {@code @Scheduled} or {@link #oncePer} behaves as if this were true.
      */
     boolean skipIfHeld() default false;
 }

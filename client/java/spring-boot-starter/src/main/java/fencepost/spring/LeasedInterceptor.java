@@ -32,12 +32,14 @@ import org.springframework.util.function.SingletonSupplier;
 /** Holds the lease, and opens the fences, around a call of a {@link Leased} method. */
 final class LeasedInterceptor implements MethodInterceptor {
     private static final Log LOG = LogFactory.getLog(Leased.class);
+    /** How many exceptions of a chain of causes {@link #lossOrElse} looks at. */
     private static final int DEEPEST_CAUSE = 20;
 
     private final ConfigurableListableBeanFactory beans;
     // An advisor is created before most beans, so it looks these up when it needs them.
     private final Supplier<Fencepost> client;
     private final Supplier<List<FencedDataSource>> dataSources;
+    // Waiters interrupts the calls that are waiting for a lease when the application shuts down.
     private final Supplier<Waiters> waiters;
     private final TestSettings test;
     private final DeferredWork deferred = new DeferredWork();
@@ -66,29 +68,36 @@ final class LeasedInterceptor implements MethodInterceptor {
                     specific, "it has resources, but no data source is fenced: set " + DataSourceFences.PROPERTY, null);
         }
         try {
-            LeaseRequest request = leased.request(client.get(), "any"); // the client checks the durations
+            // Build a request without sending it, so that the client checks the durations.
+            LeaseRequest request = leased.request(client.get(), "any");
             if (leased.oncePer() != null) {
                 leased.once(request);
             }
         } catch (IllegalArgumentException e) {
             throw LeasedMethod.misconfigured(specific, e.getMessage(), e);
         }
-        waiters.get(); // a first call during the shutdown could no longer look it up
+        // Look the bean up now. If the method's first call came during the shutdown, the lookup would no longer work.
+        waiters.get();
         methods.put(key, leased);
         return leased;
     }
 
     @Override
     public Object invoke(MethodInvocation call) throws Throwable {
+        // In an unfenced test without a running node, jobs are plain methods.
         if (test.skipsLeases()) {
             return call.proceed();
         }
         LeasedMethod method = describe(call.getMethod(), AopUtils.getTargetClass(call.getThis()));
         String name = method.name().evaluate(call.getArguments());
         String[] resources = method.resources().stream().map(resource -> resource.evaluate(call.getArguments())).toArray(String[]::new);
-        // A shared lease may share a transaction, but a period must not be recorded before its commit.
+        // True if the job may join its caller's transaction. In an unfenced test, every job may. Otherwise the caller
+        // must already hold this lease, and the job must have no oncePer: its run would be recorded before that
+        // transaction commits.
         boolean shares = test.isUnfenced() || method.oncePer() == null && isCurrent(name);
         List<FencedDataSource> fenced = dataSources.get();
+        // The scope hides those of the caller's connections and entity managers that the job must not use, until the
+        // job is over.
         try (CallerScope caller = shares ? CallerScope.share(call, beans, fenced) : CallerScope.suspend(call, beans, fenced)) {
             if (!shares) {
                 requireNoTransaction(name);
@@ -101,8 +110,13 @@ final class LeasedInterceptor implements MethodInterceptor {
         return Lease.allCurrent().stream().anyMatch(lease -> lease.name().equals(name));
     }
 
+    /** Acquires the lease and runs the job. It returns the job's result, or null if the call is skipped or has oncePer. */
     private Object runLeased(LeasedMethod method, String name, Work<Object, Throwable> job) throws Throwable {
+        // True once the job has started. A LeaseHeldException after that comes from inside the job, and is no reason to
+        // skip.
         AtomicBoolean begun = new AtomicBoolean();
+        // Register the wait for the lease. wait.end() unregisters it, and returns true if the shutdown has cancelled
+        // it.
         Waiters.Wait wait = waiters.get().begin(method.waitUpTo());
         Work<Object, Throwable> work = lease -> {
             if (wait.end()) {
@@ -121,7 +135,9 @@ final class LeasedInterceptor implements MethodInterceptor {
             }
         } catch (FencepostException e) {
             if (wait.end()) {
-                // Only the scheduler can't mistake a return for success, as a message listener's container would.
+                // The shutdown has cancelled the wait. Throw if the method is not scheduled, or was called inside
+                // another job: a caller such as a message listener's container, or that job, would mistake a normal
+                // return for success. Only the scheduler gets a normal return.
                 if (!method.scheduled() || !Lease.allCurrent().isEmpty()) {
                     throw Waiters.shuttingDown(name, e);
                 }
@@ -137,7 +153,10 @@ final class LeasedInterceptor implements MethodInterceptor {
         return null;
     }
 
-    /** A transaction around the lease would commit after the lease has ended, and might not pass the fence. */
+    /**
+     * Throws if a Spring transaction is active. That transaction would commit after the lease has been released, and
+     * might not go through the fence.
+     */
     static void requireNoTransaction(String lease) {
         if (TransactionSynchronizationManager.isActualTransactionActive()) {
             throw new IllegalStateException("lease " + lease + " can't be taken inside the transaction "
@@ -146,6 +165,7 @@ final class LeasedInterceptor implements MethodInterceptor {
         }
     }
 
+    /** Opens a fence on each data source, calls the method, and waits for or wraps any work that it has left for later. */
     private Object proceedFenced(MethodInvocation call, CallerScope caller, Lease lease, String[] resources) throws Throwable {
         List<Fence> fences = new ArrayList<>();
         try {
@@ -153,7 +173,10 @@ final class LeasedInterceptor implements MethodInterceptor {
                 fences.add(fence(dataSource, lease, resources));
             }
             Object result = caller.run(call::proceed);
+            // If the result is a future, wait for it while the lease is still held.
             deferred.finish(call.getMethod(), result, lease, !fences.isEmpty());
+            // If the result runs code later, as a stream or lambda does, confine wraps it, so that the closed fence
+            // refuses its SQL.
             return fences.isEmpty() ? result : new LazyResult(call.getMethod(), lease).confine(result);
         } catch (RuntimeException e) {
             throw lossOrElse(e);
@@ -170,7 +193,11 @@ final class LeasedInterceptor implements MethodInterceptor {
         }
     }
 
-    /** Takes a loss out of its wrappers, which depend on where it struck, so that one handler catches every loss. */
+    /**
+     * Returns the LeaseLostException among the error's causes, or else the error itself. Spring and the ORM wrap that
+     * exception differently depending on where it was thrown. Unwrapping it lets one handler catch every loss of a
+     * lease.
+     */
     private static RuntimeException lossOrElse(RuntimeException error) {
         Throwable cause = error;
         for (int depth = 0; cause != null && depth < DEEPEST_CAUSE; depth++) {
@@ -178,7 +205,9 @@ final class LeasedInterceptor implements MethodInterceptor {
                 return loss;
             }
             if (cause instanceof FencepostException) {
-                break; // an unknown outcome stays unknown, also if a loss has caused it
+                // Don't look behind another fencepost error. An unknown outcome must stay unknown, even if a loss has
+                // caused it.
+                break;
             }
             cause = cause.getCause();
         }

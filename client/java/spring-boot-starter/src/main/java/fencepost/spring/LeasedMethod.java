@@ -17,8 +17,10 @@ import org.springframework.scheduling.annotation.Scheduled;
 /**
  * A method's {@link Leased}, parsed and checked.
  *
+ * <p>The name and the resources are templates, because they may use the method's arguments.
+ *
  * @param oncePer null if the method runs at every call
- * @param onceName null if the record has no name
+ * @param onceName the name of the job's record, or null if it has none
  * @param zone null for the client's default
  * @param scheduled whether it is a void method with {@code @Scheduled}
  */
@@ -26,10 +28,14 @@ record LeasedMethod(
         NameTemplate name, List<NameTemplate> resources,
         Duration ttl, Duration waitUpTo, Duration oncePer, String onceName, ZoneId zone, boolean skipIfHeld, boolean scheduled) {
 
-    /** Throws an IllegalStateException that names the method, if the annotation can't work there. */
+    /**
+     * Parses the method's annotation. It throws an IllegalStateException that names the method, if the annotation can't
+     * work there. {@code placeholders} resolves Spring's {@code ${...}} in a string.
+     */
     static LeasedMethod of(Method method, Class<?> beanClass, Duration defaultTtl, UnaryOperator<String> placeholders) {
         try {
             checkInterceptable(method);
+            // Refuse a method that would return before its work is done, such as one with a reactive result.
             DeferredWork.checkDeclaration(method, beanClass);
             return parse(method, defaultTtl, placeholders);
         } catch (RuntimeException e) {
@@ -67,6 +73,7 @@ record LeasedMethod(
                 oncePer,
                 onceName,
                 zone.isEmpty() ? null : ZoneId.of(zone),
+                // This is skipIfHeld, which oncePer and @Scheduled also turn on.
                 skippable || scheduled,
                 scheduled);
     }
@@ -86,6 +93,7 @@ record LeasedMethod(
         return client.lease(leaseName).ttl(ttl).waitUpTo(waitUpTo);
     }
 
+    /** Turns the request into one that runs its job only once in each period. {@code oncePer} must not be null. */
     OnceRequest once(LeaseRequest request) {
         OnceRequest once = zone == null ? request.oncePer(oncePer) : request.oncePer(oncePer, zone);
         return onceName == null ? once : once.named(onceName);

@@ -26,13 +26,17 @@ final class MetricsConfiguration {
         return new LeaseMetrics();
     }
 
+    /**
+     * The auto-configuration adds each {@link Hooks} bean to the client, which then calls it for each event of a lease.
+     */
     static final class LeaseMetrics implements Hooks, MeterBinder {
         private final List<MeterRegistry> registries = new CopyOnWriteArrayList<>();
         private final AtomicInteger held = new AtomicInteger();
 
         @Override
         public void bindTo(MeterRegistry registry) {
-            // All start at 0, so that an alert sees the first loss.
+            // Register every meter now, with the value 0. An alert on an increase would miss the first loss if its
+            // counter appeared only then.
             List.of("waiting", "acquired", "renewal_failed", "lost", "released").forEach(event -> events(registry, event));
             waits(registry);
             Gauge.builder("fencepost.lease.held", held, AtomicInteger::get)

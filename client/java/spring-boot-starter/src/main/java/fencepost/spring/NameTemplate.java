@@ -23,10 +23,16 @@ import org.springframework.expression.spel.ast.VariableReference;
 import org.springframework.expression.spel.standard.SpelExpression;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
 
-/** The name of a lease or resource, which may have expressions such as {@code #{#customer.id}} in it. */
+/**
+ * The name of a lease or resource, which may have expressions such as {@code #{#customer.id}} in it.
+ *
+ * @param method the method whose arguments the expressions may use
+ * @param parts the name's literal texts and expressions, in order
+ */
 record NameTemplate(Method method, List<Expression> parts) {
     private static final ParameterNameDiscoverer PARAMETERS = new DefaultParameterNameDiscoverer();
     private static final int MAX_LEASE_BYTES = 512;
+    /** Matches a control character, a space at either end, or a segment between slashes that is empty, "." or "..". */
     private static final Pattern INVALID_LEASE = Pattern.compile("\\p{Cc}|^ | $|(^|/)\\.{0,2}(/|$)");
 
     /** Throws if the text is empty or malformed, or uses an argument that the method lacks. */
@@ -51,6 +57,7 @@ record NameTemplate(Method method, List<Expression> parts) {
 
     /** Throws if the cluster would refuse this as the name of a lease, whatever the arguments are. */
     NameTemplate requireLeaseName() {
+        // "x" stands for the shortest valid value that an expression could have.
         String sample = withExpressionsAs("x");
         if (INVALID_LEASE.matcher(sample).find() || sample.getBytes(StandardCharsets.UTF_8).length > MAX_LEASE_BYTES) {
             throw new IllegalArgumentException("the name of a lease has at most " + MAX_LEASE_BYTES + " bytes, no control characters, "
@@ -59,11 +66,15 @@ record NameTemplate(Method method, List<Expression> parts) {
         return this;
     }
 
+    /** Returns the name with the given text in place of each expression. */
     String withExpressionsAs(String text) {
         return parts.stream().map(part -> part instanceof SpelExpression ? text : part.getExpressionString()).collect(Collectors.joining());
     }
 
-    /** An expression has no root object and no beans to start from. */
+    /**
+     * Refuses an expression that starts with a property, method or bean. Names are evaluated without a root object or
+     * beans.
+     */
     private static void checkStart(SpelNode expression) {
         SpelNode start = expression instanceof CompoundExpression ? expression.getChild(0) : expression;
         if (start instanceof PropertyOrFieldReference || start instanceof MethodReference || start instanceof BeanReference) {
@@ -71,7 +82,10 @@ record NameTemplate(Method method, List<Expression> parts) {
         }
     }
 
-    /** Refuses an argument that is written as for {@code @Cacheable}, which would give all calls the same name. */
+    /**
+     * Refuses an argument that is written without braces, such as {@code #id}, as it would be for {@code @Cacheable}.
+     * Here that is literal text, so all calls would get the same name.
+     */
     private static void checkLiteral(String text, Method method) {
         for (String variable : variablesOf(method)) {
             if (Pattern.compile(Pattern.quote(variable) + "\\b").matcher(text).find()) {
@@ -80,6 +94,10 @@ record NameTemplate(Method method, List<Expression> parts) {
         }
     }
 
+    /**
+     * Returns the variables that an expression may use: #this, and each argument by its name or by its position, as in
+     * #p0 or #a0. If the method was compiled without its parameters' names, it returns only #this.
+     */
     private static Set<String> variablesOf(Method method) {
         Set<String> variables = new HashSet<>(List.of("#this"));
         String[] names = PARAMETERS.getParameterNames(method);
@@ -89,6 +107,7 @@ record NameTemplate(Method method, List<Expression> parts) {
         return variables;
     }
 
+    /** Throws if the expression, or any part of it, uses a variable that is not among the given ones. */
     private static void checkVariables(SpelNode node, Set<String> variables) {
         if (node instanceof VariableReference && !variables.contains(node.toStringAST())) {
             throw new IllegalArgumentException(
@@ -99,7 +118,11 @@ record NameTemplate(Method method, List<Expression> parts) {
         }
     }
 
-    /** Throws if an expression is null or empty, since unrelated calls would share a name, or if it gives an object's identity. */
+    /**
+     * Returns the name for a call with these arguments. It throws if an expression is null or empty, since unrelated
+     * calls would then share a name. It also throws if a value contains the output of Object.toString, which differs
+     * between machines.
+     */
     String evaluate(Object[] args) {
         EvaluationContext context = new MethodBasedEvaluationContext(null, method, args, PARAMETERS);
         StringBuilder name = new StringBuilder();

@@ -26,7 +26,10 @@ import org.springframework.scheduling.config.ScheduledTaskHolder;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
-/** Fails the start-up if the set-up is wrong, before any job is scheduled. It does not need the cluster. */
+/**
+ * Fails the application's start if a {@link Leased} method can't work or a fenced database has no usable guard, and
+ * warns of likely mistakes. It runs before any job is scheduled, and does not need the cluster.
+ */
 final class SetupCheck implements SmartInitializingSingleton {
     private static final Log LOG = LogFactory.getLog(Leased.class);
 
@@ -44,8 +47,12 @@ final class SetupCheck implements SmartInitializingSingleton {
 
     @Override
     public void afterSingletonsInstantiated() {
+        // The databases need the guard if the application lists data sources to fence, uses fencepost for ShedLock, or
+        // (below) has a @Leased method.
         boolean needsGuard = fences.areNamed() || beans.containsBean(ShedLockConfiguration.PROVIDER);
+        // This finds methods with oncePer that note their runs in the same key, so that only one of them would run.
         OnceRecords records = new OnceRecords();
+        // true, false: include beans that are not singletons, but create no beans for the search.
         for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
             for (Method method : leasedMethods(classOf(name))) {
                 if (!isTestDouble(name)) {
@@ -59,25 +66,34 @@ final class SetupCheck implements SmartInitializingSingleton {
             LOG.warn("the fence is off, because this test has @Unfenced. Jobs take leases only while a FencepostExtension runs a node");
         } else if (needsGuard) {
             fences.all().forEach(this::checkGuard);
+            // If the application lists no data sources, only the bean "dataSource" is fenced. Warn of the others.
             fences.unfencedByDefault().forEach(SetupCheck::warnOfUnfenced);
         }
         checkTaskDecorators();
         closeClientsAfterExecutors();
     }
 
-    /** Boot 4 combines all decorators. Boot 3 takes only a single or a primary one. */
+    /**
+     * Warns if Spring Boot 3 would ignore a {@link LeaseTaskDecorator}. Of several TaskDecorator beans, Boot 3 uses
+     * only a primary one, whereas Boot 4 combines them all.
+     */
     private void checkTaskDecorators() {
         String[] names = beans.getBeanNamesForType(TaskDecorator.class);
         if (names.length < 2 || !SpringBootVersion.getVersion().startsWith("3.")) {
             return;
         }
         ObjectProvider<TaskDecorator> decorators = beans.getBeanProvider(TaskDecorator.class);
+        // Warn if some decorator may fence tasks, but the one that Boot 3 chooses doesn't, or it chooses none.
         if (decorators.stream().anyMatch(SetupCheck::mayFence) && !mayFence(decorators.getIfUnique())) {
             LOG.warn("Spring Boot 3 doesn't combine the TaskDecorator beans " + List.of(names) + ", so the tasks of its executor are not "
                     + "fenced. Replace them with one bean: new CompositeTaskDecorator(List.of(yours, new LeaseTaskDecorator()))");
         }
     }
 
+    /**
+     * Reports whether the decorator passes a job's fence on to its tasks, or is a composite that may contain one that
+     * does.
+     */
     private static boolean mayFence(TaskDecorator decorator) {
         return decorator instanceof LeaseTaskDecorator || decorator instanceof CompositeTaskDecorator;
     }
@@ -87,12 +103,18 @@ final class SetupCheck implements SmartInitializingSingleton {
                 + "List the beans to fence in " + DataSourceFences.PROPERTY + ", which also ends this warning");
     }
 
-    /** Spring gives no proxy to an object that a test has put in a bean's place. */
+    /**
+     * Reports whether a test has replaced the bean with its own object, such as a mock. Spring gives that object no
+     * proxy.
+     */
     private boolean isTestDouble(String name) {
         Object instance = beans.getSingleton(name);
         return instance != null && !isAdvised(instance) && (test.isUnfenced() || test.isMock(instance));
     }
 
+    /**
+     * Returns the bean's own class behind any proxies. It returns Object if the class is unknown.
+     */
     private Class<?> classOf(String name) {
         Object instance = beans.isFactoryBean(name) ? null : beans.getSingleton(name);
         Class<?> type = instance == null ? AutoProxyUtils.determineTargetClass(beans, name) : AopProxyUtils.ultimateTargetClass(instance);
@@ -112,6 +134,7 @@ final class SetupCheck implements SmartInitializingSingleton {
         return Stream.of(methods).filter(method -> AnnotatedElementUtils.hasAnnotation(method, Leased.class)).toList();
     }
 
+    /** Returns the method's settings. It throws if they can't work, or if the bean has no proxy that applies them. */
     private LeasedMethod check(String name, Method method) {
         LeasedMethod leased = advisor.describe(method, classOf(name));
         Object instance = beans.isFactoryBean(name) ? null : beans.getSingleton(name);
@@ -122,6 +145,7 @@ final class SetupCheck implements SmartInitializingSingleton {
         return leased;
     }
 
+    /** Reports whether the bean is a proxy with the {@link LeasedAdvisor}, possibly inside other proxies. */
     private boolean isAdvised(Object bean) {
         for (Object layer = bean; layer instanceof Advised proxy; layer = AopProxyUtils.getSingletonTarget(layer)) {
             if (proxy.indexOf(advisor) >= 0) {
@@ -144,6 +168,10 @@ final class SetupCheck implements SmartInitializingSingleton {
         }
     }
 
+    /**
+     * Checks the guard in the database to which the data source leads now. A routing data source may lead to none
+     * outside a job, which is not an error.
+     */
     private void checkDefaultTarget(FencedDataSource dataSource) throws SQLException {
         try {
             dataSource.checkGuard();
@@ -157,11 +185,16 @@ final class SetupCheck implements SmartInitializingSingleton {
         }
     }
 
-    /** An executor may wait for its jobs when it is destroyed. They need their leases renewed, and released, until then. */
+    /**
+     * Makes Spring close the fencepost clients only after the executors. An executor may wait for its jobs when it is
+     * destroyed, and until then the jobs need a client to renew and release their leases.
+     */
     private void closeClientsAfterExecutors() {
         for (String client : beans.getBeanNamesForType(Fencepost.class)) {
             for (Class<?> type : List.of(Executor.class, TaskScheduler.class, ScheduledTaskHolder.class)) {
+                // false, false: look only at singletons, and create no beans for the search.
                 for (String executor : beans.getBeanNamesForType(type, false, false)) {
+                    // Spring destroys a dependent bean, here the executor, before the bean that it depends on.
                     beans.registerDependentBean(client, executor);
                 }
             }

@@ -24,7 +24,10 @@ import org.springframework.context.annotation.Primary;
 import org.springframework.core.PriorityOrdered;
 import org.springframework.util.function.SingletonSupplier;
 
-/** Makes fencepost the provider of {@code @SchedulerLock}. If the application has a provider already, its lock is taken first. */
+/**
+ * Makes fencepost the provider of {@code @SchedulerLock}. If the application already has a provider, each job takes
+ * that former provider's lock first, and then the lease.
+ */
 @Configuration(proxyBeanMethods = false)
 @ConditionalOnClass(name = "fencepost.shedlock.FencepostLockProvider")
 final class ShedLockConfiguration {
@@ -37,16 +40,22 @@ final class ShedLockConfiguration {
             ConfigurableListableBeanFactory beans, Fencepost client, FencepostProperties properties, DataSourceFences fences) {
         Optional<LockProvider> former = formerProvider(beans);
         if (former.orElse(null) instanceof FencepostLockProvider own) {
-            // Its bean is declared as a LockProvider. A second provider would always find the lease held by this one.
+            // The application has its own FencepostLockProvider. The condition above has missed it, because its bean is
+            // declared as a LockProvider. Use it: a second provider on top would always find the lease already held.
             return new OutsideTransactions(own, own, new TestSettings(beans));
         }
         FencepostLockProvider.Builder builder = FencepostLockProvider.builder(client).ttl(properties.ttl());
         fences.all().forEach(builder::fence);
         properties.shedlock().resources().forEach(builder::resources);
         former.ifPresent(builder::formerProvider);
+        // The second argument serves unfenced tests without a node: the former provider, or else one that always grants
+        // the lock.
         return new OutsideTransactions(builder.build(), former.orElse(lock -> Optional.of(new NoLock())), new TestSettings(beans));
     }
 
+    /**
+     * Returns the application's own provider, if it has one. It throws if there are several, or if that one is primary.
+     */
     private static Optional<LockProvider> formerProvider(ConfigurableListableBeanFactory beans) {
         List<String> others = Stream.of(beans.getBeanNamesForType(LockProvider.class)).filter(name -> !name.equals(PROVIDER)).toList();
         if (others.size() > 1 || others.stream().anyMatch(name -> isPrimary(beans, name))) {
@@ -66,19 +75,25 @@ final class ShedLockConfiguration {
     }
 
     /**
-     * Moves ShedLock's advice outside the transaction. By default both have the same order, so either may be outside,
-     * and a job could commit after its lock has ended.
+     * Moves ShedLock's advice outside Spring's transaction advice. By default both have the same order, so either may
+     * be outside, and a job could commit after its lock has been released.
      */
     record AdvisorOrder(ConfigurableListableBeanFactory beans) implements BeanPostProcessor, PriorityOrdered {
         @Override
         public Object postProcessAfterInitialization(Object bean, String name) {
             if (bean instanceof AbstractPointcutAdvisor advisor && bean.getClass().getName().startsWith("net.javacrumbs.shedlock.")) {
+                // A lower order is further outside. USUAL_ORDER is the default order of @Leased, and OuterAdvisor
+                // lowers the order further if that is needed to stay outside the transaction advice.
                 int order = Math.min(advisor.getOrder(), OuterAdvisor.USUAL_ORDER);
                 return new OuterAdvisor(beans, advisor.getPointcut(), apartFromCaller((MethodInterceptor) advisor.getAdvice()), order);
             }
             return bean;
         }
 
+        /**
+         * Wraps ShedLock's advice in a {@link CallerScope}. That hides those of the caller's connections and entity
+         * managers that the job must not use, because they may hold data from before the job's fence opened.
+         */
         private MethodInterceptor apartFromCaller(MethodInterceptor locking) {
             Supplier<List<FencedDataSource>> dataSources = SingletonSupplier.of(
                     () -> beans.containsBean(PROVIDER) ? beans.getBean(DataSourceFences.class).all() : List.of());
@@ -107,7 +122,12 @@ final class ShedLockConfiguration {
         }
     }
 
-    /** Refuses a lock inside one of Spring's transactions, also if that has not yet used its connection. */
+    /**
+     * Wraps the provider, and refuses a lock inside a Spring transaction, even one that has not used its connection
+     * yet.
+     *
+     * @param withoutNode the provider for an unfenced test in which no node is running
+     */
     private record OutsideTransactions(LockProvider provider, LockProvider withoutNode, TestSettings test)
             implements ExtensibleLockProvider {
         @Override
@@ -116,6 +136,8 @@ final class ShedLockConfiguration {
                 return withoutNode.lock(configuration);
             }
             if (!test.isUnfenced()) {
+                // An active transaction would commit only after the lock has been released, so this throws if there is
+                // one.
                 LeasedInterceptor.requireNoTransaction(configuration.getName());
             }
             return provider.lock(configuration);

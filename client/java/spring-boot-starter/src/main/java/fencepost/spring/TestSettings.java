@@ -8,8 +8,14 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.util.ClassUtils;
 
 /**
- * What a test has changed in its context. Only objects that fencepost-junit has registered count,
- * so no property, profile or environment variable can turn the fence off in this way.
+ * Reads the settings that the module fencepost-junit has registered as singletons in a test's application context:
+ * <ul>
+ * <li>"clients" is a function that builds the client from a builder and the configured endpoints.
+ * <li>"unfenced" exists only in an unfenced test. It is a BooleanSupplier that tells whether a test node is running.
+ * </ul>
+ *
+ * <p>Only objects from that module's package count, so that no property, profile or environment variable can pass for
+ * these settings and turn the fence off.
  */
 record TestSettings(ConfigurableListableBeanFactory beans) {
     private static final String PACKAGE = "fencepost.junit";
@@ -28,7 +34,10 @@ record TestSettings(ConfigurableListableBeanFactory beans) {
         return registered("unfenced") instanceof BooleanSupplier nodeIsRunning && !nodeIsRunning.getAsBoolean();
     }
 
-    /** Builds the client. In a test, it follows the tests' nodes. The endpoints are null if the property is not set. */
+    /**
+     * Builds the client. In a test with fencepost-junit, the client switches to each test's node. {@code endpoints} is
+     * null if the property is not set.
+     */
     @SuppressWarnings("unchecked")
     Fencepost build(Fencepost.Builder builder, List<String> endpoints) {
         var clients = (BiFunction<Fencepost.Builder, List<String>, Fencepost>) registered("clients");
@@ -38,7 +47,7 @@ record TestSettings(ConfigurableListableBeanFactory beans) {
         return endpoints == null ? builder.build() : builder.endpoints(endpoints.toArray(String[]::new)).build();
     }
 
-    /** Tells whether a bean is a mock of Mockito. A spy is none, since it runs the real method. */
+    /** Reports whether a bean is a Mockito mock. A spy doesn't count, since it runs the real method. */
     boolean isMock(Object bean) {
         ClassLoader loader = beans.getBeanClassLoader();
         if (bean == null || !ClassUtils.isPresent(MOCKITO, loader)) {
@@ -54,6 +63,7 @@ record TestSettings(ConfigurableListableBeanFactory beans) {
         }
     }
 
+    /** Returns the singleton that fencepost-junit has registered under the name, or null if there is none. */
     private Object registered(String name) {
         Object object = beans.getSingleton(PACKAGE + "." + name);
         return object != null && object.getClass().getPackageName().equals(PACKAGE) ? object : null;

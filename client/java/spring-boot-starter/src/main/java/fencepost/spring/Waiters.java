@@ -9,10 +9,13 @@ import org.springframework.context.ApplicationListener;
 import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.core.Ordered;
 
-/** Ends the waits for leases when the application begins to shut down. Jobs that have begun are left alone. */
+/**
+ * Interrupts the calls that are waiting for a lease when the application begins to shut down. Jobs that have begun are
+ * left alone.
+ */
 final class Waiters implements ApplicationListener<ContextClosedEvent>, Ordered {
     private final ApplicationContext context;
-    /** Its monitor also guards closing, and the state of each wait. */
+    /** The waits in progress. This set's monitor also guards {@link #closing} and the fields of each wait. */
     private final Set<Wait> waits = new HashSet<>();
     private boolean closing;
 
@@ -20,7 +23,10 @@ final class Waiters implements ApplicationListener<ContextClosedEvent>, Ordered 
         this.context = context;
     }
 
-    /** Begins the current thread's wait. During the shutdown, a call may still take a lease that is free. */
+    /**
+     * Registers the current thread's wait for a lease, which may last up to {@code wanted}. During the shutdown, the
+     * limit is zero instead: a call can still acquire a free lease, but doesn't wait.
+     */
     Wait begin(Duration wanted) {
         synchronized (waits) {
             Wait wait = new Wait(closing ? Duration.ZERO : wanted);
@@ -42,6 +48,10 @@ final class Waiters implements ApplicationListener<ContextClosedEvent>, Ordered 
         }
     }
 
+    /**
+     * Makes Spring call this listener on the thread that closes the context, so that the shutdown continues only
+     * afterwards.
+     */
     @Override
     public boolean supportsAsyncExecution() {
         return false;
@@ -52,11 +62,15 @@ final class Waiters implements ApplicationListener<ContextClosedEvent>, Ordered 
         return HIGHEST_PRECEDENCE;
     }
 
-    /** One call, until its job begins. */
+    /** One call's wait for its lease, which lasts until the job begins. */
     final class Wait {
         private final Thread thread = Thread.currentThread();
         private final Duration limit;
         private boolean cancelled;
+        /**
+         * True if the thread had already been interrupted before the shutdown. {@link #end} then leaves the interrupt
+         * set.
+         */
         private boolean wasInterrupted;
 
         private Wait(Duration limit) {
@@ -73,9 +87,13 @@ final class Waiters implements ApplicationListener<ContextClosedEvent>, Ordered 
             thread.interrupt();
         }
 
-        /** Ends the wait, and clears the shutdown's interrupt. It returns whether the shutdown came first. */
+        /**
+         * Ends the wait, and returns whether the shutdown had already cancelled it. If so, it clears the interrupt that
+         * the shutdown caused. It may be called more than once.
+         */
         boolean end() {
             synchronized (waits) {
+                // True only in the first call, so that the interrupt is cleared only once.
                 boolean first = waits.remove(this);
                 if (first && cancelled && !wasInterrupted) {
                     Thread.interrupted();

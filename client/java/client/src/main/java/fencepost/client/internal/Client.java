@@ -19,9 +19,11 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 
-/** The client, as programs see it. */
+/** Implements the public {@link Fencepost} interface by delegating to the internal packages. */
 final class Client implements Fencepost {
+    /** The nodes, and the connections to them. */
     private final Cluster cluster;
+    /** Creates the requests for leases, and renews the leases that this client holds. */
     private final Leases leases;
 
     Client(Cluster cluster, Leases leases) {
@@ -56,11 +58,14 @@ final class Client implements Fencepost {
 
     @Override
     public WatchRequest watch(String prefix) {
+        // The defaults of a watch: start from now (0), deliver all kinds of events (an empty list), and omit renewals
+        // (false).
         return new WatchCall(cluster, Objects.requireNonNull(prefix, "prefix"), 0, List.of(), false);
     }
 
     @Override
     public ClusterStatus status(Duration timeout) {
+        // Time.millis converts the timeout, and throws unless it is from 1 ms to a day.
         return Reads.status(cluster, Time.millis("the timeout", timeout, 1, Time.DAY_MS));
     }
 

@@ -24,9 +24,13 @@ import java.util.function.Supplier;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 
-/** Checks the settings, and fills them in from the environment. What was not set is null. No error repeats a secret. */
+/**
+ * Implements {@link Fencepost.Builder}. It validates the settings, takes missing ones from the {@code FENCEPOST_*}
+ * environment variables, and assembles the client. A field is null if the program has not set it. Error messages never
+ * contain a secret.
+ */
 public final class ClientBuilder implements Fencepost.Builder {
-    /** The cluster remembers an Idempotency-Key for ten minutes. A later retry would be applied again. */
+    /** The cluster remembers an idempotency key for ten minutes. A retry after that would apply the change again. */
     private static final long MAX_PATIENCE_MS = 9 * 60_000;
     private static final String LOCAL_NODES = "http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003";
 
@@ -40,10 +44,16 @@ public final class ClientBuilder implements Fencepost.Builder {
     private Path tlsKey;
     private SSLContext sslContext;
     private long patienceMs = 30_000;
+    /**
+     * After a job that runs once has succeeded, the client writes that success to a key. This is how long it retries
+     * that write. If the program sets a patience, that patience applies instead.
+     */
     private long recordPatienceMs = 5 * 60_000;
     private String holder;
 
     public ClientBuilder() {
+        // Fixtures.environment returns the process's environment, or only the endpoint of a JUnit test server while one
+        // runs.
         this(Fixtures::environment);
     }
 
@@ -90,6 +100,7 @@ public final class ClientBuilder implements Fencepost.Builder {
 
     @Override
     public Fencepost.Builder patience(Duration patience) {
+        // Time.millis converts the duration, and throws unless it is from 0 to MAX_PATIENCE_MS.
         patienceMs = Time.millis("the patience", patience, 0, MAX_PATIENCE_MS);
         recordPatienceMs = patienceMs;
         return this;
@@ -111,13 +122,17 @@ public final class ClientBuilder implements Fencepost.Builder {
     public Fencepost build() {
         List<BaseUrl> urls = urls();
         Log log = new Log();
+        // If no endpoint is https, the client needs no TLS context (null), and the TLS files are not read.
         Tls tls = urls.stream().anyMatch(BaseUrl::secure) ? tls() : Tls.fixed(null);
         Cluster cluster = new Cluster(urls, new Credentials(token(), tls, log), patienceMs, log);
         warnOfClearText(urls, log);
         return new Client(cluster, new Leases(cluster, holder, hooks, recordPatienceMs));
     }
 
-    /** A token alone does not show that the program wants TLS, since a sidecar may encrypt the requests. */
+    /**
+     * Warns about http:// endpoints if the program seems to want TLS. An auth token alone is no sign of that, since a
+     * sidecar may encrypt the requests.
+     */
     private void warnOfClearText(List<BaseUrl> urls, Log log) {
         List<String> plain = urls.stream().filter(url -> !url.secure()).map(BaseUrl::toString).toList();
         boolean wantsTls = hasTlsSettings() || urls.stream().anyMatch(BaseUrl::secure);
@@ -138,7 +153,7 @@ public final class ClientBuilder implements Fencepost.Builder {
      */
     List<BaseUrl> urls() {
         String listed = endpoints != null ? endpoints : variable("ENDPOINTS").orElse(LOCAL_NODES);
-        if (listed.contains("@")) { // before the split, because a password can have a comma
+        if (listed.contains("@")) { // checked before the split, because a password can contain a comma
             throw new IllegalArgumentException("an endpoint must not have a user or password; use a bearer token");
         }
         // typed has the endpoints as the user wrote them, with or without a scheme.
@@ -152,8 +167,10 @@ public final class ClientBuilder implements Fencepost.Builder {
         return urls;
     }
 
+    /** Returns the auth token's source. The environment is used only if the program has set neither a token nor a file. */
     private Token token() {
         if (authToken == null && authTokenFile == null) {
+            // Token takes a fixed auth token ("" for none), and the path of a token file (null for none).
             return new Token(variable("AUTH_TOKEN").orElse(""), file(null, "AUTH_TOKEN_FILE"));
         }
         return new Token(Objects.requireNonNullElse(authToken, ""), authTokenFile);
@@ -169,10 +186,12 @@ public final class ClientBuilder implements Fencepost.Builder {
         return Tls.fixed(sslContext);
     }
 
+    /** Returns the given path, or else the path in the environment variable, or else null. */
     private Path file(Path given, String variable) {
         return given != null ? given : variable(variable).map(Path::of).orElse(null);
     }
 
+    /** Reads the environment variable FENCEPOST_ + name. A blank value counts as unset. */
     private Optional<String> variable(String name) {
         return Optional.ofNullable(environment.get().get("FENCEPOST_" + name)).map(String::strip).filter(value -> !value.isEmpty());
     }

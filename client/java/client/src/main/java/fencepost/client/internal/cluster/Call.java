@@ -18,27 +18,56 @@ import java.util.concurrent.Semaphore;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
 
-/** One call of the API, with its retries and failover. One thread sets it up, and runs it once. */
+/**
+ * One call of the HTTP API, with its retries and its failover to other nodes. {@link Cluster} creates it; then one
+ * thread configures it, and runs it once.
+ *
+ * <p>Each sending of the request is an <em>attempt</em>. The call retries until it gets the expected answer, gets a
+ * final refusal, is stopped, or has used up its patience. It keeps track of whether any attempt may have been applied,
+ * because it must then report an unknown outcome, and not "nothing changed" (promise P10 in
+ * docs/reference/promises.md).
+ *
+ * <p>A semaphore limits how many attempts the client's calls make concurrently. A <em>turn</em> is one of its permits.
+ *
+ * <p>Each failed attempt has a <em>verdict</em>:
+ * <ul>
+ * <li>REFUSED: the cluster has refused the whole call, so no attempt has changed anything.
+ * <li>REJECTED: this attempt was refused, for example with a 401, but an earlier one may have been applied.
+ * <li>UNAVAILABLE: the node could not serve this attempt. UNSENT: the request was never sent.
+ * <li>UNKNOWN: this attempt may have been applied.
+ * <li>QUEUED: the request is an acquire that waits in a lease's queue, and it is time to send it again.
+ * </ul>
+ */
 public final class Call {
+    /** The longest backoff between attempts. */
     private static final long MAX_PAUSE_MS = 500;
+    /** How often a call that waits for a turn checks whether it should stop waiting. */
     private static final long TURN_STEP_MS = 1000;
-    /** A call that has waited this long for its turn, while others failed, may give up without an attempt. */
+    /** A call waits at least this long for a turn before it gives up, even if its patience is shorter. */
     private static final long MIN_TURN_WAIT_MS = 10_000;
 
     private final Cluster cluster;
+    /** Describes the call in error messages, such as "get report". */
     private final String what;
     private final Request request;
+    /** Recognizes the JSON body of a successful answer, as opposed to a 200 from a proxy. */
     private final Predicate<Document> expected;
+    /** Whether the request is a change. Only a change can have an unknown outcome. */
     private final boolean changes;
     private long patienceMs;
     private long maxAttemptMs = Time.FOREVER;
     private Supplier<RuntimeException> stop = () -> null;
     private Sender sender;
+    /** Logs long outages. It is null unless {@link #logOutage} was called. */
     private Outage outage;
+    /** Whether to retry after a proxy's 404, which may mean that the proxy has briefly lost its route to the cluster. */
     private boolean awaitsRoute;
-    /** Whether an attempt may have been applied. */
+    /** Whether an attempt so far may have been applied. */
     private boolean unknown;
-    /** Whether a clean-up has put an interrupt aside. */
+    /**
+     * Whether {@link #stopReason} has cleared the thread's interrupt flag, so that a release or cancel could continue.
+     * {@link #run} then sets the flag again at its end.
+     */
     private boolean interrupted;
 
     Call(Cluster cluster, String what, Request request, Predicate<Document> expected, boolean changes) {
@@ -50,44 +79,57 @@ public final class Call {
         this.patienceMs = cluster.patienceMs();
     }
 
+    /** Sets how long the call is retried, in place of the client's patience. */
     public Call patience(long ms) {
         patienceMs = ms;
         return this;
     }
 
+    /** Caps the timeout of each attempt. */
     public Call maxAttempt(long ms) {
         maxAttemptMs = ms;
         return this;
     }
 
-    /** Ends the call as soon as the supplier returns a reason in place of null. It is asked before each attempt, too. */
+    /**
+     * Makes the call stop as soon as the supplier returns an exception instead of null. The supplier is polled before
+     * and during each attempt. The call throws that exception, or an OutcomeUnknownException if a change may have been
+     * applied.
+     */
     public Call stopWhen(Supplier<RuntimeException> reason) {
         stop = reason;
         return this;
     }
 
-    /** Replaces the call's own hedge. */
+    /**
+     * Sets what sends the attempts. The default is a {@link Hedge}, which keeps a timed-out attempt open while the next
+     * one runs, and takes the first answer.
+     */
     public Call sender(Sender other) {
         sender = other;
         return this;
     }
 
+    /** Makes the call log a warning if it can reach no node for a while. */
     public Call logOutage() {
         outage = new Outage(cluster, what);
         return this;
     }
 
-    /** Says whether the call sits out the 404 of a proxy that has worked. */
+    /** Sets whether the call retries after a proxy's 404, provided that the client has reached the cluster before. */
     public Call awaitRoute(boolean awaits) {
         awaitsRoute = awaits;
         return this;
     }
 
+    /** Runs the call, and returns the successful answer. Every other outcome is an exception. */
     public Reply run() {
+        // MAX_STRETCH serves here as the limit on the attempts that stay open at the same time.
         Hedge hedge = new Hedge(Cluster.MAX_STRETCH);
         if (sender == null) {
             sender = hedge;
         }
+        // Between follow and unfollow, the client keeps its list of the cluster's members up to date.
         cluster.members().follow();
         try {
             return retry();
@@ -102,19 +144,24 @@ public final class Call {
 
     private Reply retry() {
         Stopwatch began = Stopwatch.start();
+        // queued is set once an acquire has been waiting in a lease's queue.
         boolean queued = false;
         int failures = 0;
         int timeouts = 0;
+        // telling is the most informative failure so far. It is reported if the call runs out of patience.
         Failure telling = null;
         while (true) {
             throwIfStopped();
+            // The timeout of an attempt grows with the number of attempts that have timed out.
             Outcome outcome = attemptInTurn(Math.min(cluster.attemptMs(timeouts), maxAttemptMs));
             if (outcome instanceof Reply reply) {
                 return reply;
             }
             Failure failure = (Failure) outcome;
             throwIfFinal(failure, queued);
+            // A queued acquire may be granted at any time, so its outcome is unknown too.
             unknown |= changes && (failure.verdict() == Failure.Verdict.UNKNOWN || failure.verdict() == Failure.Verdict.QUEUED);
+            // This is not a failure: a waiting acquire is due to be sent again, without a backoff.
             if (failure.verdict() == Failure.Verdict.QUEUED) {
                 queued = true;
                 failures = 0;
@@ -123,6 +170,7 @@ public final class Call {
             }
             throwIfStopped();
             failures++;
+            // silent() is true if the attempt timed out. weight() ranks how informative a failure is.
             timeouts += failure.silent() ? 1 : 0;
             if (telling == null || failure.weight() >= telling.weight()) {
                 telling = failure;
@@ -130,8 +178,13 @@ public final class Call {
             if (outage != null) {
                 outage.failed(failure.error());
             }
+            // untried: this request was never sent, and there may be nodes left to try. The next one then gets no
+            // backoff.
             boolean untried = failure.verdict() == Failure.Verdict.UNSENT && failures < cluster.pool().nodes().size();
+            // Give up when the patience has run out. But if no attempt can have been applied, first try the untried
+            // nodes.
             if (began.elapsedMs() >= patienceMs && (!untried || unknown)) {
+                // A refusal means "nothing changed", so it is thrown as it is only if no attempt can have been applied.
                 throw !unknown && telling.error() instanceof Refusal refusal ? refusal : giveUp(telling.error());
             }
             if (!untried) {
@@ -140,6 +193,7 @@ public final class Call {
         }
     }
 
+    /** Throws if the failure is a refusal that a retry can't overcome. Returns if the call may retry. */
     private void throwIfFinal(Failure failure, boolean queued) {
         if (!(failure.error() instanceof Refusal refusal)) {
             return;
@@ -148,17 +202,25 @@ public final class Call {
             throw refusal;
         }
         if (refusal.problem().text("reason").equals("cancelled")) {
-            unknown = false; // a revoked waiter was taken out of its queue, which settles all earlier attempts
+            // The waiter's access was revoked, and the cluster has cancelled its acquire, including all earlier
+            // attempts.
+            unknown = false;
         }
-        // A waiter that has a place can meet a limit because its last request still counts.
+        // A waiter that is already queued can get a 429 because its previous request still counts towards the limit.
         boolean limited = queued && refusal.status() == 429;
+        // Three refusals are retried: that 429, a 401 while the auth token is being rotated (awaitsToken), and a
+        // proxy's 404 if this call has asked for that (awaitsRoute).
         boolean temporary = limited || cluster.awaitsToken(refusal) || awaitsRoute && cluster.awaitsRoute(refusal);
         if (!temporary) {
             throw unknown ? giveUp(refusal) : refusal;
         }
     }
 
-    /** A release or a cancel goes on after an interrupt, and after the client is closed (C8). */
+    /**
+     * Returns the exception with which the call must stop, or null if it may continue. A release or a cancel never
+     * stops early, not even after an interrupt or after the client is closed, so that no lease leaks (rule C8 in
+     * docs/reference/clients.md).
+     */
     private RuntimeException stopReason() {
         if (request.purpose() == Purpose.RELEASE) {
             interrupted |= Thread.interrupted();
@@ -175,21 +237,31 @@ public final class Call {
         }
     }
 
+    /**
+     * Returns the exception for a call that stops retrying: unknown outcome if it may have been applied, else
+     * unavailable.
+     */
     private FencepostException giveUp(Exception cause) {
         return unknown
                 ? new OutcomeUnknownException(what + ": outcome unknown: " + Log.describe(cause), cause)
                 : new UnavailableException(what + ": unavailable: " + Log.describe(cause), cause);
     }
 
-    /** Waits until fewer calls are under way, so that a burst of them doesn't open a connection each. */
+    /**
+     * Waits for a turn, and then makes one attempt. Turns keep a burst of calls from opening one connection each. If no
+     * turn comes within the patience while the attempts of other calls are failing, this throws without an attempt.
+     */
     private Outcome attemptInTurn(long limitMs) {
         Semaphore turns = cluster.turns(request.purpose());
+        // Renewals, waiting acquires and background requests need no turn.
         if (turns == null) {
             return attempt(limitMs);
         }
         long asked = Time.now();
         while (!Threads.acquire(turns, TURN_STEP_MS)) {
             throwIfStopped();
+            // failing is the error of the latest attempt of any call of this client, or null if that attempt succeeded
+            // or was refused.
             Exception failing = cluster.failing().get();
             if (failing != null && Time.now() - asked >= Math.max(patienceMs, MIN_TURN_WAIT_MS)) {
                 throw giveUp(failing);
@@ -202,17 +274,22 @@ public final class Call {
         }
     }
 
+    /** Sends the request to the node that the pool picks, and waits up to limitMs for an answer. */
     private Outcome attempt(long limitMs) {
         Credentials credentials = cluster.credentials();
         Node node = null;
         try {
+            // Reread the auth token and TLS files, if that is due.
             credentials.refresh();
             node = cluster.pool().pick();
             throwIfStopped();
             Attempt attempt = new Attempt(node, credentials.token(), Stopwatch.start());
             Sender.Answered answered = sender.exchange(attempt, request.bearer(attempt.token()), limitMs, () -> stopReason() != null);
+            // The sender returns null for an acquire that is still queued. That failure has no error.
             return answered == null ? new Failure(Failure.Verdict.QUEUED, null) : judge(answered.attempt(), answered.answer());
         } catch (NetworkException e) {
+            // A failure is local if its origin is in this process. If it also has a cause, no socket could be opened,
+            // so free some file descriptors. Any failure that is not local counts against the node.
             if (e.local() && e.getCause() != null) {
                 cluster.pool().closeIdleConnections();
             } else if (node != null && !e.local()) {
@@ -224,12 +301,16 @@ public final class Call {
         }
     }
 
+    /** Classifies an answer as a reply or a failure, and updates what the client knows about the node and the cluster. */
     private Outcome judge(Attempt attempt, Answer answer) {
+        // Record whether the auth token was accepted, and which cluster has answered.
         cluster.credentials().note(attempt.token(), answer.status());
         cluster.noteAnswer(answer);
         String leader = answer.header("fencepost-leader");
         Document document = answer.status() == 200 ? Document.parse(answer.body()) : Document.EMPTY;
         if (expected.test(document)) {
+            // The pool uses the leader's URL to send later requests straight to the leader. A renewal's answer also has
+            // a digest of the member list, which can save a poll of that list.
             if (request.purpose() == Purpose.RENEWAL) {
                 cluster.members().noteDigest(answer);
                 cluster.pool().renewed(attempt.node(), leader);
@@ -240,6 +321,7 @@ public final class Call {
             return new Reply(document, attempt.sent(), answer.header("fencepost-cluster"));
         }
         Failure failure = Failure.judge(what, attempt.node(), answer, request.body().length);
+        // A definite refusal shows that the node works. After any other failure, the pool picks a node again.
         if (failure.verdict() == Failure.Verdict.REFUSED) {
             cluster.pool().answered(attempt.node(), leader);
         } else {

@@ -9,24 +9,38 @@ import java.util.Deque;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.function.BooleanSupplier;
 
-/** Keeps overdue attempts open beside the next one, so that a slow answer still counts (C18). */
+/**
+ * A {@link Sender} that hedges: when an attempt times out, it stays open while the next attempt runs, and the first
+ * answer to any of them is used. So a cluster that is merely slow can still answer a call (rule C18 in
+ * docs/reference/clients.md). An attempt that has passed its timeout is called <em>overdue</em>.
+ *
+ * <p>Waiting is done in short steps, with an {@link Allowance}: a timeout that does not count pauses of this process.
+ * Its {@code stepMs} is the length of the next step, and its {@code spend} returns false when the time is used up.
+ */
 public final class Hedge implements Sender {
+    /** How long to wait for the newest attempt before checking the older ones, and whether the call was stopped. */
     private static final long STEP_MS = 100;
 
+    /** An open attempt, with its exchange: the HTTP request in flight, which can be polled for the response. */
     private record Open(Attempt attempt, Exchange exchange) { }
 
     private final int maxOpen;
-    /** The oldest first. Another thread may close them. */
+    /** The open attempts, oldest first. Another thread may close them. */
     private final Deque<Open> open = new ConcurrentLinkedDeque<>();
 
-    /** Beyond so many attempts, it closes the oldest. */
+    /** Creates a hedge that keeps at most maxOpen attempts open. It closes the oldest to make room for a new one. */
     public Hedge(int maxOpen) {
         this.maxOpen = maxOpen;
     }
 
-    /** Returns the first answer to any open attempt. It throws if the new one fails or is overdue. */
+    /**
+     * Returns the answer to an earlier attempt if one has arrived. Otherwise it sends the new attempt, and returns the
+     * first answer to any open attempt. It throws if the new attempt fails or becomes overdue, or if the call is
+     * stopped.
+     */
     @Override
     public Answered exchange(Attempt attempt, Request request, long limitMs, BooleanSupplier stopped) throws NetworkException {
+        // null: the new attempt is not open yet, so all open attempts are polled.
         Answered earlier = pollOlder(null);
         if (earlier != null) {
             return earlier;
@@ -47,6 +61,7 @@ public final class Hedge implements Sender {
             }
             if (stopped.getAsBoolean()) {
                 close(newest);
+                // LOCAL: the node is not to blame. The last arguments are whether the request was sent, and the cause.
                 throw new NetworkException(attempt.node() + ": no answer before the call ended", NetworkException.Kind.LOCAL,
                         newest.exchange.sent(), null);
             }
@@ -54,17 +69,27 @@ public final class Hedge implements Sender {
         throw overdue(newest, limitMs);
     }
 
-    /** An attempt that has no connection yet is closed, so that it is sure not to be applied. */
+    /**
+     * Returns the exception for an overdue attempt. If the request was sent, the attempt stays open. Otherwise it is
+     * closed, which guarantees that it is never applied.
+     */
     private NetworkException overdue(Open attempt, long limitMs) {
         String late = "no answer within " + limitMs + " ms";
         if (attempt.exchange.sent()) {
+            // markOverdue closes idle connections that may be dead too. The exception means: timed out (SILENT), sent
+            // (true).
             attempt.exchange.markOverdue();
             return new NetworkException(attempt.attempt.node() + ": " + late, NetworkException.Kind.SILENT, true, null);
         }
         open.remove(attempt);
+        // giveUp closes the exchange, and returns the exception for a timeout.
         return attempt.exchange.giveUp(late);
     }
 
+    /**
+     * Waits for one attempt's answer, and returns null on timeout. An attempt that is answered or fails leaves the open
+     * list.
+     */
     private Answered poll(Open attempt, long timeoutMs) throws NetworkException {
         Answer answer;
         try {
@@ -80,10 +105,14 @@ public final class Hedge implements Sender {
         return new Answered(attempt.attempt, answer);
     }
 
-    /** The failure of an older attempt is no news, so this skips it. */
+    /**
+     * Returns an answer that has arrived for an open attempt other than {@code newest}, or null. It ignores server
+     * errors and network failures, because those attempts already counted as failed when they became overdue.
+     */
     private Answered pollOlder(Open newest) {
         for (Open older : open) {
             try {
+                // With a timeout of 1 ms, poll only takes an answer that has already arrived.
                 Answered answered = older == newest ? null : poll(older, 1);
                 if (answered != null && answered.answer().status() < 500) {
                     return answered;
@@ -102,7 +131,7 @@ public final class Hedge implements Sender {
         }
     }
 
-    /** Closes what is open. The hedge can be used again. */
+    /** Closes all open attempts. The hedge can be used again. */
     public void close() {
         open.forEach(this::close);
     }

@@ -17,23 +17,43 @@ import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** Follows the cluster's members while the client is in use, so that it outlives the nodes that it was given (C10). */
+/**
+ * Discovers the cluster's members, and adds them to the {@link Pool}, which picks the node for each request. So the
+ * client keeps working after the nodes that it was configured with have been replaced (rule C10 in
+ * docs/reference/clients.md).
+ *
+ * <p>While the client is in use, a background task polls one node for the member list. The latest list is the
+ * <em>view</em>. Before the client uses a member's address, it <em>meets</em> the member: it checks that our cluster
+ * answers at that address. The same task drives the {@link Warmer}, which keeps connections open to the nodes that are
+ * not in use, for a failover.
+ *
+ * <p>Times are on the monotonic clock, {@link Time#now}. The value {@code -Time.FOREVER} means "never".
+ */
 public final class Members {
     private static final int MAX_MEMBERS = 64;
+    /** The timeout of each request and DNS lookup of the background task. */
     private static final long REQUEST_MS = 5000;
+    /** The usual interval between polls. The first few polls come sooner. */
     private static final long MAX_POLL_PAUSE_MS = 5000;
-    /** While renewals take this long, polls give way to them, and are SLOW_POLL_PAUSE_MS apart. */
+    /** While renewals take at least this long, polls are SLOW_POLL_PAUSE_MS apart, so that they add less load. */
     private static final long SLOW_RENEWAL_MS = 250;
     private static final long SLOW_POLL_PAUSE_MS = 20_000;
+    /** How long a poll waits for a busy connection to become idle, before it opens a new one. */
     private static final long MAX_BUSY_WAIT_MS = 5000;
+    /** How often the poll checks for an idle connection during that wait. */
     private static final long BUSY_STEP_MS = 100;
+    /** The longest interval between two rounds of meetings. A round tries to meet all members in the view. */
     private static final long MAX_MEETING_PAUSE_MS = 600_000;
-    /** A program that makes one quick call needs no members. */
+    /** The least delay before a poll, so that a program that makes only one quick call never polls. */
     private static final long SHORT_USE_MS = 100;
+    /**
+     * Asks one node for its own list of the members. With "return=minimal", the node does not probe them, so this is
+     * cheap.
+     */
     private static final Request POLL =
             Request.of("GET", "/v1/cluster?consistency=stale").header("Prefer", "return=minimal").purpose(Purpose.CHECK);
 
-    /** Pauses that double. */
+    /** When a repeated task is next due. The interval doubles each time, up to a maximum. */
     private static final class Schedule {
         private long pauseMs = 250;
         private long next;
@@ -44,24 +64,36 @@ public final class Members {
         }
     }
 
+    /** A member list: the cluster's ID, the log index of the node that reported the list, and the members' URLs. */
     private record View(String cluster, long index, List<BaseUrl> urls) { }
 
     private final Pool pool;
     private final Warmer warmer;
     private final Credentials credentials;
+    /** How many calls, leases and watches are between {@link #follow} and {@link #unfollow}. */
     private final AtomicInteger users = new AtomicInteger();
+    /** When {@link #unfollow} was last called. */
     private volatile long lastUsed;
     private volatile boolean renewalsSlow;
     private volatile long polledAt = -Time.FOREVER;
-    /** The digest of the members in the view, and when a renewal last had the same. An older node sends none. */
+    /**
+     * The digest of the member list in the view, from the header Fencepost-Members. It is empty if an older node sent
+     * none.
+     */
     private volatile String digest = "";
+    /** When the latest renewal was answered, if its answer had the same digest. Otherwise it is far in the past. */
     private volatile long confirmedAt = -Time.FOREVER;
     private volatile boolean closed;
-    /** Whoever sets this may use the fields below. */
+    /**
+     * Set while the background task is scheduled or running. Only the thread that has set it, and that task, use the
+     * fields below.
+     */
     private final AtomicBoolean polling = new AtomicBoolean();
     private final Schedule polls = new Schedule();
+    /** When the next round of meetings is due. */
     private Schedule meetings = new Schedule();
     private View view = new View("", 0, List.of());
+    /** Whether any member has ever disappeared from the view. */
     private boolean anyLeft;
 
     Members(Pool pool, Warmer warmer, Credentials credentials) {
@@ -70,7 +102,10 @@ public final class Members {
         this.credentials = credentials;
     }
 
-    /** Polls until unfollow is called. An idle client sends nothing. */
+    /**
+     * Registers a user of the client until {@link #unfollow}. Polls run only while there are users, so an idle client
+     * sends nothing.
+     */
     public void follow() {
         users.incrementAndGet();
         scheduleIfNeeded();
@@ -81,12 +116,12 @@ public final class Members {
         users.decrementAndGet();
     }
 
-    /** Takes how long the latest renewal has taken, with all its attempts. */
+    /** Records how long the latest renewal took, including its retries. */
     public void noteRenewal(long tookMs) {
         renewalsSlow = tookMs >= SLOW_RENEWAL_MS;
     }
 
-    /** Takes the answer to a renewal, which can make the next poll needless. */
+    /** Records whether a renewal's answer shows an unchanged member list. If so, the next poll can be skipped. */
     void noteDigest(Answer answer) {
         boolean unchanged = !digest.isEmpty() && digest.equals(answer.header("fencepost-members"));
         confirmedAt = unchanged ? Time.now() : -Time.FOREVER;
@@ -97,6 +132,7 @@ public final class Members {
     }
 
     private boolean inUse() {
+        // The client also counts as in use just after a call, so that a program that makes many quick calls does poll.
         return !closed && (users.get() > 0 || Time.now() - lastUsed < SHORT_USE_MS / 2);
     }
 
@@ -106,6 +142,7 @@ public final class Members {
         }
     }
 
+    /** The background task: it polls once, and schedules itself again. */
     private void run() {
         try {
             if (inUse()) {
@@ -113,20 +150,26 @@ public final class Members {
                 pollUnlessBusy();
             }
         } catch (NetworkException e) {
-            // The next poll may go better.
+            // A local failure, such as a lack of file descriptors. The next poll tries again.
         } finally {
             polling.set(false);
             scheduleIfNeeded();
         }
     }
 
-    /** It waits a while for a busy connection, so that a slow node gets no handshake for the sake of a poll (C25). */
+    /**
+     * Polls the node in use, unless a recent renewal has confirmed the member list, or polls are being throttled. If
+     * all connections to the node are busy, it first waits a while for one, so that a poll does not cost a slow node a
+     * TLS handshake (C25).
+     */
     private void pollUnlessBusy() throws NetworkException {
         long began = Time.now();
+        // A recent renewal has confirmed the list, and renewals are fast. So skip the request, and do only a poll's
+        // other work.
         if (began - confirmedAt < MAX_POLL_PAUSE_MS && !renewalsSlow) {
             polledAt = began;
             warmer.warm(pool.pick());
-            adopt(view); // a member that did not answer may be due for another check
+            adopt(view); // a member that could not be met may be due for another try
             return;
         }
         while (inUse() && !givesWay()) {
@@ -139,10 +182,12 @@ public final class Members {
         }
     }
 
+    /** Returns whether to skip a poll, because renewals are slow and the last poll was recent. */
     boolean givesWay() {
         return renewalsSlow && Time.now() - polledAt < SLOW_POLL_PAUSE_MS;
     }
 
+    /** Asks the node for the member list, and adopts the list unless it is empty or older than the view. */
     private void poll(Node node) throws NetworkException {
         credentials.refresh();
         String token = credentials.token();
@@ -150,11 +195,15 @@ public final class Members {
         Answer answer = ask(node, POLL.bearer(token));
         long tookMs = Time.now() - polledAt;
         if (answer == null) {
-            pool.failed(node, true); // between renewals, nothing else would leave this node
+            // Mark the node as timed out (true), so that the pool switches to another now. Between renewals, no other
+            // request would notice that this one is unresponsive.
+            pool.failed(node, true);
             return;
         }
+        // Record whether the node accepted the auth token.
         credentials.note(token, answer.status());
         Document cluster = answer.status() == 200 ? Document.parse(answer.body()) : Document.EMPTY;
+        // The node is failing, or was removed from the cluster. Switch to another one (false: it did not time out).
         if (answer.status() >= 500 || cluster.flag("removed")) {
             pool.failed(node, false);
             return;
@@ -168,6 +217,7 @@ public final class Members {
         }
     }
 
+    /** Returns the members' URLs from a poll's answer. They are sorted, so that two lists can be compared. */
     private static List<BaseUrl> urls(Document cluster, boolean secure) {
         List<BaseUrl> urls = new ArrayList<>();
         for (Document member : cluster.objects("nodes")) {
@@ -180,6 +230,10 @@ public final class Members {
         return urls.stream().sorted(Comparator.comparing(BaseUrl::toString)).limit(MAX_MEMBERS).toList();
     }
 
+    /**
+     * Makes {@code next} the view. If a round of meetings is due, it meets the members, and passes those that it has
+     * met to the pool. A changed member list makes a round due immediately.
+     */
     private void adopt(View next) throws NetworkException {
         if (!next.urls.equals(view.urls)) {
             meetings = new Schedule();
@@ -187,10 +241,13 @@ public final class Members {
         anyLeft |= !next.urls.containsAll(view.urls);
         view = next;
 
-        // Several endpoints of which none is a member are gateways. The client stays with them until a member leaves.
+        // Configured nodes are those whose URLs the program gave. Strangers are configured nodes that are not in the
+        // member list. If several endpoints are configured and all are strangers, they are taken to be gateways in
+        // front of the cluster.
         List<Node> configured = pool.configured().stream().flatMap(endpoint -> endpoint.nodes().stream()).toList();
         List<Node> strangers = configured.stream().filter(node -> !isMember(node)).toList();
         boolean gateways = pool.configured().size() > 1 && strangers.size() == configured.size();
+        // Meet nobody if the client uses gateways and no member has ever left, or if the next round is not due yet.
         if (gateways && !anyLeft || Time.now() < meetings.next) {
             return;
         }
@@ -200,17 +257,23 @@ public final class Members {
         }
         pool.setMembers(members);
         meetings.advance(MAX_MEETING_PAUSE_MS);
+        // Once a member has left, a stranger may be that former member.
         if (anyLeft) {
             demoteIfGone(strangers);
         }
     }
 
+    /** Returns whether the view lists this node, by its host name or by its IP address. */
     private boolean isMember(Node node) {
         BaseUrl url = node.url();
         return view.urls.contains(url) || view.urls.contains(new BaseUrl(url.secure(), node.address().getHostAddress(), url.port(), ""));
     }
 
-    /** An address in a private network can be somebody else's from here. So it gets no credentials until it has named our cluster. */
+    /**
+     * Returns the endpoint for a member's URL, if the pool already has it, or if our cluster answers there. A member's
+     * address in a private network may belong to another machine in the client's network. So the client sends no auth
+     * token there until /livez has answered with our cluster's ID.
+     */
     private Optional<Endpoint> meet(BaseUrl url) throws NetworkException {
         for (Endpoint known : pool.endpoints()) {
             if (known.url().equals(url)) {
@@ -218,6 +281,7 @@ public final class Members {
             }
         }
         Endpoint endpoint = new Endpoint(url, credentials, pool.network());
+        // Look up the host name in DNS now (0: accept no earlier result).
         Threads.await(endpoint.refresh(0), REQUEST_MS);
         for (Node node : endpoint.nodes()) {
             Answer answer = ask(node, Request.of("GET", "/livez").purpose(Purpose.CHECK));
@@ -228,17 +292,24 @@ public final class Members {
         return Optional.empty();
     }
 
-    /** Moves nodes to the back that don't serve any more, so that a renewal loses no time with them. */
+    /**
+     * Checks each node, and marks it as failed if it no longer serves, so that the pool tries it last and renewals lose
+     * no time on it.
+     */
     private void demoteIfGone(List<Node> nodes) throws NetworkException {
         for (Node node : nodes) {
             Answer answer = ask(node, Request.of("GET", "/readyz").purpose(Purpose.CHECK));
             if (answer == null || answer.status() >= 500) {
+                // true: treat the node like one that has timed out, which the pool avoids for longer.
                 pool.failed(node, true);
             }
         }
     }
 
-    /** Returns null if the node doesn't answer. It throws if the fault is this process's. */
+    /**
+     * Sends one request. Returns null if the node doesn't answer, and throws only if the failure is local to this
+     * process.
+     */
     private static Answer ask(Node node, Request request) throws NetworkException {
         try {
             return node.exchange(request, REQUEST_MS);

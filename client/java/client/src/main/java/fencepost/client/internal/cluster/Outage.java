@@ -3,13 +3,19 @@ package fencepost.client.internal.cluster;
 import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Time;
 
-/** Logs why a call that may go on forever reaches no node (C22). One node that fails is no outage. */
+/**
+ * Logs a warning when a call that may retry for a long time, such as a wait or a watch, can reach no node (rule C22 in
+ * docs/reference/clients.md). It stays quiet until there have been more consecutive failures than there are nodes,
+ * because one failing node is no outage.
+ */
 public final class Outage {
-    /** A failover takes less, and needs no warning. */
+    /** How long the failures must last before they are logged. A failover takes less, and needs no warning. */
     private static final long QUIET_MS = 2000;
 
     private final Cluster cluster;
+    /** Describes the call in the warning, such as "acquire report". */
     private final String what;
+    /** The number of consecutive failed attempts. The first of them failed at the time {@code began}. */
     private int failures;
     private long began;
 
@@ -18,6 +24,7 @@ public final class Outage {
         this.what = what;
     }
 
+    /** Records a failed attempt, and logs its cause if the failures amount to an outage. */
     public void failed(Exception error) {
         if (failures == 0) {
             began = Time.now();
@@ -27,10 +34,14 @@ public final class Outage {
             return;
         }
         String cause = Log.describe(error);
+        // log().repeated logs each topic, its first argument, at most once in five minutes. The same cause at different
+        // nodes should be one topic. So the pattern strips a leading "host:port (address): ", and all digits, dots and
+        // colons.
         String atAnyNode = cause.replaceAll("^\\S*[.:]\\S+( \\(\\S+\\))?: |[\\d.:]+", "");
         cluster.log().repeated(atAnyNode, what + " can't reach the cluster, and keeps trying: " + cause);
     }
 
+    /** Records that a node was reached again. */
     public void end() {
         failures = 0;
     }

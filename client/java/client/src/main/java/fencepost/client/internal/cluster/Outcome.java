@@ -1,4 +1,4 @@
 package fencepost.client.internal.cluster;
 
-/** What became of an attempt. */
+/** The result of one attempt: a successful {@link Reply}, or a {@link Failure}. */
 sealed interface Outcome permits Reply, Failure { }

@@ -3,7 +3,10 @@ package fencepost.client.internal.cluster;
 import fencepost.client.RefusedException;
 import fencepost.client.internal.json.Document;
 
-/** A refusal with the node's document, which is empty if a proxy has refused. */
+/**
+ * The internal subclass of {@link RefusedException}. It adds the <em>problem</em>: the JSON body of the node's error
+ * answer, which is empty if a proxy has refused the request.
+ */
 public final class Refusal extends RefusedException {
     private static final long serialVersionUID = 1L;
 
@@ -18,11 +21,12 @@ public final class Refusal extends RefusedException {
         return problem;
     }
 
+    /** Returns whether the refusal has this error code. */
     public boolean is(String code) {
         return problem.text("code").equals(code);
     }
 
-    /** Names the public type, since programs can't catch this one. */
+    /** Shows the name of the public superclass, because programs can't refer to this internal class. */
     @Override
     public String toString() {
         return RefusedException.class.getName() + ": " + getMessage();

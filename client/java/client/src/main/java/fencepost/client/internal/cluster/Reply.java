@@ -4,9 +4,10 @@ import fencepost.client.internal.json.Document;
 import fencepost.client.internal.runtime.Stopwatch;
 
 /**
- * The document that a call has asked for.
+ * The successful answer to a call.
  *
- * @param sent started before the attempt that was answered
- * @param clusterId of the cluster that has answered; empty if it was not told
+ * @param document the answer's JSON body
+ * @param sent a stopwatch that was started just before the answered attempt was sent
+ * @param clusterId the ID of the cluster that answered, or the empty string if the answer had none
  */
 public record Reply(Document document, Stopwatch sent, String clusterId) implements Outcome { }

@@ -12,8 +12,9 @@ import java.util.Arrays;
 import java.util.List;
 import javax.net.ssl.X509ExtendedKeyManager;
 
-/** A certificate with its key. It is shown to every node that asks for one. */
+/** The client's TLS certificate with its private key. As a key manager, it offers them to every node that asks. */
 public final class ClientCertificate extends X509ExtendedKeyManager {
+    /** The name by which the JDK asks for the certificate. There is only one certificate, so any name will do. */
     private static final String ALIAS = "client";
 
     private final List<X509Certificate> chain;
@@ -24,7 +25,13 @@ public final class ClientCertificate extends X509ExtendedKeyManager {
         this.key = key;
     }
 
-    /** Reads the certificate and the key. A valid certificate stays until its replacement is valid. */
+    /**
+     * Parses a certificate and its private key, and checks that they match. It refuses to replace a certificate that is
+     * valid now with one that is not.
+     *
+     * @param texts the PEM text of the certificate chain, and that of the private key
+     * @param before the certificate in use, or null at the start
+     */
     static ClientCertificate parse(List<String> texts, ClientCertificate before) throws GeneralSecurityException {
         List<X509Certificate> chain = Pem.certificates(texts.get(0));
         ClientCertificate next = new ClientCertificate(chain, Pem.privateKey(texts.get(1), chain.get(0)));
@@ -37,6 +44,7 @@ public final class ClientCertificate extends X509ExtendedKeyManager {
         return next;
     }
 
+    /** Returns whether the private key belongs to the certificate, by signing a byte and verifying the signature. */
     private boolean keyMatches() throws GeneralSecurityException {
         Signature signature = Signature.getInstance(switch (key.getAlgorithm()) {
             case "EC" -> "SHA256withECDSA";

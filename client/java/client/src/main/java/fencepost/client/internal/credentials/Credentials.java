@@ -9,11 +9,15 @@ import java.util.concurrent.Future;
 import java.util.concurrent.locks.ReentrantLock;
 import javax.net.ssl.SSLContext;
 
-/** The token and the TLS context that requests are sent with. Their files are reread while the client is in use (C16). */
+/**
+ * The auth token and the TLS context with which requests are sent. If they come from files, calls trigger a reread of
+ * those files, so that credentials can be rotated while the client runs (rule C16 in docs/reference/clients.md).
+ */
 public final class Credentials {
+    /** How often the files are reread while the client is in use. */
     public static final long REREAD_MS = 1000;
 
-    /** Only a node that has accepted the token answers so. */
+    /** The statuses that a node sends only after it has accepted the auth token. */
     private static final Set<Integer> ACCEPTING = Set.of(200, 403, 404, 409, 412);
 
     private final Token token;
@@ -21,6 +25,7 @@ public final class Credentials {
     private final Log log;
     /** Guards the fields below. */
     private final ReentrantLock lock = new ReentrantLock();
+    /** The latest read of the files, which began at the time {@code readAt}. */
     private Future<?> reading = CompletableFuture.completedFuture(null);
     private long readAt = Time.now();
 
@@ -38,17 +43,24 @@ public final class Credentials {
         return tls.context();
     }
 
-    /** Rereads the files if that is due. */
+    /** Rereads the files if the last read began at least REREAD_MS ago. */
     public void refresh() {
+        // The second argument limits how long the caller waits for the read.
         refresh(REREAD_MS, REREAD_MS / 10);
     }
 
-    /** Rereads the files sooner, because a handshake may have failed for them. */
+    /**
+     * Rereads the files sooner than usual after a network failure, because outdated TLS files may have failed the
+     * handshake.
+     */
     public void refreshAfterFailure() {
         refresh(REREAD_MS / 10, REREAD_MS / 10);
     }
 
-    /** Takes the status of the answer to a request with this token. */
+    /**
+     * Records whether a node accepted the auth token, judging by the status of its answer. A 401 also rereads the
+     * files.
+     */
     public void note(String sentToken, int status) {
         if (!token.hasFile()) {
             return;
@@ -56,19 +68,28 @@ public final class Credentials {
         if (ACCEPTING.contains(status)) {
             token.accept(sentToken);
         } else if (status == 401) {
+            // Reread now, however recent the last read is, and wait up to REREAD_MS for the result.
             refresh(0, REREAD_MS);
+            // If the file's token was refused, requests briefly fall back to the last token that a node accepted.
+            // refuse returns true only for the first fallback since the file changed.
             if (token.refuse(sentToken)) {
                 log.warn("the token in the token file is refused, so the previous one is tried, too");
             }
         }
     }
 
-    /** Returns whether a 401 may be part of a rotation. A token that was wrong from the start is not. */
+    /**
+     * Returns whether a 401 is worth retrying, because the auth token may be in the middle of a rotation. It returns
+     * false if the token was wrong from the start, or if the refusals have lasted for patienceMs.
+     */
     public boolean rotating(long patienceMs) {
         return token.rotating(patienceMs);
     }
 
-    /** A file system can hang. So a worker reads, and the caller waits only until the read is so old. */
+    /**
+     * Starts a reread if the last one has finished, and began at least maxAgeMs ago. A file system can hang, so a
+     * worker thread reads the files, and the caller waits only until boundMs after the start of that read.
+     */
     private void refresh(long maxAgeMs, long boundMs) {
         if (!token.hasFile() && !tls.hasFiles()) {
             return;

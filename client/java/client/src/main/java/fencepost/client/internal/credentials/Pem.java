@@ -18,14 +18,17 @@ import java.util.regex.Pattern;
 
 /** Reads certificates and private keys from PEM text. */
 final class Pem {
+    /** Matches one PEM block. Group 1 is its type, such as CERTIFICATE, and group 2 is its content in Base64. */
     private static final Pattern BLOCK = Pattern.compile("-----BEGIN ([A-Z0-9 ]+)-----([^-]*)-----END \\1-----");
+    /** Two type tags of DER, the binary encoding inside a PEM block. */
     private static final int SEQUENCE = 0x30;
     private static final int OCTET_STRING = 0x04;
 
     private Pem() { }
 
     static List<X509Certificate> certificates(String pem) throws GeneralSecurityException {
-        // The certificates before the cut would pass for the whole file.
+        // Refuse a truncated file, which has more BEGIN lines than END lines. Otherwise, the certificates before the
+        // cut would be taken for its whole content.
         if (pem.split("-----BEGIN", -1).length > pem.split("-----END [^-]+-----", -1).length) {
             throw new CertificateException("it ends in the middle of a certificate");
         }
@@ -42,7 +45,10 @@ final class Pem {
         return certificates;
     }
 
-    /** Reads the key of a certificate. The JDK reads only PKCS #8, so this wraps the older forms of RSA and EC keys. */
+    /**
+     * Reads the private key that goes with a certificate. The JDK reads only the PKCS #8 format, so the older formats
+     * of RSA and EC keys are converted first.
+     */
     static PrivateKey privateKey(String pem, X509Certificate certificate) throws GeneralSecurityException {
         for (Matcher block = BLOCK.matcher(pem); block.find();) {
             String type = block.group(1);
@@ -63,18 +69,29 @@ final class Pem {
         }
     }
 
-    /** PKCS #8 is the version 0, the algorithm, and the key. The algorithm is the first element of the public key. */
+    /**
+     * Wraps an RSA or EC private key of an older format in a PKCS #8 structure. That is a DER sequence of the version
+     * 0, the algorithm identifier, and the private key. The algorithm identifier is copied from the certificate's
+     * encoded public key, where it is the first element.
+     */
     private static byte[] wrap(byte[] key, X509Certificate certificate) {
         byte[] publicKey = certificate.getPublicKey().getEncoded();
+        // start is the offset of the algorithm identifier, after the outer sequence's tag (byte 0) and length. Byte 1
+        // is the whole length, unless its top bit is set, which makes it negative in Java. Its other bits then say how
+        // many length bytes follow.
         int start = publicKey[1] >= 0 ? 2 : 2 + (publicKey[1] & 0x7f);
         ByteArrayOutputStream fields = new ByteArrayOutputStream();
-        fields.writeBytes(new byte[] {0x02, 1, 0});
-        fields.write(publicKey, start, 2 + (publicKey[start + 1] & 0x7f));
+        fields.writeBytes(new byte[] {0x02, 1, 0}); // the version: INTEGER, of length 1, with the value 0
+        // The identifier is short, so it has one tag byte, one length byte, and then that many bytes of content.
+        fields.write(publicKey, start, 2 + (publicKey[start + 1] & 0x7f)); // the algorithm identifier
         fields.writeBytes(element(OCTET_STRING, key));
         return element(SEQUENCE, fields.toByteArray());
     }
 
-    /** Encodes an element of DER, whose length has the shortest form. */
+    /**
+     * Encodes a DER element: the tag, the length in the shortest form, and the content. 0x81 and 0x82 announce a length
+     * of one and two bytes.
+     */
     private static byte[] element(int tag, byte[] content) {
         ByteArrayOutputStream out = new ByteArrayOutputStream();
         out.write(tag);

@@ -12,10 +12,15 @@ import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
-/** The TLS context of a client. A change of its files makes a new one, so no session outlives the CA that vouched for it. */
+/**
+ * Holds the TLS context of a client. Each {@link Reloaded} field has the parsed content of its files, and keeps the
+ * last good content if they become unusable. When the CA file or the client certificate changes, this class creates a
+ * new context, so that no TLS session that was verified with an old CA can be resumed.
+ */
 public final class Tls {
-    /** Each is null if there is no such file. */
+    /** The trusted CAs, or null if there is no CA file. */
     private final Reloaded<List<X509Certificate>> authorities;
+    /** The client certificate, or null if there is none. */
     private final Reloaded<ClientCertificate> certificate;
     private volatile SSLContext context;
 
@@ -25,16 +30,21 @@ public final class Tls {
         this.context = context;
     }
 
-    /** The context is null if no endpoint needs TLS. */
+    /** Returns TLS settings that never change. The context is null if no endpoint needs TLS. */
     public static Tls fixed(SSLContext context) {
         return new Tls(null, null, context);
     }
 
-    /** Each path may be null. */
+    /**
+     * Returns TLS settings that are read from PEM files. Each path may be null. Without any, the JVM's default context
+     * is used.
+     */
     public static Tls fromFiles(Path ca, Path certificate, Path key) {
         if ((certificate == null) != (key == null)) {
             throw new IllegalArgumentException("a client certificate and its key must be given together");
         }
+        // The last argument of each Reloaded is its parser, which gets the files' texts and the previous value. The
+        // context is null only until it is created below.
         Tls tls = new Tls(
                 ca == null ? null : new Reloaded<>("the CA file", List.of(ca), (texts, before) -> Pem.certificates(texts.get(0))),
                 key == null ? null : new Reloaded<>("the client certificate", List.of(certificate, key), ClientCertificate::parse),
@@ -55,6 +65,7 @@ public final class Tls {
         return authorities != null || certificate != null;
     }
 
+    /** Rereads the files, and replaces the context if they have changed. */
     void reload(Log log) {
         boolean newAuthorities = authorities != null && authorities.reload(log);
         boolean newCertificate = certificate != null && certificate.reload(log);
@@ -70,12 +81,15 @@ public final class Tls {
     private SSLContext newContext() throws GeneralSecurityException, IOException {
         SSLContext next = SSLContext.getInstance("TLS");
         KeyManager[] keys = certificate == null ? null : new KeyManager[] {certificate.value()};
+        // With null, the JDK sends no client certificate, trusts its default CAs, and uses its default source of
+        // randomness.
         next.init(keys, authorities == null ? null : trusting(authorities.value()), null);
         return next;
     }
 
     private static TrustManager[] trusting(List<X509Certificate> trusted) throws GeneralSecurityException, IOException {
         KeyStore store = KeyStore.getInstance("PKCS12");
+        // This initializes an empty store in memory.
         store.load(null, null);
         for (X509Certificate authority : trusted) {
             store.setCertificateEntry("ca" + store.size(), authority);

@@ -7,17 +7,26 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * The URL of an endpoint. It is not a java.net.URI, which has no host for a name with an underscore, as Compose makes them.
+ * The URL of an endpoint. The client does not use java.net.URI, because that finds no host in a name with an
+ * underscore, such as Docker Compose creates.
  *
- * @param host a name or an address, without the brackets of IPv6
- * @param path empty, or what a proxy needs before /v1
+ * @param secure whether the scheme is https
+ * @param host a host name or an IP address, without the brackets of IPv6
+ * @param path the prefix that a proxy needs before /v1, or the empty string
  */
 public record BaseUrl(boolean secure, String host, int port, String path) {
+    /**
+     * Matches scheme://host[:port][/path]. Its groups are: 1 the scheme, 2 an IPv6 address in brackets, 3 any other
+     * host, 4 the port, and 5 the path, which may have any visible ASCII character except a colon.
+     */
     private static final Pattern FORM =
             Pattern.compile("(https?)://(?:\\[([0-9a-f:.]+)]|([\\w.-]+))(?::(\\d{1,5}))?(/[!-~&&[^:]]*)?", Pattern.CASE_INSENSITIVE);
     private static final Pattern IPV4 = Pattern.compile("\\d+\\.\\d+\\.\\d+\\.\\d+");
 
-    /** No error repeats a secret. */
+    /**
+     * Parses a URL, which must have a scheme. Errors don't quote a URL with a user, query or fragment, which may be
+     * secret.
+     */
     public static BaseUrl parse(String text) {
         if (text.contains("@")) {
             throw new IllegalArgumentException("an endpoint must not have a user or password; use a bearer token");
@@ -25,6 +34,7 @@ public record BaseUrl(boolean secure, String host, int port, String path) {
         if (text.contains("?") || text.contains("#")) {
             throw new IllegalArgumentException("an endpoint must not have a query or fragment");
         }
+        // In the error, Json.write puts the text in quotes, and escapes control characters.
         Matcher parts = FORM.matcher(text);
         if (!parts.matches()) {
             throw new IllegalArgumentException(
@@ -47,6 +57,7 @@ public record BaseUrl(boolean secure, String host, int port, String path) {
         return secure ? 443 : 80;
     }
 
+    /** Returns whether the host is an IP address, and not a name. Only an IPv6 address has a colon. */
     public boolean hostIsAddress() {
         return host.contains(":") || IPV4.matcher(host).matches();
     }
@@ -57,7 +68,7 @@ public record BaseUrl(boolean secure, String host, int port, String path) {
         return port == defaultPort(secure) ? name : name + ":" + port;
     }
 
-    /** Returns the name that the certificate must have. TLS forbids a dot at its end. */
+    /** Returns the name that the node's certificate must have: the host without a trailing dot, which TLS forbids. */
     String tlsName() {
         return host.endsWith(".") ? host.substring(0, host.length() - 1) : host;
     }

@@ -21,11 +21,15 @@ import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 
 /**
- * One connection to a node. Its socket is that of a channel, so an interrupt ends a read on any kind of thread, and another
- * thread can close it without waiting for TLS.
+ * One TCP connection to a node, with or without TLS. Its socket comes from a SocketChannel, for two reasons: an
+ * interrupt then aborts a read on both platform and virtual threads, and another thread can close the connection
+ * without waiting for the TLS layer.
  */
 final class Connection {
-    /** How long a read may outlast its timeout, twice over. */
+    /**
+     * The length of each of the two extra waits before {@link #readRecord} aborts a TLS read that has overrun its
+     * timeout.
+     */
     private static final long OVERRUN_MS = 500;
 
     private final SocketChannel channel;
@@ -36,16 +40,16 @@ final class Connection {
     private OutputStream out;
     private long idleSince;
     private volatile boolean handshakeBegun;
-    /** Counts the beginnings and ends of reads, so that a timer can tell whether its read is still running. */
+    /** Incremented when a TLS read begins and when it ends, so that a timer can tell whether its read is still running. */
     private final AtomicInteger reads = new AtomicInteger();
 
-    /** The TLS context is null for plain HTTP. */
+    /** Opens a socket, but does not connect it yet. The TLS context is null for plain HTTP. */
     Connection(SSLContext tls) throws IOException {
         this.channel = SocketChannel.open();
         this.tls = tls;
     }
 
-    /** Blocks until the connection is made or closed. */
+    /** Connects, and performs the TLS handshake if there is one. It has no timeout: to abort it, close the connection. */
     void connect(BaseUrl url, InetAddress address) throws IOException {
         channel.setOption(StandardSocketOptions.TCP_NODELAY, true);
         channel.connect(new InetSocketAddress(address, url.port()));
@@ -56,9 +60,11 @@ final class Connection {
 
     private Socket handshake(BaseUrl url) throws IOException {
         handshakeBegun = true;
+        // true: closing the TLS socket also closes the underlying socket.
         SSLSocket secure = (SSLSocket) tls.getSocketFactory().createSocket(channel.socket(), url.tlsName(), url.port(), true);
         SSLParameters parameters = secure.getSSLParameters();
-        parameters.setEndpointIdentificationAlgorithm("HTTPS"); // without it, any name would be accepted
+        parameters.setEndpointIdentificationAlgorithm("HTTPS"); // otherwise, a certificate for any host would be accepted
+        // Server Name Indication allows neither IP addresses nor names with an underscore.
         if (!url.hostIsAddress() && !url.host().contains("_")) {
             parameters.setServerNames(List.of(new SNIHostName(url.tlsName())));
         }
@@ -67,6 +73,7 @@ final class Connection {
         return secure;
     }
 
+    /** Returns whether the TCP connection was made and the TLS handshake has started. It stays true afterwards. */
     boolean handshakeBegun() {
         return handshakeBegun;
     }
@@ -75,7 +82,10 @@ final class Connection {
         out.write(bytes);
     }
 
-    /** Feeds the parser with what arrives first, and returns false if nothing does within the time. */
+    /**
+     * Reads once, and passes the bytes or the end of the stream to the parser. Returns false if nothing arrives in
+     * time.
+     */
     boolean read(ResponseParser parser, long timeoutMs) throws IOException {
         socket.setSoTimeout((int) timeoutMs);
         int count;
@@ -93,10 +103,15 @@ final class Connection {
     }
 
     /**
-     * TLS reads a whole record, and starts the timeout anew with each byte. So a timer closes a connection that trickles.
-     * It looks twice, because the first look may come right after a pause of this process.
+     * Reads from the TLS socket. Such a read waits for a whole TLS record, and its timeout starts again with each byte
+     * that arrives. So a peer that sends very slowly could block it far beyond the timeout, and a timer closes the
+     * connection in that case.
+     *
+     * <p>The timer waits twice. If this process was paused, the first wait may end as soon as it resumes, before the
+     * read has had a chance to continue. The second wait gives the read that chance.
      */
     private int readRecord(long timeoutMs) throws IOException {
+        // read is the serial number of this read. While the counter still has that value, the read is running.
         int read = reads.incrementAndGet();
         Future<?> timer = Threads.after(timeoutMs + OVERRUN_MS, () -> Threads.after(OVERRUN_MS, () -> {
             if (reads.get() == read) {
@@ -119,9 +134,14 @@ final class Connection {
         return Time.now() - idleSince;
     }
 
-    /** Returns whether an idle connection can take a request. If the node has closed it, a request's outcome would be unknown. */
+    /**
+     * Returns whether this idle connection can be reused: the node has neither closed it nor sent anything, and it was
+     * made with the current TLS context. Checking first matters, because a request that is sent on a closed connection
+     * would have an unknown outcome.
+     */
     boolean usable(SSLContext currentTls) {
         try {
+            // A non-blocking read returns 0 if the connection is open and quiet, and -1 if the node has closed it.
             channel.configureBlocking(false);
             int count = channel.read(ByteBuffer.wrap(buffer));
             channel.configureBlocking(true);
@@ -135,7 +155,7 @@ final class Connection {
         try {
             channel.close();
         } catch (IOException e) {
-            // The descriptor is gone all the same.
+            // The file descriptor is freed even if close fails.
         }
     }
 }

@@ -5,13 +5,17 @@ import fencepost.client.internal.json.Json;
 import java.nio.charset.StandardCharsets;
 import java.util.HexFormat;
 
-/** Encodes names and text without changing them (C12). */
+/**
+ * Encodes lease names, keys and text for requests, without ever normalizing them (rule C12 in
+ * docs/reference/clients.md).
+ */
 public final class Names {
     private Names() { }
 
-    /** Refuses text that UTF-8 would change. */
+    /** Encodes text as UTF-8. It throws for an unpaired surrogate, which String.getBytes would silently replace. */
     public static byte[] utf8(String text) {
         for (int i = 0; i < text.length(); i += Character.charCount(text.codePointAt(i))) {
+            // codePointAt combines a valid pair into one code point, so only an unpaired half has the type SURROGATE.
             if (Character.getType(text.codePointAt(i)) == Character.SURROGATE) {
                 throw new IllegalArgumentException("the text has half of a surrogate pair, which UTF-8 can't encode");
             }
@@ -19,7 +23,10 @@ public final class Names {
         return text.getBytes(StandardCharsets.UTF_8);
     }
 
-    /** Escapes a name for a path. It refuses, as a node would, what a proxy could clean into another name. */
+    /**
+     * Percent-encodes a lease name or a key for a URL's path. Like a node, it refuses a name with an empty, "." or ".."
+     * segment, because a proxy could normalize that into a different name.
+     */
     public static String path(String name) {
         for (String segment : name.split("/", -1)) {
             if (segment.isEmpty() || segment.equals(".") || segment.equals("..")) {
@@ -30,10 +37,11 @@ public final class Names {
         return escape(name);
     }
 
-    /** Percent-encodes all but letters, digits, slashes and the characters that no URL reserves. */
+    /** Percent-encodes everything except ASCII letters, digits, slashes, and the unreserved characters "-._~". */
     public static String escape(String text) {
         StringBuilder out = new StringBuilder();
         for (byte b : utf8(text)) {
+            // Java's bytes are signed, so the bytes of a non-ASCII character are negative.
             if (b > 0 && (Character.isLetterOrDigit(b) || "-._~/".indexOf(b) >= 0)) {
                 out.append((char) b);
             } else {

@@ -8,12 +8,23 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 
-/** Checks whether a client's idle connections still work, with one ping at a time for all its requests (C25). */
+/**
+ * What one client knows about its network path to the cluster.
+ *
+ * <p>When a request on a reused connection gets no answer, either the node is slow, or a NAT has dropped all the
+ * client's connections. To tell which, the request asks for a <em>check</em>: a ping of another node on an idle
+ * connection. If that ping is answered, the network works, and the idle connections to the other nodes can be kept. All
+ * requests of the client share one check at a time (rule C25 in docs/reference/clients.md).
+ */
 public final class Network {
     private final Supplier<List<Node>> nodes;
-    /** Keeps two threads from each starting a check. Starting one doesn't block. */
+    /** Keeps two threads from each starting a check. Starting a check doesn't block, so the lock is held only briefly. */
     private final ReentrantLock starting = new ReentrantLock();
-    /** Is replaced when a call is answered, so that a late answer to its check counts for no other call. */
+    /**
+     * When a check was last answered, on the monotonic clock; far in the past if none was. Each ping writes to the
+     * AtomicLong that was here when the ping started. {@link #forgetCheck} installs a new one, so that the late answer
+     * to an earlier ping has no effect.
+     */
     private volatile AtomicLong checkedAt = new AtomicLong(-Time.FOREVER);
     private volatile boolean worked;
 
@@ -21,9 +32,10 @@ public final class Network {
         this.nodes = nodes;
     }
 
-    /** Returns the other nodes, beginning with the one that follows this one. */
+    /** Returns all nodes except the given one, in round-robin order from the node that follows it. */
     List<Node> after(Node node) {
         List<Node> others = new ArrayList<>(nodes.get());
+        // Rotate the given node to the front. If it is not in the list (index -1), the order stays as it is.
         Collections.rotate(others, -Math.max(0, others.indexOf(node)));
         others.remove(node);
         return others;
@@ -38,17 +50,23 @@ public final class Network {
         worked = true;
     }
 
-    /** Returns when a check was last answered. */
+    /** Returns when a check was last answered, or a time far in the past if there is no such check. */
     long checkedAt() {
         return checkedAt.get();
     }
 
-    /** Ends what the last check has shown, since the next silence may have another cause. */
+    /**
+     * Discards the result of the last check. It is called when a call is answered, since the next timeout may have
+     * another cause.
+     */
     public void forgetCheck() {
         checkedAt = new AtomicLong(-Time.FOREVER);
     }
 
-    /** Pings the next node that has an idle connection, unless a ping is under way. */
+    /**
+     * Starts a check, because a request to the node {@code silent} is getting no answer. It pings the next other node
+     * that has an idle connection. It does nothing if a ping to any node is already in flight.
+     */
     void check(Node silent) {
         starting.lock();
         try {
@@ -62,6 +80,7 @@ public final class Network {
 
     private void ping(Node node) {
         AtomicLong current = checkedAt;
+        // The callback runs only if the node answers.
         node.pinger().pingIfConnected(() -> current.set(Time.now()));
     }
 }

@@ -1,6 +1,6 @@
 package fencepost.client.internal.http;
 
-/** There was no whole answer. */
+/** A request got no complete HTTP response. The exception says why, and whether the node may have read the request. */
 public final class NetworkException extends Exception {
     private static final long serialVersionUID = 1L;
 
@@ -12,13 +12,14 @@ public final class NetworkException extends Exception {
         UNREACHABLE,
         /** The connection, the handshake or the response has failed. */
         BROKEN,
-        /** We gave up on the node. */
+        /** The node did not answer in time. */
         SILENT,
-        /** The fault is this process's, and says nothing about the node. */
+        /** The cause is in this process, such as an interrupt or a lack of file descriptors. The node may be healthy. */
         LOCAL
     }
 
     public NetworkException(String message, Kind kind, boolean sent, Throwable cause) {
+        // false, false: the exception records neither suppressed exceptions nor a stack trace.
         super(message, cause, false, false);
         this.kind = kind;
         this.sent = sent;

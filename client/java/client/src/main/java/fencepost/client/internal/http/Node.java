@@ -13,28 +13,44 @@ import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
-/** One address of an endpoint, with its idle connections. */
+/**
+ * One IP address of an endpoint, to which the client sends requests. It may be a fencepost node, or a proxy in front of
+ * the cluster. This class keeps the idle connections to that address for reuse, and tracks the open requests.
+ */
 public final class Node {
-    /** Nodes close an idle connection after two minutes. */
+    /** The client closes a connection that has been idle for this long. Nodes close theirs after two minutes. */
     private static final long IDLE_MS = 90_000;
-    /** A wait is silent by design, so it would not notice that the network has forgotten its connection. */
+    /**
+     * A wait (a queued acquire or a watch) does not reuse a connection that has been idle for this long. A NAT may have
+     * dropped the connection, and a wait would not notice that, because it expects long silences.
+     */
     private static final long WAITER_IDLE_MS = 5000;
+    /** How often the idle connections are checked against IDLE_MS. */
     private static final long SWEEP_MS = 15_000;
 
     private final BaseUrl url;
     private final InetAddress address;
     private final Supplier<SSLContext> tls;
+    /** What the client knows about its network path to the cluster. All nodes share it. */
     private final Network network;
-    /** How the cluster would write the URL of this node: with its name, or with its address. */
+    /** The two ways in which the cluster could write this node's URL: with its host name, and with its IP address. */
     private final List<String> spellings;
-    /** The most recently used first. */
+    /** The idle connections, the most recently used first. */
     private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
-    /** Keeps a request from taking an idle connection while another thread checks it. The check doesn't block. */
+    /**
+     * Keeps a request from taking an idle connection while another thread tests whether it is usable. That test doesn't
+     * block.
+     */
     private final ReentrantLock checking = new ReentrantLock();
+    /** The open requests to this node. Each exchange, one request with its response, adds and removes itself. */
     private final Set<Exchange> exchanges = ConcurrentHashMap.newKeySet();
+    /** Set while a {@link #sweep} is scheduled. */
     private final AtomicBoolean sweeping = new AtomicBoolean();
+    /** Checks every second that the node is alive, while acquires are waiting there. */
     private final Prober prober = new Prober(this);
+    /** Pings the node, to keep a spare connection open for a failover, or to test an idle connection. */
     private final Pinger pinger = new Pinger(this);
+    /** Runs the pings, and finishes the TLS handshakes of requests that have timed out. */
     private final Background background = new Background();
     private volatile long heardAt;
     private volatile boolean retired;
@@ -44,6 +60,7 @@ public final class Node {
         this.address = address;
         this.tls = tls;
         this.network = network;
+        // tlsName() is the host name without a trailing dot.
         this.spellings = List.of(spelling(url, url.tlsName()), spelling(url, address.getHostAddress()));
     }
 
@@ -51,7 +68,7 @@ public final class Node {
         return (url.secure() ? "https://" : "http://") + (host.contains(":") ? "[" + host + "]" : host) + ":" + url.port() + url.path();
     }
 
-    /** Returns whether a URL that the cluster has written is that of this node. */
+    /** Returns whether a URL that the cluster has reported, such as the leader's, refers to this node. */
     public boolean isAt(String advertised) {
         return spellings.contains(advertised);
     }
@@ -85,26 +102,29 @@ public final class Node {
         return exchanges;
     }
 
-    /** Returns when the node last answered, with any status, or else 0. */
+    /** Returns when the node last answered, with any status, or 0 if it never has. */
     public long heardAt() {
         return heardAt;
     }
 
+    /** Records that the node has answered. That shows that a connection works, so the next ping can wait. */
     void noteAnswer() {
         heardAt = Time.now();
         pinger.postpone();
     }
 
     /**
-     * Begins to send a request, and does not block.
+     * Starts to send a request, and does not block. The caller polls the exchange for the answer, and enforces the
+     * timeout.
      *
-     * @param limitMs after how long the request is overdue, or FOREVER if its silence says nothing about other connections
+     * @param limitMs the caller's timeout. If a reused connection stays silent for half of it, the client tests whether
+     *     a NAT has dropped its idle connections. Pass FOREVER to skip that test, as for a request that expects silence
      */
     public Exchange send(Request request, long limitMs) throws NetworkException {
         return Exchange.begin(this, request, limitMs);
     }
 
-    /** Sends a request, and reads the whole answer within the time. */
+    /** Sends a request, and returns the whole answer. It throws if that takes longer than limitMs. */
     public Answer exchange(Request request, long limitMs) throws NetworkException {
         try (Exchange exchange = send(request, limitMs)) {
             Answer answer = exchange.await(limitMs);
@@ -115,11 +135,15 @@ public final class Node {
         }
     }
 
+    /** Returns whether the node has a usable idle connection or an open request. */
     public boolean connected() {
         return hasIdle() || !exchanges.isEmpty();
     }
 
-    /** Returns whether a request would need a new connection now, though one should soon be free. */
+    /**
+     * Returns whether it is worth waiting for a connection: none is idle now, but one carries a short request, and so
+     * should be idle soon. Queued acquires and watches don't count, because they stay open for long.
+     */
     public boolean allBusy() {
         return !hasIdle() && exchanges.stream().anyMatch(exchange -> !exchange.waits());
     }
@@ -139,19 +163,19 @@ public final class Node {
         }
     }
 
-    /** Keeps no connections from now on. Requests still work. */
+    /** Closes the idle connections, and keeps none from now on, because the client is closed. Requests still work. */
     public void retire() {
         retired = true;
         background.close();
         closeIdleConnections();
     }
 
-    /** Returns null for plain HTTP. */
+    /** Returns the current TLS context, or null for plain HTTP. */
     SSLContext tls() {
         return url.secure() ? tls.get() : null;
     }
 
-    /** Returns null if there is none. */
+    /** Removes an idle connection from the pool and returns it, or returns null if none suits a request of this purpose. */
     Connection takeIdle(Purpose purpose) {
         checking.lock();
         try {
@@ -169,7 +193,10 @@ public final class Node {
         }
     }
 
-    /** A connection from before a change of the TLS files is not used again (C16). */
+    /**
+     * Returns the first usable idle connection without removing it, or null. It discards unusable ones on the way,
+     * which includes those from before a change of the TLS files (rule C16 in docs/reference/clients.md).
+     */
     private Connection firstUsable() {
         for (Connection connection = idle.peek(); connection != null; connection = idle.peek()) {
             if (connection.usable(tls())) {
@@ -181,6 +208,7 @@ public final class Node {
         return null;
     }
 
+    /** Returns a connection to the idle pool. */
     void giveBack(Connection connection) {
         connection.becomeIdle();
         idle.push(connection);
@@ -197,6 +225,7 @@ public final class Node {
         }
     }
 
+    /** Closes the connections that have been idle for too long, and schedules itself again while any are left. */
     private void sweep() {
         for (Connection connection : idle) {
             if (connection.idleMs() >= IDLE_MS && idle.remove(connection)) {

@@ -6,16 +6,28 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 
-/** Probes one node for all who wait there. A waiting request is silent as long as all is well, so only another request can tell. */
+/**
+ * Detects that a node hangs while acquires are waiting there. A waiting request gets no data even when all is well, so
+ * only a separate request can show that the node is alive. One background task sends GET /livez every second, on behalf
+ * of all the client's waiters at this node. Two failed probes in a row count as a hang.
+ */
 public final class Prober {
-    /** Two missed probes are noticed before a new leader gives up on the waiters that have not come back. */
+    /**
+     * The interval between probes, and their shortest timeout. It is short enough that waiters notice a hang and
+     * reconnect before a new leader drops them from the queue.
+     */
     private static final long PROBE_MS = 1000;
+    /** The longest timeout of a probe. */
     private static final long MAX_LIMIT_MS = 4 * PROBE_MS;
     private static final Request PROBE = Request.of("GET", "/livez").purpose(Purpose.CHECK);
 
     private final Node node;
     private final AtomicInteger waiters = new AtomicInteger();
     private final AtomicBoolean running = new AtomicBoolean();
+    /**
+     * The timeout of the next probe. After an answer, it becomes twice the time that the answer took, but at least
+     * PROBE_MS and at most MAX_LIMIT_MS.
+     */
     private final AtomicLong limitMs = new AtomicLong(PROBE_MS);
     private final AtomicInteger hangs = new AtomicInteger();
 
@@ -23,7 +35,12 @@ public final class Prober {
         this.node = node;
     }
 
-    /** Begins a wait. The stretch multiplies the time that the next probe may take. */
+    /**
+     * Registers a waiter until {@link #leave} is called, and starts the probes if necessary.
+     *
+     * @param stretch 1, or more if the waiter's earlier attempts have timed out, since the node may just be slow. The
+     *     timeout of the next probe is raised to this many times PROBE_MS
+     */
     public void enter(int stretch) {
         limitMs.accumulateAndGet(stretch * PROBE_MS, Math::max);
         waiters.incrementAndGet();
@@ -34,7 +51,7 @@ public final class Prober {
         waiters.decrementAndGet();
     }
 
-    /** Returns how often the node was found to hang. A waiter gives up when that has grown. */
+    /** Returns how often the node was found to hang. A waiter abandons its request when this count has grown. */
     public int hangs() {
         return hangs.get();
     }
@@ -60,10 +77,12 @@ public final class Prober {
             }
         } finally {
             running.set(false);
+            // A waiter may have entered after the loop ended, while running was still set.
             startIfNeeded();
         }
     }
 
+    /** Sends one probe, and returns true if it got no answer. A failure that is local to this process does not count. */
     private boolean misses() {
         long began = Time.now();
         try {

@@ -6,11 +6,11 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 
-/** A JSON object. A field that is missing, or has another type, reads as 0, false or empty. */
+/** A parsed JSON object with lenient getters: a field that is missing, or has another type, reads as 0, false or empty. */
 public record Document(Map<?, ?> fields) {
     public static final Document EMPTY = new Document(Map.of());
 
-    /** Returns the empty document for anything but a JSON object. */
+    /** Parses a JSON object. It returns EMPTY for invalid JSON, and for any other JSON value. */
     public static Document parse(String text) {
         try {
             return of(JsonParser.parse(text));
@@ -27,11 +27,17 @@ public record Document(Map<?, ?> fields) {
         return value instanceof Map<?, ?> map ? new Document(map) : EMPTY;
     }
 
+    /** Returns whether the field is present and not null. */
     public boolean has(String name) {
         return fields.get(name) != null;
     }
 
-    /** Whether it has an uncommon name of the API, or only these fields. A test's fake node may leave some out. */
+    /**
+     * Guesses whether this object is an answer from fencepost, and not some other JSON from a proxy (rule C2 in
+     * docs/reference/clients.md). Either of two signs is enough. The first is a field whose name is distinctive of our
+     * API. The second is that all the object's fields are among {@code names}, the fields that the caller expects. It
+     * need not have all of those, because a test's fake node may leave some out.
+     */
     public boolean isOurs(String... names) {
         boolean uncommon = has("watermark") || has("value_base64") || has("expires_in_ms");
         return uncommon || List.of(names).containsAll(fields.keySet());

@@ -5,11 +5,11 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 
-/** Writes JSON. The client has its own, because any library would be the wrong version for many programs. */
+/** Encodes JSON. The client uses no JSON library, because its version would conflict with that of many programs. */
 public final class Json {
     private Json() { }
 
-    /** Makes an object from names and values in turn. It leaves out a name whose value is null. */
+    /** Returns a mutable map from alternating names and values. It leaves out a name whose value is null. */
     public static Map<String, Object> object(Object... namesAndValues) {
         Map<String, Object> fields = new LinkedHashMap<>();
         for (int i = 0; i < namesAndValues.length; i += 2) {

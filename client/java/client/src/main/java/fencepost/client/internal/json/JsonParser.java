@@ -6,7 +6,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 
-/** Reads JSON into maps, lists, strings, longs, doubles, booleans and null. Bad input is an IllegalArgumentException. */
+/** Parses JSON into maps, lists, strings, longs, doubles, booleans and null. Bad input throws IllegalArgumentException. */
 final class JsonParser {
     private static final int MAX_DEPTH = 64;
     private static final int MAX_NUMBER_LENGTH = 64;
@@ -84,6 +84,7 @@ final class JsonParser {
         return out.toString();
     }
 
+    /** Decodes the escape sequence that follows a backslash. */
     private char escaped() {
         char c = next();
         if (c == 'u') {
@@ -93,6 +94,8 @@ final class JsonParser {
             }
             return (char) code;
         }
+        // The two strings match by position: the first has the letters of the escapes, and the second what they stand
+        // for.
         int index = "\"\\/bfnrt".indexOf(c);
         if (index < 0) {
             throw malformed();
@@ -108,7 +111,10 @@ final class JsonParser {
         return value;
     }
 
-    /** Whole numbers are exact. One that doesn't fit a long becomes a double, so that an unknown field can have it. */
+    /**
+     * Parses a number. An integer becomes an exact Long if it fits. Any other number becomes a Double, so that a huge
+     * number in a field that the client doesn't know does not fail the whole document.
+     */
     private Object number() {
         int start = position;
         while (position < text.length() && "0123456789+-.eE".indexOf(text.charAt(position)) >= 0) {
@@ -131,6 +137,7 @@ final class JsonParser {
         return text.charAt(position++);
     }
 
+    /** Skips white space, and consumes c if it comes next. Returns whether it did. */
     private boolean accept(char c) {
         skipSpace();
         if (position == text.length() || text.charAt(position) != c) {

@@ -15,17 +15,24 @@ import fencepost.client.internal.runtime.Time;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 
-/** Runs work under a lease, and waits for the lease again after a loss or a temporary error. */
+/**
+ * Implements {@link LeaseRequest#lead}: it waits for the lease and runs the work, and starts over after a loss or a
+ * temporary error. One such round is called a <em>term</em> here, as in a term of office.
+ */
 final class Campaign {
-    /** The longest pause between terms. The next one may fail at once, too. */
+    /** The longest pause between terms. Without a pause, terms that fail immediately would make a busy loop. */
     private static final long MAX_PAUSE_MS = 1000;
 
     private Campaign() { }
 
-    /** A stop during the pause ends the next acquire, before that has sent anything. */
+    /**
+     * Runs terms until one succeeds or fails for good. If the thread is interrupted or the client is closed during the
+     * pause between terms, the next acquire throws before it sends anything.
+     */
     static <T, E extends Throwable> T run(Cluster cluster, String name, LeaseRequest request, Work<T, E> work) throws E {
         ClosedSockets closedSockets = new ClosedSockets();
         while (true) {
+            // replaced is set if the cluster was replaced by a new one during this term.
             AtomicBoolean replaced = new AtomicBoolean();
             try {
                 return request.waitForever().call(lease -> {
@@ -51,8 +58,14 @@ final class Campaign {
         }
     }
 
-    /** Ends the lease if a new cluster has answered. Its token may be another holder's there, so it must not be released. */
+    /**
+     * Marks the lease as lost, and returns true, if the latest answer came from another cluster than the one that
+     * granted the lease. The new cluster may have issued the same token to another holder, so the lease must not be
+     * released there.
+     */
     private static boolean endIfReplaced(Cluster cluster, Lease lease) {
+        // The keeper tracks whether the lease is still held. answeredBy() is the cluster ID in the client's latest
+        // answer.
         Keeper keeper = ((HeldLease) lease).keeper();
         boolean replaced = keeper.grant().isFromOtherCluster(cluster.answeredBy());
         if (replaced) {
@@ -61,9 +74,17 @@ final class Campaign {
         return replaced;
     }
 
+    /**
+     * Returns whether the error is temporary, so that a new term should begin.
+     *
+     * @param replaced whether the cluster was replaced by a new one during the term
+     */
     private static boolean shouldRetry(Cluster cluster, Throwable error, boolean replaced) {
         if (error instanceof RefusedException refused) {
             String code = refused.code().orElse("");
+            // A new cluster explains any refusal, and token_not_issued is itself a sign of a new cluster.
+            // too_many_requests is a rate limit. awaitsRoute is true for a proxy's 404, if the client has reached the
+            // cluster before.
             return replaced || code.equals("token_not_issued") || code.equals("too_many_requests") || cluster.awaitsRoute(refused);
         }
         return error instanceof LeaseLostException || error instanceof OutcomeUnknownException || error instanceof UnavailableException;

@@ -15,13 +15,25 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.function.Consumer;
 
-/** A lease, as programs see it. */
+/**
+ * Implements the public {@link Lease} interface. The {@link Grant} has the lease's fixed data, the {@link Keeper}
+ * tracks whether it is still held, {@link Writes} sends its writes, and {@link Scope} tracks the threads that run under
+ * it.
+ */
 final class HeldLease implements Lease {
+    /** The state that all leases of one client share. It also identifies that client. */
     private final Leases leases;
     private final Grant grant;
     private final Keeper keeper;
-    /** The runs in progress with the keys of their records, innermost first. A job may start one with another name. */
+    /**
+     * The runs of once-only jobs that are in progress under this lease, innermost first, each with the key that stores
+     * its job's record. There can be several, because one job may start another that has a different name.
+     */
     private final Deque<Map.Entry<String, Run>> onceRuns = new ConcurrentLinkedDeque<>();
+    /**
+     * Whether work under this lease has ever fenced its SQL transactions, which means that the JDBC module has the
+     * database check the lease's token in them. That module keeps its state for a thread in {@link Carried}.
+     */
     private volatile boolean fenced;
 
     HeldLease(Leases leases, Grant grant, HookQueue hooks) {
@@ -38,7 +50,13 @@ final class HeldLease implements Lease {
         return leases.cluster();
     }
 
-    /** Returns whether this lease gives all that a request asks for, so that nested work can share it. */
+    /**
+     * Returns whether a nested request can share this lease instead of acquiring it again. The request must come from
+     * the same client, have the same name and number of slots, and take no more slots than this holder has taken.
+     *
+     * <p>A lease that the program has released or stopped renewing is not shared. A lost lease is shared, so that the
+     * nested work fails with that loss.
+     */
     boolean covers(Leases client, String name, Options options) {
         boolean givenUp = !keeper.held() && !keeper.isLost();
         return !givenUp && leases == client && name().equals(name) && slots() == options.slots
@@ -49,9 +67,11 @@ final class HeldLease implements Lease {
         fenced = true;
     }
 
-    /** Returns this thread's fences for a task. It throws if the task would seem to be part of a fenced job, and not be fenced. */
+    /** Returns this thread's SQL fencing state, to be passed on to a wrapped task, or null if there is none. */
     private Object carried() {
         Object carried = Carried.get();
+        // Refuse if this thread has no fencing state, although the lease's work is fenced, and the thread does not run
+        // under the lease. The task would look like a part of the fenced job, but its transactions would not be fenced.
         if (carried == null && fenced && !Scope.all().contains(this)) {
             throw new IllegalStateException(
                     "a task that this thread wraps would miss the fence of lease " + name() + ": call wrap on the job's own thread");
@@ -59,6 +79,7 @@ final class HeldLease implements Lease {
         return carried;
     }
 
+    /** Returns whether the once-only job whose record is in this key is running under this lease. */
     boolean isRunningOnce(String key) {
         return onceRuns.stream().anyMatch(run -> run.getKey().equals(key));
     }
@@ -109,6 +130,7 @@ final class HeldLease implements Lease {
     @Override
     public void check() {
         if (!keeper.held()) {
+            // ended() returns a LeaseLostException that says why the lease has ended.
             throw keeper.ended();
         }
     }
@@ -125,6 +147,7 @@ final class HeldLease implements Lease {
 
     @Override
     public LeaseLostException reportStale(Throwable cause) {
+        // true: the cluster may still count this client as the holder, so close() will send a release.
         keeper.lose("stale", cause, true);
         return new LeaseLostException(name(), token(), "stale", cause);
     }
@@ -185,6 +208,8 @@ final class HeldLease implements Lease {
 
     @Override
     public Binding bind() {
+        // true: this thread holds the lease itself, unlike a wrapped task. So nested calls on this thread share the
+        // lease.
         return Scope.enter(this, true);
     }
 

@@ -23,7 +23,13 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
 
-/** A request for a lease, and the ways to hold it. */
+/**
+ * Implements {@link LeaseRequest}. It validates the settings, and ties the parts together: {@link Acquisition} acquires
+ * the lease, the {@link Renewer} renews it, and {@link Interrupter} runs the work under it.
+ *
+ * <p>In the setters, {@code Time.millis} converts a duration to milliseconds, and throws unless it is between the last
+ * two arguments. A lease's {@link Keeper} tracks whether the lease is still held.
+ */
 final class LeaseCall implements LeaseRequest {
     private static final long MIN_TTL_MS = 100;
     private static final long MAX_GRACE_MS = 60_000;
@@ -38,6 +44,7 @@ final class LeaseCall implements LeaseRequest {
         this.options = options;
     }
 
+    /** Returns a copy of this request, with the change applied to its options. */
     private LeaseCall with(Consumer<Options> change) {
         return new LeaseCall(leases, name, options.with(change));
     }
@@ -129,6 +136,8 @@ final class LeaseCall implements LeaseRequest {
     @Override
     public <T, E extends Throwable> T call(Work<T, E> work) throws E {
         Objects.requireNonNull(work, "work");
+        // If this thread is already running work under the lease, share it. The outer call then closes it. Scope.owned
+        // searches the leases that this thread holds, and covers checks that the client, name and slots match.
         HeldLease shared = Scope.owned(lease -> lease.covers(leases, name, options));
         HeldLease lease = shared != null ? shared : acquire();
         T result;
@@ -139,6 +148,7 @@ final class LeaseCall implements LeaseRequest {
                 lease.close();
             }
         }
+        // Even work that has returned normally is no success if the lease was lost meanwhile.
         lease.keeper().throwIfLost();
         return result;
     }
@@ -159,7 +169,7 @@ final class LeaseCall implements LeaseRequest {
             });
         } catch (LeaseHeldException held) {
             if (started.get()) {
-                throw held; // it is about a lease that the task has asked for
+                throw held; // the task itself has thrown this, for a lease that it tried to acquire
             }
         }
         return started.get();
@@ -169,11 +179,13 @@ final class LeaseCall implements LeaseRequest {
     public <T, E extends Throwable> T lead(Work<T, E> work) throws E {
         Objects.requireNonNull(work, "work");
         if (Scope.owned(lease -> lease.covers(leases, name, options)) != null) {
-            return call(work); // only the outer call can acquire the lease again
+            return call(work); // a nested call can't start over, since only the outer call can acquire the lease again
         }
+        // Campaign waits for the lease and runs the work, and starts over after a loss or a temporary error.
         return Campaign.run(leases.cluster(), name, this, work);
     }
 
+    /** Adapts a task to work that returns null. */
     static <E extends Throwable> Work<Void, E> withoutResult(Task<E> task) {
         Objects.requireNonNull(task, "task");
         return lease -> {
@@ -190,6 +202,7 @@ final class LeaseCall implements LeaseRequest {
     @Override
     public OnceRequest oncePer(Duration period, ZoneId zone) {
         long lengthMs = Time.millis("the period", period, 1000, 366 * Time.DAY_MS);
+        // The Calendar decides which period a run belongs to. By default, the job waits for its lease for one period.
         return once(new Calendar(lengthMs, zone, InstantSource.system()), lengthMs);
     }
 
@@ -198,11 +211,18 @@ final class LeaseCall implements LeaseRequest {
         return once(new RunValue(value), Time.DAY_MS);
     }
 
+    /**
+     * Returns the request for a job that runs once. It waits for defaultWaitMs, unless the program has set a wait.
+     *
+     * @param occasion what the job runs once for: each period, or one value
+     */
     private OnceRequest once(Occasion occasion, long defaultWaitMs) {
         if (options.slots > 1 || options.take > 1) {
             throw new IllegalArgumentException("a job that runs once needs its lease alone, so it can't have slots");
         }
         LeaseCall waiting = options.waitMs == Options.UNSET ? with(copy -> copy.waitMs = defaultWaitMs) : this;
+        // The key NAME/once stores the job's record. false: the job is not at-most-once, so a failed run may be
+        // repeated.
         return new OnceCall(leases, name, name + "/once", waiting, occasion, false);
     }
 }

@@ -7,20 +7,25 @@ import fencepost.client.internal.runtime.Callbacks;
 import java.util.List;
 import java.util.Objects;
 
-/** What all leases of a client share. */
+/** The state that all leases of one client share: the default options, the renewer, and the threads for callbacks. */
 public final class Leases {
-    /** How long closing waits for hooks and callbacks, so that a program that exits next doesn't cut them off. */
+    /** How long {@link #close} waits for each kind of callback, so that a program that exits next doesn't cut them off. */
     private static final long DRAIN_MS = 1000;
 
     private final Cluster cluster;
     private final Options defaults;
+    /** Renews all held leases in the background. */
     private final Renewer renewer;
-    /** They have their own threads, so that hooks which block can't keep the work from hearing of a loss. */
+    /** Runs the program's hooks. */
     private final Callbacks hookCalls;
+    /**
+     * Runs the callbacks of {@code Lease.onLost}, and logs losses. It has its own threads, so that a hook that blocks
+     * can't delay the report of a loss.
+     */
     private final Callbacks lossCalls;
     private final long recordPatienceMs;
 
-    /** The holder is null for the default. */
+    /** Creates the shared state. If the holder label is null, the host's name and the process ID are used. */
     public Leases(Cluster cluster, String holder, List<Hooks> hooks, long recordPatienceMs) {
         this.cluster = cluster;
         this.recordPatienceMs = recordPatienceMs;
@@ -37,6 +42,7 @@ public final class Leases {
         return new LeaseCall(this, Objects.requireNonNull(name, "name"), defaults);
     }
 
+    /** Marks all held leases as lost, and waits briefly for the callbacks that report that. */
     public void close() {
         renewer.close();
         lossCalls.drain(DRAIN_MS);
@@ -47,7 +53,10 @@ public final class Leases {
         return cluster;
     }
 
-    /** Returns how long the record of a job's success is retried, if its lease lasts that long. */
+    /**
+     * After a job that runs once has succeeded, the client writes that success to the job's record. This returns how
+     * long it retries that write. The retries stop earlier if the lease ends.
+     */
     long recordPatienceMs() {
         return recordPatienceMs;
     }

@@ -22,7 +22,21 @@ import java.util.Objects;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Pattern;
 
-/** Runs a job under its lease, unless another run counts (C14). */
+/**
+ * Implements {@link OnceRequest}: it runs a job under its lease, unless the job has already run for this period or
+ * value (rule C14 in docs/reference/clients.md).
+ *
+ * <p>The job's runs are stored in a key, the job's record (docs/reference/job-record.md). A run <em>counts</em> if it
+ * keeps the job from running again: it has succeeded, or it has started and the job is at most once. A run's state is
+ * TRYING while it does not count, DONE after a success, and STARTED for an at-most-once job. A call reads the record,
+ * acquires the lease, reads the record again, writes its own run, runs the job, and records the success.
+ *
+ * @param name the name of the lease
+ * @param key the key that stores the job's record
+ * @param occasion decides from the record whether the job is due, for the current period or for the given value
+ * @param recordsFirst whether the job runs at most once, so that its run counts as soon as it starts
+ * @param request acquires the lease, and runs work under it
+ */
 record OnceCall(Leases leases, String name, String key, LeaseCall request, Occasion occasion, boolean recordsFirst)
         implements OnceRequest {
     private static final Pattern JOB_NAME = Pattern.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}");
@@ -32,7 +46,7 @@ record OnceCall(Leases leases, String name, String key, LeaseCall request, Occas
         return new OnceCall(leases, name, key, request, occasion, true);
     }
 
-    /** A node checks the key's length at the first read, which comes before the lease is taken. */
+    /** The key's length is not checked here. A node checks it at the first read, before the lease is acquired. */
     @Override
     public OnceRequest named(String job) {
         if (!JOB_NAME.matcher(Objects.requireNonNull(job, "job")).matches() || job.equals("once")) {
@@ -51,16 +65,21 @@ record OnceCall(Leases leases, String name, String key, LeaseCall request, Occas
     public <T, E extends Throwable> OnceResult<T> call(Work<T, E> job) throws E {
         Objects.requireNonNull(job, "job");
         Turn turn = new Turn();
+        // Check without the lease first, so that a job that has already run needs no lease. The result is the earlier
+        // run that counts, or else a new run, which doesn't count yet.
         RecordedRun early = turn.check();
         if (early.counts()) {
+            // The job did not run in this call (false), so it has no result (null).
             return new OnceResult<>(false, early.run(), null);
         }
+        // settled gets the result once the job has run and is recorded, or was skipped.
         AtomicReference<OnceResult<T>> settled = new AtomicReference<>();
         try {
             request.run(lease -> settled.set(turn.take((HeldLease) lease, job)));
         } catch (LeaseLostException lost) {
+            // If there is a result, the run is already recorded, and a later loss of the lease does not matter.
             if (settled.get() == null) {
-                throw lost; // a loss after the record changes nothing
+                throw lost;
             }
         }
         return settled.get();
@@ -71,16 +90,21 @@ record OnceCall(Leases leases, String name, String key, LeaseCall request, Occas
         return "once " + name;
     }
 
-    /** One machine's attempt at a run. The period depends on when it was made, not on how long the lease takes to get. */
+    /** The state of one call: this machine's try at running the job. */
     private final class Turn {
+        /** When the call began. This decides the run's period, however long the call then waits for the lease. */
         private final Instant asked = Instant.ofEpochMilli(System.currentTimeMillis());
+        /** The runs that count, as last read. */
         private RunRecord record;
+        /** The version and the size of the key's value, as last read or written. Both are 0 if the key has no value. */
         private long storedVersion;
         private int storedBytes;
 
-        /** Returns the run that counts already, or else the beginning of a new one. */
+        /** Reads the job's record. Returns the run that already counts for this period or value, or else a new run. */
         RecordedRun check() {
             Entry entry = Reads.get(leases.cluster(), key).orElse(null);
+            // info().lease() is the lease that owns the key, or empty if none does. Only the owner could write the
+            // record.
             if (entry != null && !entry.info().lease().isEmpty() && !entry.info().lease().equals(name)) {
                 throw new FencepostException(name + " can't record its runs: key " + key + " belongs to the lease " + entry.info().lease());
             }
@@ -90,6 +114,7 @@ record OnceCall(Leases leases, String name, String key, LeaseCall request, Occas
             return occasion.runFor(key, record, asked);
         }
 
+        /** Runs and records the job, now that the lease is held, unless another run has come to count in the meantime. */
         <T, E extends Throwable> OnceResult<T> take(HeldLease lease, Work<T, E> job) throws E {
             if (lease.isRunningOnce(key)) {
                 throw new IllegalStateException("the job " + name + " runs once, so it can't start itself");
@@ -98,8 +123,12 @@ record OnceCall(Leases leases, String name, String key, LeaseCall request, Occas
             if (next.counts()) {
                 return new OnceResult<>(false, next.run(), null);
             }
+            // begun is the new run, with this holder and token, and in its first state.
             RecordedRun begun = next.by(lease.holder(), lease.token()).in(recordsFirst ? RecordedRun.STARTED : RecordedRun.TRYING);
-            // This shows that the run can be recorded. The quota counts a write on top of the value that it replaces.
+            // Write the run before the job starts, to find out now whether the record can be written. The later write
+            // of the success must also fit the cluster's storage quota, which counts both the new value and the one
+            // that it replaces. So if the first write has made the value longer (write returns true), write it again as
+            // a test. An at-most-once job has no later write, and needs no test.
             if (write(lease, begun) && !recordsFirst) {
                 write(lease, begun);
             }
@@ -110,8 +139,10 @@ record OnceCall(Leases leases, String name, String key, LeaseCall request, Occas
             return new OnceResult<>(true, begun.run(), value);
         }
 
+        /** Runs the job. It throws if the job returns after the lease was lost or the thread was interrupted. */
         private <T, E extends Throwable> T runJob(HeldLease lease, Run run, Work<T, E> job) throws E {
             lease.check();
+            // Until endOnceRun, Lease.onceRun() returns this run, and isRunningOnce(key) is true.
             lease.beginOnceRun(key, run);
             try {
                 T value = job.call(lease);
@@ -133,7 +164,7 @@ record OnceCall(Leases leases, String name, String key, LeaseCall request, Occas
             }
         }
 
-        /** Returns whether the record has grown. */
+        /** Writes the record with this run appended, and returns whether the stored value has become longer. */
         private boolean write(HeldLease lease, RecordedRun run) {
             byte[] value = encode(run);
             storedVersion = Writes.put(lease, put(value));
@@ -146,6 +177,7 @@ record OnceCall(Leases leases, String name, String key, LeaseCall request, Occas
             return Names.utf8(record.with(run).toJson());
         }
 
+        /** Returns a write of the record that succeeds only if nobody else has changed it. */
         private Operation put(byte[] value) {
             return Operation.put(key, value).ifVersion(storedVersion).contentType("application/json");
         }

@@ -14,23 +14,42 @@ import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.locks.ReentrantLock;
 
-/** Renews the leases of a client in batches, and watches their deadlines (C19). */
+/**
+ * Renews all leases of one client, and notices when their deadlines pass. Each lease is represented by its
+ * {@link Keeper}, whose {@code grant} has the lease's name, token and TTL, and whose {@code term} says when its next
+ * renewal is due.
+ *
+ * <p>Leases are sorted into batches, and each {@link Batch} is renewed with one request (rule C19 in
+ * docs/reference/clients.md). A timer runs {@link #step}, which lets each batch check its deadlines and start a renewal
+ * on a worker thread.
+ */
 public final class Renewer {
     static final int MAX_BATCH_LEASES = 1000;
 
-    /** The renewers that have leases, or have just had some. */
+    /**
+     * The renewers in this process that have leases. One that has no leases left is removed at its next step. Only
+     * {@link #heldAt} reads this set.
+     */
     private static final Set<Renewer> ACTIVE = ConcurrentHashMap.newKeySet();
-    /** How many batches are being renewed at once, each by a thread. */
+    /** The limit on batches that are being renewed concurrently. Each takes a thread. */
     private static final int MAX_RENEWALS = 64;
-    /** After this time, full batches are tried again at a proxy that has refused them. */
+    /** After a proxy has refused a batch, for how long batches stay small before full ones are tried again. */
     private static final long SMALL_BATCH_MS = 60_000;
-    /** Timers stand still while the machine sleeps, and the lease's time doesn't. So the clocks are read at least every second. */
+    /**
+     * The longest interval between steps. Timers stop while the machine sleeps, but the lease runs on. Frequent steps
+     * notice that soon after the machine wakes.
+     */
     private static final long MAX_STEP_MS = 1000;
     private static final long MIN_STEP_MS = 5;
 
     /**
-     * Leases share a batch if their TTLs are of the same order, so that a short one doesn't set the pace of all.
-     * A node refuses a whole batch for one lease without permission, so those are denied, and kept apart.
+     * What the leases of one batch must have in common.
+     *
+     * @param ttlOrder the TTL, rounded down to a power of two. A batch is renewed whenever any of its leases is due, so
+     *     leases with very different TTLs are kept apart
+     * @param denied whether the client has lost the permission to renew the lease. Such leases are kept apart, because
+     *     a node refuses a whole batch for one of them
+     * @param maxLeases the limit on the size of the batch
      */
     record Group(long ttlOrder, boolean denied, int maxLeases) { }
 
@@ -40,8 +59,10 @@ public final class Renewer {
     private final ReentrantLock lock = new ReentrantLock();
     private final Set<Batch> batches = new LinkedHashSet<>();
     private final Map<Keeper, Batch> batchOf = new HashMap<>();
+    /** The reduced batch size, which applies until the time {@code smallBatchUntil}. */
     private int smallBatchLeases;
     private long smallBatchUntil;
+    /** The timer for the next step, which is due at {@code nextStepAt}. That time is FOREVER if no step is scheduled. */
     private Future<?> nextStep;
     private long nextStepAt = Time.FOREVER;
 
@@ -49,7 +70,10 @@ public final class Renewer {
         this.cluster = cluster;
     }
 
-    /** Returns the holders of a lease in this process, through any client that was given this endpoint. */
+    /**
+     * Returns the keepers in this process that hold the named lease with one of these tokens, through any client that
+     * is configured with this endpoint. It exists for the JUnit module's test server.
+     */
     public static List<Keeper> heldAt(BaseUrl endpoint, String name, List<?> tokens) {
         return ACTIVE.stream()
                 .filter(renewer -> renewer.cluster.hasEndpoint(endpoint))
@@ -58,20 +82,26 @@ public final class Renewer {
                 .toList();
     }
 
+    /** Starts renewing a lease. If the client is already closed, the lease is lost immediately. */
     void add(Keeper keeper) {
+        // While it holds a lease, the client polls the cluster's member list (follow), and keeps spare connections for
+        // a failover (enter). remove undoes both.
         cluster.members().follow();
         cluster.warmer().enter();
         lock.lock();
         try {
+            // false: a new lease is not denied.
             place(keeper, false);
         } finally {
             lock.unlock();
         }
         if (cluster.closed()) {
+            // The loss has no cause (null). The cluster may still count this client as the holder (true), so a later
+            // Lease.close sends a release.
             keeper.lose("closed", null, true);
         }
         if (!keeper.held()) {
-            remove(keeper); // a hook may have ended it before it was added
+            remove(keeper); // the hook "acquired" may have ended the lease before it was added
         }
     }
 
@@ -87,7 +117,7 @@ public final class Renewer {
         }
     }
 
-    /** Moves a lease to a batch that fits it now. */
+    /** Moves a lease to another batch if its group has changed. */
     void regroup(Keeper keeper, boolean denied) {
         lock.lock();
         try {
@@ -101,7 +131,7 @@ public final class Renewer {
         }
     }
 
-    /** Makes batches smaller for a while. */
+    /** Limits batches to this many leases for the next SMALL_BATCH_MS, because a proxy has refused a larger one. */
     void limit(int leases) {
         lock.lock();
         try {
@@ -112,6 +142,7 @@ public final class Renewer {
         }
     }
 
+    /** Marks all leases as lost, because the client is being closed. They are not released. */
     void close() {
         keepers().forEach(keeper -> keeper.lose("closed", null, true));
     }
@@ -133,6 +164,7 @@ public final class Renewer {
         return new Group(Long.highestOneBit(keeper.grant().renewalTtlMs()), denied, maxLeases());
     }
 
+    /** Adds the lease to a batch of its group, and makes sure that a step comes in time. The caller holds the lock. */
     private void place(Keeper keeper, boolean denied) {
         Batch batch = batchFor(keeper, groupOf(keeper, denied));
         batches.add(batch);
@@ -142,6 +174,7 @@ public final class Renewer {
     }
 
     private Batch batchFor(Keeper keeper, Group group) {
+        // With a limit of one lease, every existing batch is full, so the search is skipped.
         if (group.maxLeases > 1) {
             for (Batch batch : batches) {
                 if (batch.group().equals(group) && batch.fits(keeper)) {
@@ -152,6 +185,7 @@ public final class Renewer {
         return new Batch(cluster, this, group);
     }
 
+    /** Removes the lease from its batch, and returns false if it was in none. The caller holds the lock. */
     private boolean displace(Keeper keeper) {
         Batch batch = batchOf.remove(keeper);
         if (batch == null) {
@@ -164,6 +198,7 @@ public final class Renewer {
         return true;
     }
 
+    /** Schedules a step in about this many milliseconds, unless there are no leases, or an earlier step is scheduled. */
     private void stepWithin(long ms) {
         lock.lock();
         try {
@@ -182,7 +217,10 @@ public final class Renewer {
         }
     }
 
-    /** Ends the leases whose deadline has passed, and starts the renewals that are due. It runs on the timer's thread. */
+    /**
+     * Marks the leases whose deadline has passed as lost, and starts the renewals that are due. It runs on the timer
+     * thread.
+     */
     private void step() {
         List<Batch> all;
         lock.lock();
@@ -198,10 +236,11 @@ public final class Renewer {
         long nextMs = MAX_STEP_MS;
         try {
             for (Batch batch : all) {
+                // batch.step() returns the time until that batch needs its next step.
                 nextMs = Math.min(nextMs, batch.step());
             }
         } finally {
-            stepWithin(nextMs); // also if no thread could be started
+            stepWithin(nextMs); // even if a batch has thrown because no worker thread could be started
         }
     }
 
@@ -214,6 +253,8 @@ public final class Renewer {
         try {
             Threads.start(renewal).whenComplete((done, failure) -> {
                 renewals.release();
+                // Step again as soon as possible: the batch may need a retry, and another may be waiting for this
+                // permit.
                 stepWithin(0);
             });
             started = true;

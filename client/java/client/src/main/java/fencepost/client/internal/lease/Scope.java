@@ -10,14 +10,24 @@ import java.util.List;
 import java.util.Optional;
 import java.util.function.Predicate;
 
-/** A lease under which a thread is running. Other threads never inherit it, since a pool's threads would keep it. */
+/**
+ * Records that a thread is running under a lease, for {@link Lease#current}. The scopes of a thread form a stack, a
+ * linked list from the innermost to the outermost. New threads don't inherit it, because a pool's threads would keep
+ * the lease after the work has ended.
+ *
+ * <p>The JDBC module can <em>fence</em> a thread's SQL transactions: it has the database check the lease's token in
+ * each of them. It keeps its state for that in the thread-local value {@link Carried}, and not in a Scope.
+ */
 public final class Scope implements Lease.Binding {
     private static final ThreadLocal<Scope> INNERMOST = new ThreadLocal<>();
 
     private final HeldLease lease;
-    /** Only the scope's own thread uses this. */
+    /** The enclosing scope, or null. Only the scope's own thread uses this field. */
     private Scope outer;
-    /** It is false in a wrapped task, which runs beside the holder's own thread. */
+    /**
+     * True if this thread holds the lease itself. It is false in a task from {@code Lease.wrap}, which runs
+     * concurrently with the holder's thread.
+     */
     private final boolean owner;
     private volatile boolean closed;
 
@@ -27,6 +37,7 @@ public final class Scope implements Lease.Binding {
         this.owner = owner;
     }
 
+    /** Pushes a new scope onto this thread's stack. The caller must close it. */
     static Scope enter(HeldLease lease, boolean owner) {
         Scope scope = new Scope(lease, top(), owner);
         INNERMOST.set(scope);
@@ -36,13 +47,17 @@ public final class Scope implements Lease.Binding {
     @Override
     public void close() {
         closed = true;
-        // Bindings may end in any order, so the closed one may lie below others.
+        // Scopes from Lease.bind may be closed in any order, so unlink closed scopes from the whole stack, not only
+        // from its top.
         for (Scope scope = top(); scope != null; scope = scope.outer) {
             scope.outer = skipClosed(scope.outer);
         }
     }
 
-    /** Returns the innermost open scope of this thread, or null. It drops closed ones, which another thread may have closed. */
+    /**
+     * Returns this thread's innermost open scope, or null. It first pops closed scopes, which another thread may have
+     * closed.
+     */
     private static Scope top() {
         Scope scope = skipClosed(INNERMOST.get());
         INNERMOST.set(scope);
@@ -62,6 +77,7 @@ public final class Scope implements Lease.Binding {
         return scope == null ? Optional.empty() : Optional.of(scope.lease);
     }
 
+    /** Returns the leases under which this thread is running, the outermost first. */
     public static List<Lease> all() {
         Deque<Lease> leases = new ArrayDeque<>();
         for (Scope scope = top(); scope != null; scope = skipClosed(scope.outer)) {
@@ -70,7 +86,10 @@ public final class Scope implements Lease.Binding {
         return leases.stream().distinct().toList();
     }
 
-    /** Returns a lease that this thread holds itself, or null. */
+    /**
+     * Returns the innermost matching lease that this thread holds itself, and not through a wrapped task. It is null if
+     * there is none.
+     */
     static HeldLease owned(Predicate<HeldLease> wanted) {
         for (Scope scope = top(); scope != null; scope = skipClosed(scope.outer)) {
             if (scope.owner && wanted.test(scope.lease)) {
@@ -80,7 +99,11 @@ public final class Scope implements Lease.Binding {
         return null;
     }
 
-    /** Notes that the leases which this thread holds itself have a fence, which only this thread can hand on. */
+    /**
+     * Records, in each lease that this thread holds itself, that its work fences SQL transactions. From then on,
+     * {@code Lease.wrap} throws on a thread that is unrelated to that work, because the wrapped task would run
+     * unfenced.
+     */
     public static void markFenced() {
         for (Scope scope = top(); scope != null; scope = skipClosed(scope.outer)) {
             if (scope.owner) {
@@ -89,7 +112,10 @@ public final class Scope implements Lease.Binding {
         }
     }
 
-    /** Returns the tokens under which this thread holds a lease: in its work, or as the command of `fencepost lock`. */
+    /**
+     * Returns the tokens with which this thread holds the named lease. They come from its scopes, and from the
+     * environment if this process was started by {@code fencepost lock}.
+     */
     static List<Long> tokensOf(String name) {
         List<Long> tokens = new ArrayList<>();
         for (Scope scope = top(); scope != null; scope = skipClosed(scope.outer)) {
@@ -97,15 +123,21 @@ public final class Scope implements Lease.Binding {
                 tokens.add(scope.lease.token());
             }
         }
+        // "fencepost lock" passes its lease and token in these variables. A number of up to 18 digits fits a long.
         if (name.equals(System.getenv("FENCEPOST_LEASE")) && String.valueOf(System.getenv("FENCEPOST_TOKEN")).matches("\\d{1,18}")) {
             tokens.add(Long.valueOf(System.getenv("FENCEPOST_TOKEN")));
         }
         return tokens;
     }
 
+    /**
+     * Runs a task from {@code Lease.wrap} under the lease, with {@code carried}, the SQL fencing state of the thread
+     * that wrapped it.
+     */
     static <T, E extends Throwable> T runWrapped(HeldLease lease, Object carried, Work<T, E> task) throws E {
         Object before = Carried.get();
         Carried.set(carried);
+        // false: the task's thread does not hold the lease itself.
         Scope scope = enter(lease, false);
         try {
             return task.call(lease);

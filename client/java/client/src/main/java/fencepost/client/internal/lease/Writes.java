@@ -14,7 +14,14 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 
-/** Writes under leases. Each carries their tokens and the guard "held" (C11). */
+/**
+ * Sends writes to the key-value store under one or more leases. Each request carries the leases' fencing tokens and the
+ * guard mode "held", with which the cluster accepts it only while those leases are live (rule C11 in
+ * docs/reference/clients.md).
+ *
+ * <p>Every {@link Operation} is a {@link TxnOperation}. Its version, media type, value and lease are null unless the
+ * program has set them.
+ */
 public final class Writes {
     private Writes() { }
 
@@ -22,6 +29,10 @@ public final class Writes {
         return send(keyCall(lease, "PUT", (TxnOperation) put), List.of(lease)).number("version");
     }
 
+    /**
+     * Writes the success of a job that runs once to the job's record. It retries for patienceMs, and awaitRoute makes
+     * it retry even after a proxy's 404, which an ingress sends while it is being reconfigured.
+     */
     static void recordSuccess(HeldLease lease, Operation put, long patienceMs) {
         send(keyCall(lease, "PUT", (TxnOperation) put).patience(patienceMs).awaitRoute(true), List.of(lease));
     }
@@ -30,11 +41,13 @@ public final class Writes {
         return send(keyCall(lease, "DELETE", (TxnOperation) delete), List.of(lease)).flag("deleted");
     }
 
+    /** Creates the call for a put or a delete of a single key. */
     private static Call keyCall(HeldLease lease, String method, TxnOperation write) {
         Request request = Request.of(method, "/v1/kv/" + Names.path(write.key()))
                 .header("Fencing-Token", Long.toString(lease.token()))
                 .header("Fencing-Guard", "held")
                 .header("Fencing-Lease", lease.name());
+        // The write is conditional. Version 0 means that the key must have no value.
         if (write.version() != null) {
             request = write.version() == 0
                     ? request.header("If-None-Match", "*")
@@ -46,9 +59,12 @@ public final class Writes {
         if (write.value() != null) {
             request = request.body(write.value());
         }
+        // The arguments are a description for errors, the request, a new idempotency key, and a field by which a node's
+        // answer is told apart from a proxy's 200.
         return lease.cluster().change(write.toString(), request, Cluster.newKey(), "watermark");
     }
 
+    /** Runs a transaction in which all operations are under this one lease. */
     static long txn(HeldLease lease, List<Operation> operations) {
         List<Map<String, Object>> ops = new ArrayList<>();
         for (Operation operation : operations) {
@@ -93,20 +109,31 @@ public final class Writes {
         return send(call, leases).number("version");
     }
 
+    /** Returns whether the body looks like a node's answer to a transaction, and not like other JSON from a proxy. */
     private static boolean isTransaction(Document answer) {
         boolean complete = answer.number("version") > 0 && !answer.list("results").isEmpty();
+        // The body must have results. It must also be complete, or at least look like ours: isOurs accepts a body that
+        // has no fields but these two, or has a field that is distinctive of our API.
         return answer.has("results") && (complete || answer.isOurs("version", "results"));
     }
 
+    /**
+     * Runs the call, and stops it as soon as one of the leases has ended. If the cluster refuses a lease's token as
+     * stale, this marks that lease as lost, and throws a LeaseLostException.
+     */
     private static Document send(Call call, List<HeldLease> leases) {
         try {
             return call.stopWhen(() -> firstEnded(leases)).run().document();
         } catch (Refusal refusal) {
+            // problem() is the JSON body of the node's error answer.
             String reason = refusal.problem().text("reason");
-            // A watermark can also be another lease's, on an open key.
+            // below_watermark does not mean that the lease is lost: on an open key, another lease may have raised the
+            // watermark.
             if (!refusal.is("stale_token") || reason.equals("below_watermark")) {
                 throw refusal;
             }
+            // With several leases, the answer names the stale token. That lease's keeper, which tracks its state,
+            // records the loss, and ended() returns the exception for it.
             for (HeldLease lease : leases) {
                 if (leases.size() == 1 || lease.token() == refusal.problem().number("token")) {
                     lease.keeper().endedByCluster(reason, refusal);
@@ -117,6 +144,7 @@ public final class Writes {
         }
     }
 
+    /** Returns the exception of the first lease that has ended, or null if all are held. */
     private static LeaseLostException firstEnded(List<HeldLease> leases) {
         for (HeldLease lease : leases) {
             if (!lease.isHeld()) {

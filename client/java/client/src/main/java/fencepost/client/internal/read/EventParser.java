@@ -6,7 +6,12 @@ import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.Map;
 
-/** Parses one stream of server-sent events from pieces of any size. A message that is cut off never comes out. */
+/**
+ * Parses one stream of server-sent events incrementally, from pieces of any size, and passes each complete message to
+ * the watch's {@link Position}, which drops duplicates and queues the events for the program. A message consists of
+ * "name: value" lines, and ends with an empty line. If the stream breaks off within a message, that message is never
+ * passed on.
+ */
 final class EventParser {
     private static final int MAX_MESSAGE_BYTES = 1 << 20;
 
@@ -20,6 +25,7 @@ final class EventParser {
         this.position = position;
     }
 
+    /** Returns the number of complete messages so far, including those that carry no event. */
     long messages() {
         return messages;
     }
@@ -39,10 +45,13 @@ final class EventParser {
         }
     }
 
+    /** Handles one line: it stores a field, or completes the message if the line is empty. Other lines are ignored. */
     private void takeLine(String text) {
         int colon = text.indexOf(':');
         if (colon > 0) {
             String name = text.substring(0, colon);
+            // As the format of server-sent events requires, drop one space after the colon, and join repeated "data"
+            // lines with line breaks. For any other repeated field, the last value wins.
             String value = text.substring(text.startsWith(" ", colon + 1) ? colon + 2 : colon + 1);
             fields.merge(name, value, (before, next) -> name.equals("data") ? before + "\n" + next : next);
         } else if (text.isEmpty()) {

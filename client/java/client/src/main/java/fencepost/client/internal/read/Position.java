@@ -8,19 +8,33 @@ import fencepost.client.internal.json.Document;
 import java.util.ArrayDeque;
 import java.util.Queue;
 
-/** How far a watch has come. Only the last event of an entry has an id, so a new stream repeats an entry that was cut (C13). */
+/**
+ * Tracks how far a watch has read, so that a new stream can resume without gaps or duplicates (rule C13 in
+ * docs/reference/clients.md). It also queues the events until the program takes them.
+ *
+ * <p>One log entry can cause several events, which share its index. The stream consists of server-sent events, and only
+ * the entry's last one has the field "id", which is that index. A new stream resumes after the last id that was
+ * received. So if a stream breaks in the middle of an entry, the next stream repeats that entry from its first event.
+ * This class counts the entry's events to drop the duplicates.
+ */
 final class Position {
     private static final long UNKNOWN = -1;
 
     /** The events that the program has not taken yet. */
     private final Queue<Event> pending = new ArrayDeque<>();
-    /** All events up to this index were taken. */
+    /**
+     * All events up to this log index have been received. If the program gave no index to start from, it is UNKNOWN
+     * until the first id arrives.
+     */
     private long done;
+    /** The log index of the entry whose events are being received. */
     private long entryIndex;
+    /** How many events of that entry were queued, from any stream. */
     private int entryTaken;
+    /** How many events of that entry the current stream has delivered. */
     private int entryRead;
 
-    /** The first index is 0 for the events from now on. */
+    /** Creates a position before the log index {@code from}. With 0, the watch starts with the events from now on. */
     Position(long from) {
         done = from == 0 ? UNKNOWN : from - 1;
     }
@@ -33,23 +47,30 @@ final class Position {
         return done != UNKNOWN;
     }
 
-    /** Returns the request for a stream that goes on from here. */
+    /** Prepares for a new stream, and returns the request with the header that makes the stream resume here. */
     Request resume(Request request) {
         entryRead = 0;
         return known() ? request.header("Last-Event-ID", Long.toString(done)) : request;
     }
 
-    /** Takes a message of the stream. A part that it doesn't have is null. */
+    /**
+     * Handles one message of the stream: it queues the event if that is new, and advances the position. The parameters
+     * are the message's fields "event", "id" and "data", each of which is null if it is missing.
+     */
     void take(String name, String id, String data) {
         Document document = data == null ? Document.EMPTY : Document.parse(data);
         if ("compacted".equals(name)) {
             throw new RefusedException("watch: compacted: the events before index " + document.number("oldest") + " are no longer kept",
                     410, "compacted");
         }
+        // A node's data always has an index, and its ids are numbers. So data without an index, or another kind of id,
+        // comes from some other server.
         if (data != null && !data.isEmpty() && !document.has("index") || id != null && !id.matches("\\d{1,18}")) {
             throw new FencepostException("the stream is not fencepost's");
         }
         long index = document.number("index");
+        // Queue the event if its entry comes after those that are complete, and it is no duplicate. A message without
+        // data has the index 0, and is skipped.
         if (index > Math.max(done, 0) && isNew(index)) {
             pending.add(new Event(index, document.text("kind"), document.text("name"), document.text("key"), document.text("holder"),
                     document.number("token"), document.number("version"), document.text("reason"), document.textMap("metadata")));
@@ -59,6 +80,7 @@ final class Position {
         }
     }
 
+    /** Counts an event of the entry with this index, and returns false if an earlier stream has already delivered it. */
     private boolean isNew(long index) {
         if (index != entryIndex) {
             entryIndex = index;

@@ -19,7 +19,10 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Optional;
 
-/** The calls that change nothing. */
+/**
+ * Implements the client's reads of keys, leases and the cluster's status. The last argument of each
+ * {@code cluster.read} is a field name or a test by which a node's answer is told apart from a proxy's 200.
+ */
 public final class Reads {
     private static final int PAGE_SIZE = 1000;
 
@@ -27,6 +30,7 @@ public final class Reads {
 
     public static Optional<Entry> get(Cluster cluster, String key) {
         Request request = Request.of("GET", "/v1/kv/" + Names.path(key)).header("Accept", "application/json");
+        // The answer has the key's metadata, and its value in Base64.
         return ifFound(cluster.read("get " + key, request, "watermark"))
                 .map(found -> new Entry(keyInfo(found), Base64.getDecoder().decode(found.text("value_base64"))));
     }
@@ -51,12 +55,18 @@ public final class Reads {
                 lease.number("queue_length"), lease.number("last_token")));
     }
 
+    /** Returns whether the body looks like a node's page of a key listing, and not like other JSON with a field "keys". */
     private static boolean isPage(Document answer) {
         boolean hasKey = answer.objects("keys").stream().anyMatch(key -> key.has("key"));
+        // An empty last page has neither a key nor "next". isOurs accepts it, because it has no fields besides the
+        // given ones.
         return answer.has("keys") && (answer.has("next") || hasKey || answer.isOurs("keys", "next"));
     }
 
+    /** Returns whether the body looks like a node's cluster status. Normally that has the cluster's ID. */
     private static boolean isStatus(Document answer) {
+        // Without the ID, it must list nodes. It must also name a leader, or pass isOurs, which accepts a body that has
+        // no fields besides the given ones.
         boolean abridged = answer.has("leader") || answer.isOurs("nodes", "term", "index", "clock_ms", "floor");
         return answer.has("cluster_id") || answer.has("nodes") && abridged;
     }
@@ -64,7 +74,8 @@ public final class Reads {
     public static ClusterStatus status(Cluster cluster, long timeoutMs) {
         Call call = cluster.read("get the cluster's status", Request.of("GET", "/v1/cluster"), Reads::isStatus);
         Stopwatch began = Stopwatch.start();
-        // The patience ends first, so that the error has the cause, unless an attempt is hanging just then.
+        // The patience is only half of the timeout, so that the call normally fails with the error of an attempt, which
+        // names the cause. The hard stop at the full timeout is for an attempt that hangs.
         call.patience(timeoutMs / 2).stopWhen(() -> began.elapsedMs() < timeoutMs
                 ? null
                 : new UnavailableException("get the cluster's status: unavailable: no answer within " + timeoutMs + " ms", null));
@@ -75,6 +86,7 @@ public final class Reads {
         return new ClusterStatus(status.text("cluster_id"), status.text("leader"), members, status.texts("problems"));
     }
 
+    /** Runs the call and returns the answer's body, or an empty result if the node answers not_found. */
     private static Optional<Document> ifFound(Call call) {
         try {
             return Optional.of(call.run().document());

@@ -11,9 +11,11 @@ import java.util.List;
 import java.util.Locale;
 
 /**
- * A request for events.
+ * Implements {@link WatchRequest}: the immutable settings of a watch, from which {@link #open} builds the HTTP request.
  *
- * @param from 0 for the events from now on
+ * @param from the log index at which to start, or 0 for the events from now on
+ * @param kinds the kinds of events to deliver; empty for all
+ * @param renewals whether to deliver the events of renewals, too
  */
 public record WatchCall(Cluster cluster, String prefix, long from, List<Kind> kinds, boolean renewals) implements WatchRequest {
     @Override
@@ -45,6 +47,7 @@ public record WatchCall(Cluster cluster, String prefix, long from, List<Kind> ki
             query.add("renewals=true");
         }
         Request request = Request.of("GET", "/v1/watch?" + String.join("&", query)).header("Accept", "text/event-stream");
+        // The purpose WAIT marks a request that stays open for long. The Position tracks how far the watch has read.
         return Watcher.open(cluster, request.purpose(Purpose.WAIT), new Position(from));
     }
 }

@@ -3,10 +3,14 @@ package fencepost.client.internal.runtime;
 import java.util.concurrent.TimeUnit;
 
 /**
- * The time that a node has to answer. It is spent in steps, and no step counts for more than its length. So a paused
- * process uses up only one step, and is not taken for a silent node (C21).
+ * A timeout that does not count time in which this process was paused. Otherwise, a pause would make a healthy node
+ * look unresponsive (rule C21 in docs/reference/clients.md).
+ *
+ * <p>The caller waits in short steps: it blocks for {@link #stepMs}, calls {@link #spend}, and repeats. However long a
+ * step really took, at most the maximum step length is subtracted from the timeout. So a pause uses up only one step.
  */
 public final class Allowance {
+    /** Steps are shortened so that even a short timeout has this many. */
     private static final int MIN_STEPS = 8;
 
     private final long maxStepMs;
@@ -18,12 +22,12 @@ public final class Allowance {
         this.maxStepMs = Math.max(1, Math.min(maxStepMs, limitMs / MIN_STEPS));
     }
 
-    /** Returns for how long the next step may block. */
+    /** Returns how long the caller may block in the next step. */
     public long stepMs() {
         return Math.max(1, Math.min(maxStepMs, TimeUnit.NANOSECONDS.toMillis(leftNanos)));
     }
 
-    /** Ends a step, and returns whether time is left. */
+    /** Subtracts the step that has just ended from the timeout, and returns whether any time is left. */
     public boolean spend() {
         long now = System.nanoTime();
         leftNanos -= Math.min(now - stepBegan, TimeUnit.MILLISECONDS.toNanos(maxStepMs));

@@ -5,8 +5,10 @@ import java.util.Queue;
 import java.util.concurrent.locks.ReentrantLock;
 
 /**
- * Runs the program's callbacks. One thread runs them all as long as they return, so a burst of them starts no burst of threads.
- * Another thread joins whenever the queue has stood still for a moment.
+ * Runs the program's callbacks on background threads. As long as the callbacks return quickly, one thread runs them
+ * all, so a burst of callbacks does not start a burst of threads. The queue has <em>stalled</em> if callbacks are
+ * waiting, and no thread has taken one for STALL_MS. Another thread is then added, up to MAX_THREADS. A thread stops
+ * when the queue is empty.
  */
 public final class Callbacks {
     private static final int MAX_THREADS = 64;
@@ -16,8 +18,11 @@ public final class Callbacks {
     /** Guards the fields below. */
     private final ReentrantLock lock = new ReentrantLock();
     private final Queue<Runnable> queue = new ArrayDeque<>();
+    /** How many threads are running callbacks. */
     private int threads;
+    /** When a thread last took a callback from the queue, or was added, by {@link Time#now}. */
     private long lastTaken;
+    /** Whether a call of {@link #relieve} is scheduled. */
     private boolean watching;
 
     public Callbacks(Log log) {
@@ -38,6 +43,7 @@ public final class Callbacks {
         }
     }
 
+    /** Returns how many callbacks are waiting for a thread. */
     public int queued() {
         lock.lock();
         try {
@@ -47,7 +53,7 @@ public final class Callbacks {
         }
     }
 
-    /** Waits until all callbacks have returned, or the time is up. */
+    /** Waits until all callbacks have returned, the timeout has passed, or the thread is interrupted. */
     public void drain(long timeoutMs) {
         long end = Time.now() + timeoutMs;
         while (busy() && Time.now() < end && !Threads.interrupted()) {
@@ -70,6 +76,7 @@ public final class Callbacks {
         lastTaken = Time.now();
     }
 
+    /** Schedules a check for a stalled queue, unless one is scheduled already. The caller holds the lock. */
     private void watch() {
         if (!watching) {
             watching = true;
@@ -77,6 +84,7 @@ public final class Callbacks {
         }
     }
 
+    /** Adds a thread if the queue has stalled, and schedules the next check while callbacks are queued. */
     private void relieve() {
         lock.lock();
         try {
@@ -100,11 +108,11 @@ public final class Callbacks {
             } catch (Throwable e) {
                 log.warn("a callback failed: " + Log.describe(e), e);
             }
-            Thread.interrupted(); // what one callback has left must not hit the next
+            Thread.interrupted(); // clears the flag, so that one callback's interrupt doesn't affect the next
         }
     }
 
-    /** Returns null when the thread is to end. */
+    /** Returns the next callback. If there is none, it returns null, and the calling thread must stop. */
     private Runnable take() {
         lock.lock();
         try {

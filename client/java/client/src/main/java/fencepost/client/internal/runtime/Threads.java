@@ -12,7 +12,11 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
-/** The threads that all clients of a process share. They are daemons and platform threads, and end when they are idle. */
+/**
+ * The threads that all clients of a process share: one timer thread, and a pool of workers. They are platform daemon
+ * threads, and stop when they are idle. This class also has helpers that wait without throwing InterruptedException:
+ * they return early, and leave the interrupt flag set.
+ */
 public final class Threads {
     private static final long IDLE_SECONDS = 5;
     private static final ScheduledThreadPoolExecutor TIMER = newTimer();
@@ -21,17 +25,23 @@ public final class Threads {
 
     private Threads() { }
 
-    /** Runs a task on the timer's thread. That thread watches the deadlines of leases, so the task must not block. */
+    /** Runs a task on the timer thread after a delay. The task must not block, since that thread checks lease deadlines. */
     public static Future<?> after(long delayMs, Runnable task) {
         return TIMER.schedule(task, delayMs, TimeUnit.MILLISECONDS);
     }
 
-    /** Runs a task that may block. Each caller limits how many of its tasks run at once. */
+    /**
+     * Runs a task on a worker thread, where it may block. The pool is unbounded, so each caller must limit its
+     * concurrent tasks.
+     */
     public static CompletableFuture<Void> start(Runnable task) {
         return CompletableFuture.runAsync(task, WORKERS);
     }
 
-    /** Waits until a task has ended, the time is up, or the thread is interrupted. It returns whether the task has ended. */
+    /**
+     * Waits until a task is done, the timeout has passed, or the thread is interrupted. Returns whether the task is
+     * done.
+     */
     public static boolean await(Future<?> task, long timeoutMs) {
         try {
             task.get(timeoutMs, TimeUnit.MILLISECONDS);
@@ -43,7 +53,7 @@ public final class Threads {
         return task.isDone();
     }
 
-    /** Sleeps until the time is up, or the thread is interrupted. The interrupt flag stays set. */
+    /** Sleeps for this long, or until the thread is interrupted. */
     public static void sleep(long ms) {
         try {
             Thread.sleep(Math.max(0, ms));
@@ -52,7 +62,7 @@ public final class Threads {
         }
     }
 
-    /** Takes a permit, unless the time is up first, or the thread is interrupted. The interrupt flag stays set. */
+    /** Acquires a permit. Returns false if the timeout passes first, or the thread is interrupted. */
     public static boolean acquire(Semaphore permits, long timeoutMs) {
         try {
             return permits.tryAcquire(timeoutMs, TimeUnit.MILLISECONDS);
@@ -62,11 +72,12 @@ public final class Threads {
         }
     }
 
+    /** Returns whether the current thread is interrupted. Unlike {@link Thread#interrupted}, it does not clear the flag. */
     public static boolean interrupted() {
         return Thread.currentThread().isInterrupted();
     }
 
-    /** Returns whether the current thread is virtual. Java 17 has neither such threads nor the method. */
+    /** Returns whether the current thread is virtual. It uses reflection, because Java 17 has no Thread.isVirtual. */
     public static boolean isVirtual() {
         try {
             return (boolean) Thread.class.getMethod("isVirtual").invoke(Thread.currentThread());
@@ -83,9 +94,13 @@ public final class Threads {
         return timer;
     }
 
-    /** A thread inherits nothing from the program's thread that happens to start it. */
+    /**
+     * Returns a factory for threads with this role in their name. They don't inherit thread locals, the priority or the
+     * class loader from the program's thread that happens to start them.
+     */
     private static ThreadFactory named(String role) {
         return task -> {
+            // The default thread group (null) and stack size (0), and no inherited thread locals (false).
             Thread thread = new Thread(null, task, "fencepost-" + role, 0, false);
             thread.setDaemon(true);
             thread.setPriority(Thread.NORM_PRIORITY);
