@@ -44,8 +44,9 @@ var (
 	v0100   = &version{name: "9d19616", commit: "9d196166dd367bdb7f1acc01e3e266795c2bd6e3", logFormat: 4}
 	v0110   = &version{name: "f8a3e83", commit: "f8a3e8305815f01fea0157ea3254de7293140a52", logFormat: 4}
 	v0111   = &version{name: "1e4670c", commit: "1e4670ca7914ff94a2c859103bb4b6b0fe4ca6cf", logFormat: 4}
+	v0120   = &version{name: "927cff0", commit: "927cff0753a5583749fb8af640e5eb1542d45ef6", logFormat: 4}
 	// releases are upgraded node by node. The oldest comes first.
-	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080, v090, v0100, v0110, v0111}
+	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080, v090, v0100, v0110, v0111, v0120}
 	older    = append([]*version{format1}, releases...)
 	current  = &version{name: "current"}
 	// Names are compared only with lastRelease, because each release was compared with the one before it.

@@ -29,6 +29,7 @@ var releases = []string{
 	"9d196166dd367bdb7f1acc01e3e266795c2bd6e3", // 0.10.0
 	"f8a3e8305815f01fea0157ea3254de7293140a52", // 0.11.0
 	"1e4670ca7914ff94a2c859103bb4b6b0fe4ca6cf", // 0.11.1
+	"927cff0753a5583749fb8af640e5eb1542d45ef6", // 0.12.0
 }
 
 // sampleSince returns the releases from that index on. With SAMPLE_SEED, it keeps only the newest,

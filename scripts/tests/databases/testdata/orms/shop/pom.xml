@@ -13,7 +13,7 @@
     <dependency>
       <groupId>fencepost</groupId>
       <artifactId>fencepost-spring-boot-starter</artifactId>
-      <version>0.12.0</version>
+      <version>0.13.0-SNAPSHOT</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
@@ -26,7 +26,7 @@
     <dependency>
       <groupId>fencepost</groupId>
       <artifactId>fencepost-junit</artifactId>
-      <version>0.12.0</version>
+      <version>0.13.0-SNAPSHOT</version>
       <scope>test</scope>
     </dependency>
     <dependency>
