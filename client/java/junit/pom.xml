@@ -14,6 +14,8 @@
   <description>A real fencepost node for a test, which can take leases away</description>
 
   <properties>
+    <!-- The extension is compiled against the oldest JUnit that it supports. The tests of jdbc run it on the latest. -->
+    <junit.version>${junit5.version}</junit.version>
     <!-- That of the oldest Boot that the starter supports. Only Spring's test framework loads the class that needs it. -->
     <spring.version>6.2.19</spring.version>
   </properties>

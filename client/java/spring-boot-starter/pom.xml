@@ -16,6 +16,7 @@
   <properties>
     <!-- The starter is compiled against the oldest Boot that it supports. -->
     <boot.version>3.5.16</boot.version>
+    <junit.version>${junit5.version}</junit.version>
   </properties>
 
   <dependencyManagement>

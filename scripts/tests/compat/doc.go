@@ -1,6 +1,6 @@
 // Package compat checks the working tree against the released commits, which it builds from git
 // history. Run it with 'make compat'. It needs Linux, git, tar, python3, mypy, pytest, Node.js, npm,
-// JDK 17 and Maven.
+// JDK 25 and Maven 3.10.
 //
 // Names are compared with the last release only. A break that is meant has a step in the changelog,
 // and a line in testdata/COMMIT.exceptions.

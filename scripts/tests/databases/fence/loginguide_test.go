@@ -99,7 +99,7 @@ func (d database) wantURL(prefix, program string) {
 
 func jdbcURL(d database) {
 	testtools.Need(d.t, "java", "mvn")
-	jar := tools.Jar(d.t, "org.postgresql:postgresql:42.7.7")
+	jar := tools.Jar(d.t, "org.postgresql:postgresql:42.7.15")
 	d.run(`echo 'class Job { public static void main(String[] args) throws Exception {
 		java.sql.DriverManager.getConnection(args[0], "jobs", "").close(); } }' >Job.java`)
 	d.wantURL("jdbc:", "java -XX:TieredStopAtLevel=1 -cp "+jar+" Job.java")

@@ -1,12 +1,10 @@
 package fencepost.clienttest;
 
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
-
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.function.Executable;
 
-/** The kinds of threads that call the client. On a JVM without virtual threads, their tests are skipped. */
+/** The kinds of threads that call the client. */
 enum ThreadKind {
     PLATFORM,
     VIRTUAL;
@@ -22,9 +20,10 @@ enum ThreadKind {
         start(code).join();
     }
 
-    Running start(Executable code) throws ReflectiveOperationException {
+    Running start(Executable code) {
         CompletableFuture<Void> end = new CompletableFuture<>();
-        Thread thread = startThread(() -> {
+        Thread.Builder builder = this == VIRTUAL ? Thread.ofVirtual() : Thread.ofPlatform().daemon();
+        Thread thread = builder.start(() -> {
             try {
                 code.execute();
                 end.complete(null);
@@ -33,17 +32,5 @@ enum ThreadKind {
             }
         });
         return new Running(thread, end);
-    }
-
-    private Thread startThread(Runnable task) throws ReflectiveOperationException {
-        if (this == VIRTUAL) {
-            assumeTrue(Runtime.version().feature() >= 21, "virtual threads need Java 21");
-            // The tests are compiled for Java 17.
-            return (Thread) Thread.class.getMethod("startVirtualThread", Runnable.class).invoke(null, task);
-        }
-        Thread thread = new Thread(task);
-        thread.setDaemon(true);
-        thread.start();
-        return thread;
     }
 }

@@ -96,7 +96,7 @@ final class Interrupter implements Runnable {
             boolean interrupted = interrupter.end();
             // On a virtual thread, the interrupt may also have closed a socket of the work. Record that, so that
             // LeaseRequest.lead can blame the resulting connection errors on the loss.
-            if (interrupted && Threads.isVirtual()) {
+            if (interrupted && Thread.currentThread().isVirtual()) {
                 ClosedSockets.recordInterrupt(failure);
             }
             FLAG.set(outer);

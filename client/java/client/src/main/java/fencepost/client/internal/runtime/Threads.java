@@ -77,15 +77,6 @@ public final class Threads {
         return Thread.currentThread().isInterrupted();
     }
 
-    /** Returns whether the current thread is virtual. It uses reflection, because Java 17 has no Thread.isVirtual. */
-    public static boolean isVirtual() {
-        try {
-            return (boolean) Thread.class.getMethod("isVirtual").invoke(Thread.currentThread());
-        } catch (ReflectiveOperationException e) {
-            return false;
-        }
-    }
-
     private static ScheduledThreadPoolExecutor newTimer() {
         ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, named("timer"));
         timer.setKeepAliveTime(IDLE_SECONDS, TimeUnit.SECONDS);
