@@ -106,6 +106,10 @@ public interface LeaseRequest {
      * run many times, but never twice concurrently. Even work that has returned normally runs again if the lease was
      * lost meanwhile.
      *
+     * <p>An exception also counts as the loss if a {@link LeaseLostException} for this run's lease and token is among
+     * its causes. If the lease is lost by the time the work ends, so does any {@code SQLException}, or an exception that
+     * one has caused.
+     *
      * <p>The client reports a loss by interrupting the work. On a virtual thread, that also closes the socket that the
      * work is using, and a connection pool may hand out the dead connection again. So the call also starts over if the
      * interrupted work throws a connection error, or if a later run throws one within the next ten seconds. A

@@ -13,7 +13,7 @@ import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Threads;
 import fencepost.client.internal.runtime.Time;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 
 /**
  * Implements {@link LeaseRequest#lead}: it waits for the lease and runs the work, and starts over after a loss or a
@@ -22,6 +22,32 @@ import java.util.concurrent.atomic.AtomicBoolean;
 final class Campaign {
     /** The longest pause between terms. Without a pause, terms that fail immediately would make a busy loop. */
     private static final long MAX_PAUSE_MS = 1000;
+
+    /**
+     * The state of a term when its work ended.
+     *
+     * @param lost whether the lease was lost by then. A loss that only the release discovers does not count.
+     * @param replaced whether the cluster was replaced by a new one during the term
+     */
+    private record WorkEnd(Lease lease, boolean lost, boolean replaced) {
+        static WorkEnd of(Cluster cluster, Lease lease) {
+            boolean replaced = endIfReplaced(cluster, lease);
+            return new WorkEnd(lease, ((HeldLease) lease).keeper().isLost(), replaced);
+        }
+
+        /**
+         * Returns whether the error stands for the loss of this term's lease. The JDBC module wraps a loss in an
+         * SQLException, which Spring wraps again. And drivers report an interrupted or terminated session with too many
+         * SQLSTATEs to list, so after a loss, every SQLException counts.
+         */
+        boolean isLoss(Throwable error) {
+            return Interrupter.causes(error).anyMatch(cause -> isOwnLoss(cause) || lost && SqlExceptions.isSqlException(cause));
+        }
+
+        private boolean isOwnLoss(Throwable error) {
+            return error instanceof LeaseLostException loss && lease.name().equals(loss.leaseName()) && loss.token() == lease.token();
+        }
+    }
 
     private Campaign() { }
 
@@ -32,14 +58,14 @@ final class Campaign {
     static <T, E extends Throwable> T run(Cluster cluster, String name, LeaseRequest request, Work<T, E> work) throws E {
         ClosedSockets closedSockets = new ClosedSockets();
         while (true) {
-            // replaced is set if the cluster was replaced by a new one during this term.
-            AtomicBoolean replaced = new AtomicBoolean();
+            // It stays null if the term fails before its work begins.
+            AtomicReference<WorkEnd> workEnd = new AtomicReference<>();
             try {
                 return request.waitForever().call(lease -> {
                     try {
                         return work.call(lease);
                     } finally {
-                        replaced.set(endIfReplaced(cluster, lease));
+                        workEnd.set(WorkEnd.of(cluster, lease));
                     }
                 });
             } catch (Throwable error) {
@@ -47,12 +73,14 @@ final class Campaign {
                 // work's socket. explain returns true if the error is a connection error that such an interrupt may
                 // have caused.
                 boolean closedByLoss = closedSockets.explain(error, Time.now());
-                // Stop if the thread is interrupted or the client is closed. Otherwise, start over if the loss has
-                // caused the error, or the error is temporary.
-                if (Threads.interrupted() || cluster.closed() || !(closedByLoss || shouldRetry(cluster, error, replaced.get()))) {
+                WorkEnd end = workEnd.get();
+                boolean temporary = closedByLoss || shouldRetry(cluster, error, end != null && end.replaced());
+                boolean loss = end != null && end.isLoss(error);
+                if (Threads.interrupted() || cluster.closed() || !(temporary || loss)) {
                     throw error;
                 }
-                cluster.log().warn("the candidate for " + name + " tries again: " + Log.describe(error));
+                // An SQL error that counts as the loss may also be a bug in the work, so log its stack trace.
+                cluster.log().warn("the candidate for " + name + " tries again: " + Log.describe(error), temporary ? null : error);
             }
             Threads.sleep(ThreadLocalRandom.current().nextLong(MAX_PAUSE_MS / 2, MAX_PAUSE_MS));
         }

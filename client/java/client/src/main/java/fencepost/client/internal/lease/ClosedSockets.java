@@ -70,29 +70,8 @@ final class ClosedSockets {
         return INTERRUPTS.getOrDefault(threadOrError, 0L) > seenInterrupt;
     }
 
-    /**
-     * Returns whether the error is a SocketException, or an SQLException about the connection. It recognizes
-     * SQLException by its name, because the client must run without the module java.sql.
-     */
+    /** Returns whether the error is a SocketException, or an SQLException about the connection. */
     private static boolean isConnectionError(Throwable error) {
-        for (Class<?> type = error.getClass(); type != null; type = type.getSuperclass()) {
-            if (type.getName().equals("java.sql.SQLException")) {
-                return hasConnectionState(type, error);
-            }
-        }
-        return error instanceof SocketException;
-    }
-
-    /**
-     * Returns whether the SQLSTATE is of class 08 ("connection exception"), or missing, as when a pool reports a closed
-     * connection.
-     */
-    private static boolean hasConnectionState(Class<?> sqlException, Throwable error) {
-        try {
-            String state = (String) sqlException.getMethod("getSQLState").invoke(error);
-            return state == null || state.isEmpty() || state.startsWith("08");
-        } catch (ReflectiveOperationException e) {
-            return false;
-        }
+        return error instanceof SocketException || SqlExceptions.hasConnectionState(error);
     }
 }
