@@ -77,7 +77,8 @@ public interface Fencepost extends AutoCloseable {
     interface Builder {
         /**
          * Sets the URLs of the nodes. Each string may contain several URLs, separated by commas.
-         * {@code host:port} means https if the client has TLS settings or another endpoint is https, and otherwise http.
+         * {@code host:port} means https if the client has TLS settings, if another endpoint is https, or if the client
+         * has an auth token and an endpoint without a scheme is not loopback. Otherwise it means http.
          * Default: {@code FENCEPOST_ENDPOINTS}, or else ports 7001 to 7003 of 127.0.0.1.
          */
         Builder endpoints(String... urls);

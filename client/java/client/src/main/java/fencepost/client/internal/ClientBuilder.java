@@ -124,22 +124,34 @@ public final class ClientBuilder implements Fencepost.Builder {
         Log log = new Log();
         // If no endpoint is https, the client needs no TLS context (null), and the TLS files are not read.
         Tls tls = urls.stream().anyMatch(BaseUrl::secure) ? tls() : Tls.fixed(null);
-        Cluster cluster = new Cluster(urls, new Credentials(token(), tls, log), patienceMs, log);
-        warnOfClearText(urls, log);
+        Token token = new Token(fixedToken(), tokenFile());
+        Cluster cluster = new Cluster(urls, new Credentials(token, tls, log), patienceMs, log);
+        warnOfClearText(log);
         return new Client(cluster, new Leases(cluster, holder, hooks, recordPatienceMs));
     }
 
-    /**
-     * Warns about http:// endpoints if the program seems to want TLS. An auth token alone is no sign of that, since a
-     * sidecar may encrypt the requests.
-     */
-    private void warnOfClearText(List<BaseUrl> urls, Log log) {
-        List<String> plain = urls.stream().filter(url -> !url.secure()).map(BaseUrl::toString).toList();
-        boolean wantsTls = hasTlsSettings() || urls.stream().anyMatch(BaseUrl::secure);
-        if (wantsTls && !plain.isEmpty()) {
+    private void warnOfClearText(Log log) {
+        List<String> plain = suspectUrls();
+        if (!plain.isEmpty()) {
             log.warn("endpoint " + String.join(", ", plain)
                     + " does not use TLS, so requests and any auth token travel in clear text; write it with https://");
         }
+    }
+
+    /**
+     * Returns the http:// endpoints if the program seems to want TLS. An auth token alone is no sign of that, since a
+     * sidecar may encrypt the requests.
+     */
+    List<String> suspectUrls() {
+        if (!asksForTls(typedEndpoints())) {
+            return List.of();
+        }
+        return urls().stream().filter(url -> !url.secure()).map(BaseUrl::toString).toList();
+    }
+
+    /** Returns whether the client has TLS settings, or one of the endpoints is written with https://. */
+    private boolean asksForTls(List<String> typed) {
+        return hasTlsSettings() || typed.stream().anyMatch(text -> text.toLowerCase(Locale.ROOT).startsWith("https://"));
     }
 
     private boolean hasTlsSettings() {
@@ -148,18 +160,12 @@ public final class ClientBuilder implements Fencepost.Builder {
     }
 
     /**
-     * Parses the endpoints. One without a scheme means https if the client has TLS settings, or if another endpoint is
-     * https (rule C26 in docs/reference/clients.md).
+     * Parses the endpoints. Those without a scheme mean https if the client has TLS settings, if another endpoint is
+     * https, or if the client has an auth token and one of them is not loopback (rule C26 in docs/reference/clients.md).
      */
     List<BaseUrl> urls() {
-        String listed = endpoints != null ? endpoints : variable("ENDPOINTS").orElse(LOCAL_NODES);
-        if (listed.contains("@")) { // checked before the split, because a password can contain a comma
-            throw new IllegalArgumentException("an endpoint must not have a user or password; use a bearer token");
-        }
-        // typed has the endpoints as the user wrote them, with or without a scheme.
-        List<String> typed = Arrays.stream(listed.split(",")).map(String::strip).filter(text -> !text.isEmpty()).toList();
-        boolean wantsTls = hasTlsSettings() || typed.stream().anyMatch(text -> text.toLowerCase(Locale.ROOT).startsWith("https://"));
-        String scheme = wantsTls ? "https://" : "http://";
+        List<String> typed = typedEndpoints();
+        String scheme = asksForTls(typed) || hasAuthToken() && hasRemoteHostWithoutScheme(typed) ? "https://" : "http://";
         List<BaseUrl> urls = typed.stream().map(text -> BaseUrl.parse(text.contains("://") ? text : scheme + text)).distinct().toList();
         if (urls.isEmpty()) {
             throw new IllegalArgumentException("no endpoints");
@@ -167,13 +173,35 @@ public final class ClientBuilder implements Fencepost.Builder {
         return urls;
     }
 
-    /** Returns the auth token's source. The environment is used only if the program has set neither a token nor a file. */
-    private Token token() {
-        if (authToken == null && authTokenFile == null) {
-            // Token takes a fixed auth token ("" for none), and the path of a token file (null for none).
-            return new Token(variable("AUTH_TOKEN").orElse(""), file(null, "AUTH_TOKEN_FILE"));
+    /** Returns the endpoints as the user wrote them, with or without a scheme. */
+    private List<String> typedEndpoints() {
+        String listed = endpoints != null ? endpoints : variable("ENDPOINTS").orElse(LOCAL_NODES);
+        if (listed.contains("@")) { // checked before the split, because a password can contain a comma
+            throw new IllegalArgumentException("an endpoint must not have a user or password; use a bearer token");
         }
-        return new Token(Objects.requireNonNullElse(authToken, ""), authTokenFile);
+        return Arrays.stream(listed.split(",")).map(String::strip).filter(text -> !text.isEmpty()).toList();
+    }
+
+    private static boolean hasRemoteHostWithoutScheme(List<String> typed) {
+        return typed.stream().anyMatch(text -> !text.contains("://") && !BaseUrl.parse("http://" + text).hostIsLoopback());
+    }
+
+    /** Returns whether there is an auth token or a token file. It does not read the file. */
+    private boolean hasAuthToken() {
+        return !fixedToken().isBlank() || tokenFile() != null;
+    }
+
+    /** Returns the auth token, or "" for none. The environment is used only if the program has set neither a token nor a file. */
+    private String fixedToken() {
+        if (authToken != null) {
+            return authToken;
+        }
+        return authTokenFile == null ? variable("AUTH_TOKEN").orElse("") : "";
+    }
+
+    /** Returns the token file, or null for none. The environment is used as in {@link #fixedToken}. */
+    private Path tokenFile() {
+        return authToken == null ? file(authTokenFile, "AUTH_TOKEN_FILE") : authTokenFile;
     }
 
     private Tls tls() {

@@ -7,9 +7,13 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.client.Fencepost;
 import fencepost.client.LeaseRequest;
+import java.io.IOException;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.NoSuchAlgorithmException;
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import javax.net.ssl.SSLContext;
 import org.junit.jupiter.api.Test;
@@ -56,13 +60,65 @@ class ClientBuilderTest {
     }
 
     @Test
+    void aFileInUtf16IsRefusedWithItsCure(@TempDir Path dir) throws IOException {
+        Path token = Files.writeString(dir.resolve("token"), "\uFEFFs3cret\r\n", StandardCharsets.UTF_16LE);
+        assertRefused("save it as UTF-8", builder(Map.of()).authTokenFile(token)::build);
+        String pem = "\uFEFF-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n";
+        Path certificate = Files.writeString(dir.resolve("ca.pem"), pem, StandardCharsets.UTF_16LE);
+        assertRefused("save it as UTF-8", builder(Map.of()).endpoints("https://a").tlsCa(certificate)::build);
+        assertRefused("save it as UTF-8", builder(Map.of()).endpoints("https://a").tlsCertificate(certificate, certificate)::build);
+    }
+
+    @Test
     void tlsSettingsCountFromEachSource() throws NoSuchAlgorithmException {
         Path file = Path.of("file");
         assertUrls("[https://a:1]", builder(Map.of("FENCEPOST_TLS_CA", "file")).endpoints("a:1"));
         assertUrls("[https://a:1]", builder(Map.of()).tlsCa(file).endpoints("a:1"));
         assertUrls("[https://a:1]", builder(Map.of()).tlsCertificate(file, file).endpoints("a:1"));
         assertUrls("[https://a:1]", builder(Map.of()).sslContext(SSLContext.getDefault()).endpoints("a:1"));
-        assertUrls("[http://a:1]", builder(Map.of("FENCEPOST_TLS_CA", "")).authToken("s3cret").endpoints("a:1"));
+        assertUrls("[http://a:1]", builder(Map.of("FENCEPOST_TLS_CA", "")).endpoints("a:1"));
+    }
+
+    @Test
+    void anAuthTokenCountsFromEachSource() {
+        assertUrls("[https://a:1]", builder(Map.of("FENCEPOST_TLS_CA", "")).authToken("s3cret").endpoints("a:1"));
+        assertUrls("[https://a:1]", builder(Map.of()).authTokenFile(Path.of("missing")).endpoints("a:1"));
+        assertUrls("[https://a:1]", builder(Map.of("FENCEPOST_AUTH_TOKEN", "s3cret", "FENCEPOST_ENDPOINTS", "a:1")));
+        assertUrls("[https://a:1]", builder(Map.of("FENCEPOST_AUTH_TOKEN_FILE", "missing")).endpoints("a:1"));
+    }
+
+    @Test
+    void anEmptyAuthTokenDoesNotCount() {
+        assertUrls("[http://a:1]", builder(Map.of("FENCEPOST_AUTH_TOKEN", " ", "FENCEPOST_AUTH_TOKEN_FILE", "")).endpoints("a:1"));
+        assertUrls("[http://a:1]", builder(Map.of("FENCEPOST_AUTH_TOKEN", "s3cret")).authToken(" ").endpoints("a:1"));
+        assertUrls("[http://a:1]", builder(Map.of("FENCEPOST_AUTH_TOKEN_FILE", "missing")).authToken("").endpoints("a:1"));
+    }
+
+    @ParameterizedTest
+    @CsvSource(delimiter = '|', textBlock = """
+            LocalHost:1,127.0.0.1:1,[::1]:1 | [http://localhost:1, http://127.0.0.1:1, http://[::1]:1]
+            127.255.100.19:1/prefix         | [http://127.255.100.19:1/prefix]
+            localhost:1,a:1                 | [https://localhost:1, https://a:1]
+            localhost:1,http://a:1          | [http://localhost:1, http://a:1]
+            a:1,http://b:1                  | [https://a:1, http://b:1]
+            localhost.:1                    | [https://localhost.:1]
+            a.localhost:1                   | [https://a.localhost:1]
+            127.0.0.1.example:1             | [https://127.0.0.1.example:1]
+            127.0.0.01:1                    | [https://127.0.0.01:1]
+            127.0.0.256:1                   | [https://127.0.0.256:1]
+            127.1:1                         | [https://127.1:1]
+            128.0.0.1:1                     | [https://128.0.0.1:1]
+            [0:0:0:0:0:0:0:1]:1             | [https://[0:0:0:0:0:0:0:1]:1]
+            [::ffff:127.0.0.1]:1            | [https://[::ffff:127.0.0.1]:1]
+            """)
+    void anAuthTokenForAnotherMachineMeansTls(String endpoints, String want) {
+        assertUrls(want, builder(Map.of()).authToken("s3cret").endpoints(endpoints));
+    }
+
+    @Test
+    void anAuthTokenAddsNoWarningAboutAnExplicitHttp() {
+        assertEquals(List.of(), ((ClientBuilder) builder(Map.of()).authToken("s3cret").endpoints("a:1,http://b:1")).suspectUrls());
+        assertEquals(List.of("http://b:1"), ((ClientBuilder) builder(Map.of()).endpoints("https://a:1,http://b:1")).suspectUrls());
     }
 
     @Test

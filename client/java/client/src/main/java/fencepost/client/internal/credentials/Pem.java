@@ -40,7 +40,7 @@ final class Pem {
             }
         }
         if (certificates.isEmpty()) {
-            throw new CertificateException("it has no certificate in PEM form");
+            throw new CertificateException("it has no certificate in PEM form" + Reloaded.ENCODING_HINT);
         }
         return certificates;
     }
@@ -58,7 +58,7 @@ final class Pem {
                 return factory.generatePrivate(new PKCS8EncodedKeySpec(pkcs8));
             }
         }
-        throw new KeyException("it has no unencrypted private key in PEM form");
+        throw new KeyException("it has no unencrypted private key in PEM form" + Reloaded.ENCODING_HINT);
     }
 
     private static byte[] decode(Matcher block) throws GeneralSecurityException {

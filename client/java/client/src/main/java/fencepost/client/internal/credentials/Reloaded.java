@@ -20,6 +20,9 @@ import java.util.stream.Collectors;
  * @param <T> the type of the value
  */
 public final class Reloaded<T> {
+    /** Ends the error for text that a parser doesn't recognize. PowerShell's {@code >} writes UTF-16. */
+    static final String ENCODING_HINT = "; if the file is in UTF-16, save it as UTF-8";
+
     private static final int MAX_FILE_BYTES = 4 << 20;
 
     /** Describes the files in messages, such as "the CA file /etc/ca.pem". */

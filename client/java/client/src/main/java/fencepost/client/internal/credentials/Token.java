@@ -56,7 +56,8 @@ public final class Token {
             throw new GeneralSecurityException("it is empty");
         }
         if (!visibleAscii(token)) {
-            throw new GeneralSecurityException("it must have one token: visible ASCII characters, without a space");
+            throw new GeneralSecurityException(
+                    "it must have one token: visible ASCII characters, without a space" + Reloaded.ENCODING_HINT);
         }
         if (token.length() > MAX_BYTES) {
             throw new GeneralSecurityException("its token has " + token.length() + " bytes, and the limit is " + MAX_BYTES);

@@ -22,6 +22,8 @@ public record BaseUrl(boolean secure, String host, int port, String path) {
     private static final Pattern FORM =
             Pattern.compile("(https?)://(?:\\[([0-9a-f:.]+)]|([\\w.-]+))(?::(\\d{1,5}))?(/[!-~&&[^:]]*)?", Pattern.CASE_INSENSITIVE);
     private static final Pattern IPV4 = Pattern.compile("\\d+\\.\\d+\\.\\d+\\.\\d+");
+    /** Matches localhost, ::1, and a dotted quad in 127.0.0.0/8 without leading zeros. Hosts are in lower case. */
+    private static final Pattern LOOPBACK = Pattern.compile("localhost|::1|127(\\.(25[0-5]|2[0-4]\\d|1\\d\\d|[1-9]?\\d)){3}");
 
     /**
      * Parses a URL, which must have a scheme. Errors don't quote a URL with a user, query or fragment, which may be
@@ -60,6 +62,11 @@ public record BaseUrl(boolean secure, String host, int port, String path) {
     /** Returns whether the host is an IP address, and not a name. Only an IPv6 address has a colon. */
     public boolean hostIsAddress() {
         return host.contains(":") || IPV4.matcher(host).matches();
+    }
+
+    /** Returns whether the host is this machine, judging only by its text. Other spellings, such as 127.1, don't count. */
+    public boolean hostIsLoopback() {
+        return LOOPBACK.matcher(host).matches();
     }
 
     /** Returns the value of the Host header. */

@@ -320,6 +320,11 @@ public final class Exchange implements AutoCloseable {
         if (cause.getCause() instanceof CertificateException) {
             text = "its certificate is not accepted: " + text;
         }
+        // The JDK refuses such a host name before it looks at the names in the certificate.
+        if (text.contains("Illegal given domain name") && node.url().host().contains("_")) {
+            text = "Java's TLS allows no underscore in the host name " + node.url().host()
+                    + ": use a name without one, or an IP address, that the node's certificate has";
+        }
         // This is the JDK's text for a peer that doesn't speak TLS. It could change, so we use it only to improve the
         // message.
         if (cause instanceof SSLException && text.matches("(?i).*unrecognized SSL message.*")) {

@@ -3,12 +3,15 @@ package fencepost.client.internal.cluster;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.client.internal.credentials.Credentials;
 import fencepost.client.internal.credentials.Tls;
 import fencepost.client.internal.credentials.Token;
+import fencepost.client.internal.http.BaseUrl;
 import fencepost.client.internal.http.Exchange;
+import fencepost.client.internal.http.Network;
 import fencepost.client.internal.http.NetworkException;
 import fencepost.client.internal.http.Node;
 import fencepost.client.internal.http.Purpose;
@@ -107,6 +110,17 @@ class ConnectionsTest {
 
         assertEquals(1, server.handshakes.get());
         assertEquals(List.of("/get"), List.copyOf(server.paths));
+    }
+
+    @Test
+    void aHostNameWithAnUnderscoreIsRefusedWithItsCause() {
+        BaseUrl url = BaseUrl.parse("https://shop_locks:" + first.url().port());
+        Node node = new Node(url, first.address(), () -> tls, new Network(List::of));
+
+        NetworkException error = assertThrows(NetworkException.class, () -> node.exchange(GET, LIMIT_MS));
+
+        assertTrue(error.getMessage().contains("no underscore in the host name shop_locks"), error.getMessage());
+        assertEquals(List.of(), List.copyOf(servers.getFirst().paths));
     }
 
     @Test
