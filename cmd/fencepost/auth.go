@@ -390,7 +390,7 @@ func newAuthRemoveCommand(env *environment, path *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a principal", Args: arguments(1, "NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			err := access.Edit(*path, func(p *access.Policy) error {
+			_, err := editExisting(*path, func(p *access.Policy) error {
 				if p.Principals[args[0]] == nil {
 					return fmt.Errorf("%s has no principal %q", *path, args[0])
 				}

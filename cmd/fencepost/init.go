@@ -104,14 +104,16 @@ func (e *environment) printSetup(r *setup.Report, err error) error {
 
 // updatingFolders adds two hooks to auth, the command 'fencepost auth', and returns it. They make its subcommands
 // work with a directory of 'fencepost init':
-//   - Before a subcommand, if --auth-file was not given, the flag is set to that directory's permissions file.
+//   - Before a subcommand, if --auth-file was not given, the flag is set to that directory's permissions file. If
+//     that file is missing, the subcommand fails.
 //   - After a subcommand has changed the file, the copies in the nodes' folders are updated, and the user is told how
 //     to install them.
 func updatingFolders(env *environment, auth *cobra.Command) *cobra.Command {
 	for _, sub := range auth.Commands() {
 		originalPreRun := sub.PreRunE
 		sub.PreRunE = func(cmd *cobra.Command, args []string) error {
-			if file := cmd.Flags().Lookup("auth-file"); !file.Changed {
+			file := cmd.Flags().Lookup("auth-file")
+			if !file.Changed {
 				path, err := setup.DefaultPermissions(env.config)
 				if err == nil {
 					err = file.Value.Set(path)
@@ -119,6 +121,9 @@ func updatingFolders(env *environment, auth *cobra.Command) *cobra.Command {
 				if err != nil {
 					return exit.UsageError(err)
 				}
+			}
+			if err := setup.CheckOriginal(file.Value.String()); err != nil {
+				return err
 			}
 			return originalPreRun(cmd, args)
 		}

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"fencepost/scripts/testkit/testdir"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -45,6 +47,57 @@ func TestInitAndAuthFindTheirClusterOrSayWhereItIs(t *testing.T) {
 	for _, stray := range []string{top + "/auth.yaml", elsewhere + "/auth.yaml", cluster + "/nodes/fencepost-cluster"} {
 		if _, err := os.Stat(stray); err == nil {
 			t.Errorf("%s was made", stray)
+		}
+	}
+}
+
+// The nodes' copies are then the only ones, and a new original would overwrite them.
+func TestAuthChangesNothingIfTheClustersOriginalIsMissing(t *testing.T) {
+	t.Parallel()
+	top := t.TempDir()
+	cluster := filepath.Join(top, "fencepost-cluster")
+	original := filepath.Join(cluster, "auth.yaml")
+	runIn := func(dir, args string) (code int, output string) {
+		cmd := exec.Command(testtools.Program(t), strings.Fields(args)...)
+		cmd.Dir = dir
+		out, _ := cmd.CombinedOutput()
+		return cmd.ProcessState.ExitCode(), string(out)
+	}
+	expectRefusal := func(dir, args string) {
+		t.Helper()
+		before := testdir.Contents(t, filepath.Join(cluster, "nodes"))
+		if code, out := runIn(dir, args); code != exitRefused || !strings.Contains(out, "is missing: put it back") {
+			t.Fatalf("%s in %s: exit %d:\n%s", args, dir, code, out)
+		}
+		if _, err := os.Stat(original); err == nil {
+			t.Fatalf("%s in %s has made a new original", args, dir)
+		}
+		if testdir.Contents(t, filepath.Join(cluster, "nodes")) != before {
+			t.Fatalf("%s in %s has changed the nodes' folders", args, dir)
+		}
+	}
+	if code, out := runIn(top, "init n1=10.0.0.1"); code != exitDone {
+		t.Fatal(out)
+	}
+	if err := errors.Join(os.Remove(original), os.Symlink(original, filepath.Join(top, "link"))); err != nil {
+		t.Fatal(err)
+	}
+
+	expectRefusal(cluster, "auth add job")
+	expectRefusal(top, "auth add job")
+	expectRefusal(cluster+"/admin", "auth add job --replace")
+	expectRefusal(cluster, "auth add job --auth-file auth.yaml")
+	expectRefusal(cluster+"/nodes", "auth add job --auth-file ../auth.yaml")
+	expectRefusal(top, "auth add job --auth-file link")
+	expectRefusal(cluster, "auth remove admin")
+	if err := os.Symlink(filepath.Join(top, "gone"), original); err != nil {
+		t.Fatal(err)
+	}
+	expectRefusal(cluster, "auth add job")
+
+	for dir, args := range map[string]string{t.TempDir(): "auth add job", cluster: "auth add job --auth-file other.yaml"} {
+		if code, out := runIn(dir, args); code != exitDone || !strings.Contains(out, "is a new file") {
+			t.Errorf("%s in %s: exit %d:\n%s", args, dir, code, out)
 		}
 	}
 }

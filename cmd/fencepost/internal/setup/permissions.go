@@ -5,12 +5,14 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"fencepost/cluster/datadir"
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/httpapi/access"
 )
@@ -41,7 +43,7 @@ func (p *plan) loadPermissions() ([]byte, error) {
 	case p.first: // the cluster is new
 		text, err = p.firstPermissions(text)
 	case text == nil:
-		err = fmt.Errorf("%s is missing: put it back; each node has a copy", p.path(permissionsFile))
+		err = missingOriginal(p.path(permissionsFile))
 	default:
 		_, err = access.Load(p.path(permissionsFile)) // only to validate the file
 	}
@@ -118,6 +120,31 @@ func (p *plan) saveStateAndPermissions() error {
 	return errors.Join(err, p.saveState())
 }
 
+// CheckOriginal returns an error if file is the original of a cluster directory, and is missing. Call it before editing
+// a permissions file. The edit would create a new original, which would then overwrite the nodes' copies: the only ones
+// that are left.
+func CheckOriginal(file string) error {
+	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	// If file is a dangling symbolic link, either the link or its target may be the original.
+	target, _ := datadir.RegularFile(file) // the edit reports a path that can't be resolved
+	if isOriginal(file) || isOriginal(target) {
+		return missingOriginal(file)
+	}
+	return nil
+}
+
+// isOriginal reports whether file is the auth.yaml at the top of a cluster directory.
+func isOriginal(file string) bool {
+	dir, name := filepath.Split(file)
+	return name == permissionsFile && isCluster(absolute(dir))
+}
+
+func missingOriginal(file string) error {
+	return fmt.Errorf("%s is missing: put it back; each node has a copy", file)
+}
+
 // PermissionsChanged is called after a permissions file was edited. If the file is the original in a cluster
 // directory, it updates the copies in the nodes' folders, and returns a message that tells the user how to install
 // them. An error means that the change may not reach all nodes.
@@ -125,14 +152,14 @@ func PermissionsChanged(file string) (next string, err error) {
 	if file, err = filepath.EvalSymlinks(file); err != nil {
 		return "", err
 	}
-	dir := filepath.Dir(absolute(file))
-	if filepath.Base(file) != permissionsFile || !isCluster(dir) {
-		// The file is not the original. If it begins with the heading that init writes, it is a node's copy.
+	if !isOriginal(file) {
+		// If the file begins with the heading that init writes, it is a node's copy.
 		if text, _ := os.ReadFile(file); bytes.HasPrefix(text, []byte(permissionsHeading)) {
 			return "", fmt.Errorf("%s is a copy from 'fencepost init': change the original too, or the next copy undoes this", file)
 		}
 		return "", nil
 	}
+	dir := filepath.Dir(absolute(file))
 	if err := updatePermissionCopies(dir); err != nil {
 		return "", fmt.Errorf("the nodes' folders still have the old permissions: %w", err)
 	}
