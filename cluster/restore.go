@@ -65,7 +65,7 @@ type Restored struct {
 	ClusterID   string // the cluster from which the backup was taken
 	BackupIndex uint64
 	TakenUnixMS int64
-	Keys        uint64 // the number of keys, including those that have only a watermark
+	Keys        uint64 // the number of keys that have a value
 	DataBytes   uint64
 }
 
@@ -103,14 +103,14 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 	}
 	defer end()
 	header := spool.Backup.Header
-	result := Restored{ClusterID: header.ClusterId, BackupIndex: header.Index, TakenUnixMS: header.TakenUnixMs, Keys: header.Keys, DataBytes: header.DataBytes}
+	result := Restored{ClusterID: header.ClusterId, BackupIndex: header.Index, TakenUnixMS: header.TakenUnixMs, Keys: spool.Backup.LiveKeys, DataBytes: header.DataBytes}
 	// If mayRestore sets result.Index, an earlier attempt has already done the restore.
 	if err := rs.mayRestore(ctx, spool, &o, &result); err != nil || result.Index != 0 {
 		return result, err
 	}
 	stagingID := datadir.RandomHex(16)
 	began := time.Now()
-	rs.cfg.Logger.Info("restoring a backup", "staging", stagingID, "of_cluster", header.ClusterId, "at_index", header.Index, "keys", header.Keys, "bytes", header.DataBytes)
+	rs.cfg.Logger.Info("restoring a backup", "staging", stagingID, "of_cluster", header.ClusterId, "at_index", header.Index, "keys", result.Keys, "bytes", header.DataBytes)
 	if err := rs.stage(ctx, stagingID, spool); err != nil {
 		rs.cfg.Logger.Warn("restore failed: nothing was replaced", "staging", stagingID, "error", err)
 		return result, err
@@ -122,11 +122,15 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 	}
 	rs.machine.View(func(s *fsm.State) { c.Base = s.Base() }) // the offset of public indexes before the jump
 	r, err := rs.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
-	if err != nil {
+	if errors.Is(err, ErrOutcomeUnknown) {
 		rs.cfg.Logger.Warn("restore outcome unknown", "staging", stagingID, "error", err)
 		return result, err
 	}
-	if err := commitError(r.Outcome); err != nil {
+	if err == nil {
+		err = commitError(r.Outcome)
+	}
+	if err != nil {
+		rs.cfg.Logger.Warn("restore refused: nothing was replaced", "staging", stagingID, "error", err)
 		return result, err
 	}
 	result.Index = min(r.Index, r.Outcome.Index) // the outcome's index is lower if an earlier attempt did the restore

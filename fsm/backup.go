@@ -33,6 +33,9 @@ const BackupOverheadBytes = 64 << 10
 // A Backup summarizes a backup that ReadBackup has read and verified.
 type Backup struct {
 	Header *fsmpb.BackupHeader
+	// LiveKeys is the number of keys that have a value, which is what users are shown. Header.Keys also counts
+	// tombstones.
+	LiveKeys uint64
 	// Checksum is the sum of the keys' digests, and not the SHA-256 checksum of the file. The RestoreCommit command
 	// that completes a restore must carry it.
 	Checksum uint64
@@ -97,6 +100,9 @@ func (r *frameReader) backup(visit func(*fsmpb.KeyRecord) error) (*Backup, error
 		dataBytes += key.bytes()
 		b.Checksum += key.digest()
 		b.NewestToken = max(b.NewestToken, k.Watermark)
+		if k.Present {
+			b.LiveKeys++
+		}
 		if visit == nil {
 			return nil
 		}

@@ -61,6 +61,9 @@ func TestP14_BackupFromBeforeOwnersRestoresWhole(t *testing.T) {
 	if err := json.Unmarshal(backupFixture(t, "2ad92b1.json"), &listed); err != nil || s.keys.Len() != len(listed.Keys)+2 {
 		t.Fatalf("%d keys were restored, and %d listed: %v", s.keys.Len(), len(listed.Keys), err)
 	}
+	if b.LiveKeys != uint64(len(listed.Keys)) {
+		t.Errorf("got %d keys with a value, want %d", b.LiveKeys, len(listed.Keys))
+	}
 	for _, k := range listed.Keys {
 		if i := slices.IndexFunc(renamed, func(r Rename) bool { return r.From == k.Key }); i >= 0 {
 			k.Key = renamed[i].To

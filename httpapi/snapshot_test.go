@@ -54,7 +54,7 @@ func (m *memory) Restore(_ context.Context, s *backup.Spool, o cluster.RestoreOp
 	if r.Outcome.Code == fsmpb.Code_CODE_KEY_REUSED {
 		return cluster.Restored{}, cluster.ErrKeyReused
 	}
-	return cluster.Restored{Index: r.Outcome.Index, ClusterID: h.ClusterId, BackupIndex: h.Index, TakenUnixMS: h.TakenUnixMs, Keys: h.Keys, DataBytes: h.DataBytes}, nil
+	return cluster.Restored{Index: r.Outcome.Index, ClusterID: h.ClusterId, BackupIndex: h.Index, TakenUnixMS: h.TakenUnixMs, Keys: s.Backup.LiveKeys, DataBytes: h.DataBytes}, nil
 }
 
 // P1, P5: a backup is taken, and restored; what the API then says of tokens, names

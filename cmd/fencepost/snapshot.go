@@ -38,11 +38,11 @@ func (e *environment) backups() backupfile.Files {
 // backupInfo is the summary of a backup that the subcommands print.
 type backupInfo struct {
 	File        string `json:"file"`
-	ClusterID   string `json:"cluster_id"` // the cluster from which the backup was taken
-	Index       uint64 `json:"index"`      // the log index at which it was taken
-	Taken       string `json:"taken"`      // when it was taken, in RFC 3339
-	Format      uint32 `json:"format"`     // the version of the file format
-	Keys        uint64 `json:"keys"`
+	ClusterID   string `json:"cluster_id"`   // the cluster from which the backup was taken
+	Index       uint64 `json:"index"`        // the log index at which it was taken
+	Taken       string `json:"taken"`        // when it was taken, in RFC 3339
+	Format      uint32 `json:"format"`       // the version of the file format
+	Keys        uint64 `json:"keys"`         // those that have a value
 	DataBytes   uint64 `json:"data_bytes"`   // the size of the keys and values, as the data quota counts it
 	NewestToken uint64 `json:"newest_token"` // the greatest watermark of any key
 	FileBytes   int64  `json:"file_bytes"`
@@ -51,7 +51,7 @@ type backupInfo struct {
 func backupInfoOf(file string, b *fsm.Backup) backupInfo {
 	return backupInfo{
 		File: file, ClusterID: b.Header.ClusterId, Index: b.Header.Index, Taken: time.UnixMilli(b.Header.TakenUnixMs).UTC().Format(time.RFC3339),
-		Format: b.Header.Version, Keys: b.Header.Keys, DataBytes: b.Header.DataBytes, NewestToken: b.NewestToken, FileBytes: b.Bytes,
+		Format: b.Header.Version, Keys: b.LiveKeys, DataBytes: b.Header.DataBytes, NewestToken: b.NewestToken, FileBytes: b.Bytes,
 	}
 }
 
@@ -70,6 +70,7 @@ func newSnapshotSaveCommand(env *environment) *cobra.Command {
 The file appears only when the backup is complete and checked. Leases are not part of a
 backup. --timeout is how long the connection may be silent, not how long the backup takes.
 An existing file keeps its owner, group and mode, and symbolic links are followed.
+If it is another cluster's backup, it is kept as FILE.ID, with that cluster's id.
 
 With - as FILE, the backup goes to standard output and the summary to standard error.
 Pipes and devices are written to as they are. The exit code is 0 only for a whole backup:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -132,5 +133,30 @@ func TestSnapshotCommandsNameCommonMistakes(t *testing.T) {
 	gzipped := "\x1f\x8b\x08" + strings.Repeat("\x00", 100)
 	if code, _, stderr := command(t, gzipped, "snapshot", "inspect", "-"); code == exitDone || !strings.Contains(stderr, "gzip") {
 		t.Errorf("a compressed backup: exit %d: %s", code, stderr)
+	}
+}
+
+func TestBackupsDoNotCountDeletedKeys(t *testing.T) {
+	t.Parallel()
+	c := testtools.StartNodes(t, 1)
+	token := c.API.Acquire("l", time.Hour)
+	for _, key := range []string{"gone/1", "gone/2", "gone/3", "a", "b"} {
+		nodes.Expect(t, "write", c.API.Put(key, token, ""), 200, "", "")
+	}
+	file := filepath.Join(t.TempDir(), "backup")
+	endpoints := "--endpoints=" + c.Nodes[0].URL()
+	expectCommand(t, nil, exitDone, "deleted 3 keys", "kv", "delete-prefix", "gone/", "--yes", endpoints)
+
+	expectCommand(t, nil, exitDone, "\n2 keys", "snapshot", "save", file, endpoints)
+	expectCommand(t, nil, exitDone, `"keys": 2,`, "snapshot", "inspect", file, "-o", "json")
+	expectCommand(t, strings.NewReader("no\n"), exitRefused, "has 2 keys", "snapshot", "restore", file, endpoints)
+	expectCommand(t, nil, exitDone, "restored 2 keys", "snapshot", "restore", file, "--yes", endpoints) // from the API's answer
+
+	content, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if header, err := fsm.PeekBackup(bytes.NewReader(content)); err != nil || header.Keys != 5 {
+		t.Errorf("got %v, %v, want a header that counts all 5 records", header, err)
 	}
 }

@@ -20,7 +20,7 @@ type Restored struct {
 	BackupIndex uint64 `json:"backup_index"`
 	// When the backup was taken, by the clock of the node that wrote it.
 	Taken string `json:"taken" jsonschema:"format=date-time"`
-	// The number of keys, including those that have only a watermark.
+	// The number of keys that have a value. Deleted keys are not counted.
 	Keys uint64 `json:"keys"`
 	// The size of the data, as the quota counts it.
 	DataBytes uint64 `json:"data_bytes"`
