@@ -86,7 +86,7 @@ func (e Files) streamBackup(ctx context.Context, c *client.Client, to io.Writer)
 }
 
 // replaceWithBackup downloads a backup into a temporary file, and moves that to path once it is complete. The new
-// file keeps the owner and mode of the one that it replaces.
+// file keeps the owner and mode of the one that it replaces. Another cluster's backup at path is renamed, not replaced.
 func (e Files) replaceWithBackup(ctx context.Context, c *client.Client, path string) (*fsm.Backup, error) {
 	f, err := datadir.NewReplacement(path)
 	if err != nil {
@@ -97,29 +97,40 @@ func (e Files) replaceWithBackup(ctx context.Context, c *client.Client, path str
 	if err != nil {
 		return nil, err
 	}
-	if runtime.GOOS == "windows" { // Windows has no owner and mode to keep
-		return b, f.Commit()
+	if runtime.GOOS != "windows" { // Windows has no owner and mode to keep
+		e.keepAccess(f, path)
 	}
-	if err := f.KeepAccess(); err != nil { // copies the old file's owner and mode; a failure is not worth losing the backup
+	// Flush before the old file is renamed. If the disk turns out to be full, that file then still has its name.
+	if err := f.Sync(); err != nil {
+		return nil, err
+	}
+	if err := e.setAsideForeign(path, b.Header.ClusterId); err != nil {
+		return nil, fmt.Errorf("the new backup is not saved: %w", err)
+	}
+	return b, f.Commit()
+}
+
+// keepAccess gives f the owner and mode of the file at path, which it will replace.
+func (e Files) keepAccess(f *datadir.Replacement, path string) {
+	if err := f.KeepAccess(); err != nil { // a failure is not worth losing the backup
 		e.Warn("%v; only its owner can read the new backup", err)
 	}
 	if info, err := f.Stat(); err == nil && info.Mode().Perm()&0o004 != 0 { // readable by all users
 		e.Warn("%s keeps its mode %o, so all users can read the values in it", path, info.Mode().Perm())
 	}
-	return b, f.Commit()
 }
 
 // download copies a backup from the cluster to a writer, and verifies it on the way. It fails if the node sends
 // nothing for e.Timeout. consequence goes into the error for an incomplete backup, and says what becomes of the
 // partial output.
 func (e Files) download(ctx context.Context, c *client.Client, to io.Writer, consequence string) (*fsm.Backup, error) {
-	request, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stalled := time.AfterFunc(e.Timeout, cancel)
+	request, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stalled := time.AfterFunc(e.Timeout, func() { cancel(exit.Timeout(e.Timeout)) })
 	defer stalled.Stop()
 	b, err := c.Backup(request)
 	if err != nil {
-		return nil, err
+		return nil, exit.ExplainTimeout(request, err)
 	}
 	defer b.Close()
 	p := newProgress(e.Stderr, "received", 0) // counts and prints the bytes written to it; 0: the total is unknown
@@ -132,7 +143,7 @@ func (e Files) download(ctx context.Context, c *client.Client, to io.Writer, con
 		return to.Write(piece)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("the backup by %s at index %d is incomplete, and %s: %w", b.Node, b.Index, consequence, err)
+		return nil, fmt.Errorf("the backup by %s at index %d is incomplete, and %s: %w", b.Node, b.Index, consequence, exit.ExplainTimeout(request, err))
 	}
 	return backup, nil
 }

@@ -50,7 +50,7 @@ func (e Files) SaveInto(ctx context.Context, c *client.Client, dir string) (path
 		return "", nil, err
 	}
 	taken := time.UnixMilli(b.Header.TakenUnixMs).UTC().Format("20060102T150405Z")
-	path = filepath.Join(dir, fmt.Sprintf("fencepost-%s-%s-%d.backup", clusterInName(b), taken, b.Header.Index))
+	path = filepath.Join(dir, fmt.Sprintf("fencepost-%s-%s-%d.backup", clusterInName(b.Header.ClusterId), taken, b.Header.Index))
 	if err := os.Rename(f.Name(), path); err != nil {
 		return "", nil, err
 	}
@@ -62,10 +62,10 @@ func (e Files) SaveInto(ctx context.Context, c *client.Client, dir string) (path
 	return path, b, nil
 }
 
-// clusterInName returns the cluster's id for use in a file name. It replaces all characters that could have a meaning
+// clusterInName returns a cluster's id for use in a file name. It replaces all characters that could have a meaning
 // in a path or a regular expression.
-func clusterInName(b *fsm.Backup) string {
-	return regexp.MustCompile(`[^A-Za-z0-9-]`).ReplaceAllString(b.Header.ClusterId, "_")
+func clusterInName(id string) string {
+	return regexp.MustCompile(`[^A-Za-z0-9-]`).ReplaceAllString(id, "_")
 }
 
 // removeAbandoned frees disk space by deleting abandoned partial files. It ignores errors, which must not prevent the
@@ -101,7 +101,7 @@ func Prune(path string, b *fsm.Backup, keep int) error {
 	if err != nil {
 		return err
 	}
-	ours := regexp.MustCompile(`^fencepost-` + clusterInName(b) + `-\d{8}T\d{6}Z-(\d{1,16})\.backup$`)
+	ours := regexp.MustCompile(`^fencepost-` + clusterInName(b.Header.ClusterId) + `-\d{8}T\d{6}Z-(\d{1,16})\.backup$`)
 	var older []saved
 	for _, entry := range entries {
 		if m := ours.FindStringSubmatch(entry.Name()); m != nil && entry.Type().IsRegular() {

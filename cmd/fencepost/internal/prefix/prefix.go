@@ -133,7 +133,7 @@ func (d Deletion) Delete(ctx context.Context) (Report, error) {
 func (d Deletion) run(ctx context.Context, dryRun bool, visit func([]wire.MatchedKey) error) (Report, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stepTimer := time.AfterFunc(d.Timeout, func() { cancel(context.DeadlineExceeded) })
+	stepTimer := time.AfterFunc(d.Timeout, func() { cancel(exit.Timeout(d.Timeout)) })
 	defer stepTimer.Stop()
 	// The client calls Progress after each step.
 	sum, err := d.Client.DeletePrefix(ctx, d.Prefix, client.DeletePrefixOptions{DryRun: dryRun, AsOf: d.AsOf, Progress: func(step *wire.DeletedPrefix) error {
@@ -141,5 +141,5 @@ func (d Deletion) run(ctx context.Context, dryRun bool, visit func([]wire.Matche
 		defer stepTimer.Reset(d.Timeout)
 		return visit(step.Keys)
 	}})
-	return Report{Prefix: d.Prefix, DeletedPrefix: sum, Complete: err == nil}, err
+	return Report{Prefix: d.Prefix, DeletedPrefix: sum, Complete: err == nil}, exit.ExplainTimeout(ctx, err)
 }
