@@ -5,7 +5,9 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +29,8 @@ func TestAClientThatWantsTLSWarnsOnceOfEndpointsWithoutIt(t *testing.T) {
 		{"a:1", ca, ""},
 		{"https://a:1", ca, ""},
 		{"a:1", token, ""},
+		{"http://a:1", token, ""},
+		{"http://a:1,b:1", token, ""},
 		{"a:1", WithTLSFiles("", "", ""), ""},
 	} {
 		var log told
@@ -35,6 +39,40 @@ func TestAClientThatWantsTLSWarnsOnceOfEndpointsWithoutIt(t *testing.T) {
 		got := log.all()
 		if tt.named == "" && got != "" || tt.named != "" && (!strings.Contains(got, want) || strings.Count(got, "level=") != 1) {
 			t.Errorf("%s: got %q, want a warning of %q", tt.endpoints, got, tt.named)
+		}
+	}
+}
+
+// schemeRecorder is a transport that records the scheme of a request, and sends nothing.
+type schemeRecorder struct{ scheme atomic.Value }
+
+func (r *schemeRecorder) RoundTrip(req *http.Request) (*http.Response, error) {
+	r.scheme.Store(req.URL.Scheme)
+	return &http.Response{StatusCode: http.StatusBadRequest, Body: http.NoBody, Request: req}, nil
+}
+
+func TestAnAuthTokenForAnotherMachineMeansTLS(t *testing.T) {
+	token := WithBearerToken("s3cret")
+	tokenFile := WithBearerTokenFile(writeFile(t, filepath.Join(t.TempDir(), "token"), "s3cret"))
+	for i, tt := range []struct {
+		endpoint string
+		option   Option
+		want     string
+	}{
+		{"192.0.2.1:1", token, "https"},
+		{"192.0.2.1:1", tokenFile, "https"},
+		{"192.0.2.1:1", WithBearerToken(""), "http"},
+		{"192.0.2.1:1", WithBearerTokenFile(""), "http"},
+		{"http://192.0.2.1:1", token, "http"},
+		{"127.0.0.1:1", token, "http"},
+	} {
+		var recorder schemeRecorder
+		c := newClient(t, []string{tt.endpoint}, tt.option, WithTransport(&recorder))
+
+		_, err := c.Get(t.Context(), "k")
+
+		if got := recorder.scheme.Load(); got != tt.want {
+			t.Errorf("case %d, %s: got the scheme %v, want %s: %v", i, tt.endpoint, got, tt.want, err)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"fencepost/client/internal/endpoints"
 	"fencepost/client/internal/fixture"
 	"fencepost/client/internal/transport"
+	"fencepost/internal/endpointlist"
 )
 
 // closeGrace is how long Close waits for releases that are running in the background.
@@ -36,7 +37,8 @@ type Client struct {
 // https://proxy/fencepost. One string may hold several URLs, separated by commas.
 //
 // A URL without a scheme means https if you give [WithTLS] or [WithTLSFiles], or if another URL is https.
-// New then logs a warning that names any http URLs. Otherwise, a URL without a scheme means http.
+// New then logs a warning that names any http URLs. URLs without a scheme also mean https if you give an auth
+// token, and one of them is not localhost, 127.x.x.x or [::1]. Otherwise, they mean http.
 //
 // New does not connect. The first call goes to the first URL. Each address of a DNS name counts as a node.
 // While the client is in use, it also learns the other members of the cluster, and uses those that it
@@ -48,13 +50,17 @@ func New(urls []string, opts ...Option) (*Client, error) {
 			return nil, err
 		}
 	}
-	bases, err := endpoints.Parse(urls, c.config.hasTLSSettings())
+	settings := c.config.schemeSettings()
+	bases, err := endpoints.Parse(urls, settings)
 	if err != nil {
 		return nil, err
 	}
 	caller, err := newCaller(bases, c.config)
 	if err != nil {
 		return nil, err
+	}
+	if endpointlist.AsksForTLS(urls, settings) {
+		warnOfClearText(bases, c.config.log)
 	}
 	c.caller = caller
 	c.keeper = newKeeper(caller, c.config.hooks)
@@ -77,7 +83,6 @@ func newCaller(bases []string, config config) (*call.Caller, error) {
 	if err != nil {
 		return nil, err
 	}
-	warnOfClearText(bases, config)
 	tasks := background.New() // tracks the client's goroutines, for Close
 	nodes := endpoints.NewSet(bases, transport.Config{Credentials: source, TLS: config.credentials.TLS, Custom: config.transport, Wrapper: wrapper}, tasks)
 	return &call.Caller{
@@ -91,28 +96,27 @@ func newCaller(bases []string, config config) (*call.Caller, error) {
 	}, nil
 }
 
-// warnOfClearText logs a warning that names the http endpoints, if TLS settings or an https endpoint show that the
-// program wants TLS. An auth token alone does not show that, since a sidecar may encrypt the requests.
-func warnOfClearText(bases []string, config config) {
-	wantsTLS := config.hasTLSSettings()
+// warnOfClearText logs a warning that names the http endpoints, if there are any.
+func warnOfClearText(bases []string, log *slog.Logger) {
 	var plain []string
 	for _, base := range bases {
-		if strings.HasPrefix(base, "https://") {
-			wantsTLS = true
-		} else if !slices.Contains(plain, base) {
+		if !endpointlist.UsesTLS(base) && !slices.Contains(plain, base) {
 			plain = append(plain, base)
 		}
 	}
-	if wantsTLS && len(plain) > 0 {
-		config.log.Warn("endpoint " + strings.Join(plain, ", ") +
+	if len(plain) > 0 {
+		log.Warn("endpoint " + strings.Join(plain, ", ") +
 			" does not use TLS, so requests and any auth token travel in clear text; write it with https://")
 	}
 }
 
-// hasTLSSettings reports whether WithTLS or WithTLSFiles has configured TLS.
-// A transport from WithTransport does not count, because the client can't see its settings.
-func (c config) hasTLSSettings() bool {
-	return c.credentials.TLS != nil || c.credentials.HasTLSFiles()
+// schemeSettings returns the settings that decide the scheme of a URL that has none.
+// A transport from WithTransport is not a TLS setting, because the client can't see how it is configured.
+func (c config) schemeSettings() endpointlist.Settings {
+	return endpointlist.Settings{
+		TLS:       c.credentials.TLS != nil || c.credentials.HasTLSFiles(),
+		AuthToken: c.credentials.Token != "" || c.credentials.TokenFile != "",
+	}
 }
 
 // Close stops renewing. Every lease that the client holds is reported as lost, with an error that

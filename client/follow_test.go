@@ -12,6 +12,7 @@ import (
 
 	"fencepost/client/internal/endpoints"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/endpointlist"
 	"fencepost/scripts/testkit/bubble"
 )
 
@@ -165,7 +166,7 @@ func TestEndpointsAndTokensAsPeopleTypeThem(t *testing.T) {
 	for typed, want := range map[string]string{
 		" a:1 \r\n": "http://a:1", "a, https://b ,": "https://a https://b", "https://a/fencepost/": "https://a/fencepost", "a:1//x/y%2Fz": "http://a:1/x/y%2Fz",
 	} {
-		if got, err := endpoints.Parse([]string{typed}, false); err != nil || strings.Join(got, " ") != want {
+		if got, err := endpoints.Parse([]string{typed}, endpointlist.Settings{}); err != nil || strings.Join(got, " ") != want {
 			t.Errorf("%q: got %q, %v; want %s", typed, got, err, want)
 		}
 	}

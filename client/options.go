@@ -83,6 +83,7 @@ func WithoutRetry() Option {
 
 // WithBearerToken authenticates every request with this token, in an Authorization header.
 // White space around the token, such as the last newline of a file, is dropped.
+// With a token, a URL without a scheme means https, except on loopback: see [New].
 func WithBearerToken(token string) Option {
 	return func(c *Client) error {
 		cleaned, err := credentials.CleanToken(token)

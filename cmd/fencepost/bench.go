@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"fencepost/cmd/fencepost/internal/bench"
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/options"
+	"fencepost/internal/endpointlist"
 )
 
 // This file defines 'fencepost bench'. Package bench generates the load. In its terms, a work is a workload, such as
@@ -111,11 +111,14 @@ func leaderURL(ctx context.Context, env *environment) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	// The status has only host:port, so the scheme comes from the endpoints.
+	scheme := "http://"
+	if slices.ContainsFunc(env.endpoints, endpointlist.UsesTLS) {
+		scheme = "https://"
+	}
 	for _, n := range s.Nodes {
 		if n.Leader {
-			// The status has only host:port, so take http or https from the first endpoint.
-			scheme, _, _ := strings.Cut(env.endpoints[0], "://")
-			return scheme + "://" + n.HTTPAddr, nil
+			return scheme + n.HTTPAddr, nil
 		}
 	}
 	return "", errors.New("bench: the cluster names no leader; see 'fencepost cluster status'")

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +25,7 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/cmd/fencepost/internal/status"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/endpointlist"
 )
 
 // This file defines the subcommands of 'fencepost cluster': status, transfer, remove and join.
@@ -274,13 +276,18 @@ func newJoinCommand(env *environment) *cobra.Command {
 	return &cobra.Command{
 		Use: "join URL", Short: "Make the node at URL a member", Args: arguments(1, "URL"),
 		Long: `Make the node at URL, which has no cluster yet, a member of the cluster at --endpoints.
+URL may be host:port, which gets the scheme that it would have in --endpoints.
 
 A node joins by itself if --peers names a member when it is started: that is all that
 is needed. This command is for one that asked before its peers were there, and for
 seeing why a join is refused. The node enters the cluster once one of its --peers
 lists it; it has a vote when it has caught up.`,
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
-			node, err := joinRequestFor(ctx, env, args[0])
+			url, err := joinURL(env, args[0])
+			if err != nil {
+				return exit.UsageError(err)
+			}
+			node, err := joinRequestFor(ctx, env, url)
 			if err != nil {
 				return err
 			}
@@ -292,24 +299,54 @@ lists it; it has a vote when it has caught up.`,
 	}
 }
 
+// joinURL returns the URL for the argument of 'cluster join'. The auth token is sent there, so the argument gets the
+// same scheme, checks and warning as one more item of --endpoints.
+func joinURL(env *environment, argument string) (string, error) {
+	all := endpointlist.WithSchemes(slices.Concat(env.endpoints, []string{argument}), env.schemeSettings())
+	added := all[len(env.endpoints):]
+	if len(added) != 1 {
+		return "", errors.New("give the URL of exactly one node to join")
+	}
+	if err := checkEndpoints(added); err != nil {
+		return "", fmt.Errorf("the node to join: %w", err)
+	}
+	url := added[0]
+	alreadyWarned := slices.Contains(env.endpoints, url)
+	if env.asksForTLS && !endpointlist.UsesTLS(url) && !alreadyWarned {
+		env.warn("%s", options.PlainHTTPWarning(url))
+	}
+	return url, nil
+}
+
 // joinRequestFor asks the node at url for its identity and addresses, and returns the request that adds it as a
 // member.
 func joinRequestFor(ctx context.Context, env *environment, url string) (*wire.JoinRequest, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+cluster.PeerStatusPath, nil)
 	if err != nil {
-		return nil, exit.UsageError(fmt.Errorf("%q is not a URL like http://host:port: %w", url, err))
+		return nil, err
 	}
 	httpClient, err := env.directClient(req) // a plain HTTP client with the user's credentials
 	if err != nil {
 		return nil, err
 	}
 	resp, err := httpClient.Do(req)
+	if errors.Is(err, http.ErrSchemeMismatch) {
+		return nil, fmt.Errorf("the server at %s does not speak TLS: to use it unencrypted, write its URL with http://", req.URL.Host)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the node to join does not answer: %w", err)
 	}
 	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
+	// Check this before err: a TLS server may reset the connection right after its answer.
+	if endpointlist.RefusesPlainHTTP(resp, body) {
+		return nil, fmt.Errorf("the server at %s accepts only TLS: write its URL with https://", req.URL.Host)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading the answer of the node to join: %w", err)
+	}
 	var peer cluster.PeerStatus
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&peer); err != nil || peer.ID == "" || resp.StatusCode != http.StatusOK {
+	if err := json.Unmarshal(body, &peer); err != nil || peer.ID == "" || resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s is not a fencepost node: it answered %s", url, resp.Status)
 	}
 	if peer.Removed {

@@ -22,6 +22,7 @@ import (
 	"fencepost/cmd/fencepost/internal/lock"
 	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/cmd/fencepost/internal/stream"
+	"fencepost/internal/endpointlist"
 )
 
 // This file turns the global flags (endpoints, auth token, TLS files, timeout) into a client of the cluster.
@@ -68,18 +69,32 @@ func (e *environment) client(extra ...client.Option) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Create a throwaway client from the endpoints alone, so that an error here is known to be about the endpoints,
-	// and not about a TLS or auth token file. Its log is discarded, because the warning about endpoints without TLS
-	// was already printed when the flags were read.
-	throwaway, err := client.New(e.endpoints, client.WithLogger(slog.New(slog.DiscardHandler)))
-	if err != nil {
+	if err := checkEndpoints(e.endpoints); err != nil {
 		// e.sources.Of names what has set a flag: the flag itself, an environment variable, or a line of --config.
 		return nil, exit.UsageError(fmt.Errorf("%s: %w", e.sources.Of("endpoints"), err))
 	}
-	throwaway.Close()
 	// This logger prints only the client's warnings about auth token files and TLS files.
 	c, err := client.New(e.endpoints, slices.Concat(opts, []client.Option{client.WithLogger(display.FileWarnings(e.stderr))}, extra)...)
 	return c, exit.UsageError(err) // nil if err is nil
+}
+
+// checkEndpoints returns an error if the client would refuse these endpoints. It creates a throwaway client from them
+// alone, so that the error can't be about a TLS or auth token file. That client's log is discarded, because the
+// commands print their own warning about endpoints without TLS.
+func checkEndpoints(endpoints []string) error {
+	throwaway, err := client.New(endpoints, client.WithLogger(slog.New(slog.DiscardHandler)))
+	if err != nil {
+		return err
+	}
+	return throwaway.Close()
+}
+
+// schemeSettings returns the settings that decide the scheme of an endpoint that has none.
+func (e *environment) schemeSettings() endpointlist.Settings {
+	return endpointlist.Settings{
+		TLS:       e.tls != certs.Files{},
+		AuthToken: e.authToken != "" || e.tokenFile != "",
+	}
 }
 
 // clientTLS reads the TLS files, and returns the configuration for HTTP requests that bypass package client. Without

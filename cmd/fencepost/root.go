@@ -46,6 +46,7 @@ type environment struct {
 	hangups <-chan os.Signal // receives SIGHUP in 'fencepost server'; nil in other subcommands
 
 	connectTimeout time.Duration // how long the client retries while no node accepts a connection
+	asksForTLS     bool          // the user has given a TLS file, or written https:// in --endpoints
 	logJSON        bool          // --log-json: warnings are printed as JSON log lines
 	started        bool          // the command line has passed all checks, and the subcommand has begun
 }
@@ -138,7 +139,7 @@ environment overrides the file:
 	f := root.PersistentFlags()
 	endpoints := []string{"http://127.0.0.1:7001", "http://127.0.0.1:7002", "http://127.0.0.1:7003"} // 'make run' and 'make cluster' use these
 	// The trait Connection marks the flags that only clients use. TLS marks the TLS flags, which a server uses too.
-	f.StringSliceVar(&env.endpoints, "endpoints", endpoints, "the nodes, separated by commas: URLs, or host:port, which means https if you give a TLS file or another endpoint is https")
+	f.StringSliceVar(&env.endpoints, "endpoints", endpoints, "the nodes, separated by commas: URLs, or host:port, which means https if you give a TLS file, if another endpoint is https, or if you give an auth token and a host is not loopback")
 	options.Declare(f, "endpoints", options.Connection, options.SkipsEmptyItems)
 	f.StringVar(&env.authToken, "auth-token", "", "your auth token, if the cluster has permissions; to keep it out of the process list, set FENCEPOST_AUTH_TOKEN or use --config")
 	options.Declare(f, "auth-token", options.Connection, options.AuthToken)
@@ -172,10 +173,11 @@ func configure(env *environment, cmd *cobra.Command, args []string) (err error) 
 	if err != nil {
 		return err
 	}
-	// An endpoint without a scheme gets https if a TLS file is given, or if another endpoint has https.
-	env.endpoints = endpointlist.WithSchemes(env.endpoints, env.tls != certs.Files{})
-	// These warn of endpoints that use plain HTTP although the user evidently wants TLS.
-	warnings = append(warnings, options.ClearTextWarnings(cmd, env.endpoints)...)
+	env.asksForTLS = endpointlist.AsksForTLS(env.endpoints, env.schemeSettings())
+	env.endpoints = endpointlist.WithSchemes(env.endpoints, env.schemeSettings())
+	if env.asksForTLS {
+		warnings = append(warnings, options.ClearTextWarnings(cmd, env.endpoints)...)
+	}
 	env.logJSON, _ = cmd.Flags().GetBool("log-json") // false if the command has no such flag
 	for _, w := range warnings {
 		env.warn("%s", w)

@@ -27,6 +27,13 @@ authorization() {
   [ -z "${FENCEPOST_AUTH_TOKEN_FILE:-}" ] || printf 'Authorization: Bearer %s\n' "$(cat "$FENCEPOST_AUTH_TOKEN_FILE")"
 }
 
+# has_remote_node succeeds if one of the nodes has no scheme, and is not loopback.
+has_remote_node() {
+  octet='(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])'
+  loopback="^(localhost|127(\\.$octet){3}|\\[::1])(:[0-9]+)?(/|\$)"
+  printf '%s' "$nodes" | tr ',' '\n' | LC_ALL=C grep -Eqiv -e '://' -e '^$' -e "$loopback"
+}
+
 # attempt TIMEOUT_MS PATH CURL_ARGUMENT... asks the first of the nodes, and sets status and body.
 attempt() {
   seconds=$(printf '%d.%03d' $(($1 / 1000)) $(($1 % 1000)))
@@ -146,9 +153,12 @@ steps=$2
 shift 2
 ttl=${TTL_MS:-15000}
 nodes=${FENCEPOST_ENDPOINTS:-http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003},
-# An endpoint without a scheme means https if there is a CA, or if another endpoint is https.
+# An endpoint without a scheme means https if there is a CA, if another endpoint is https,
+# or if http could send the auth token to another machine.
 scheme=http
 if [ -n "${FENCEPOST_TLS_CA:-}" ] || printf '%s\n' "$nodes" | grep -qi 'https://'; then
+  scheme=https
+elif [ -n "${FENCEPOST_AUTH_TOKEN_FILE:-}" ] && has_remote_node; then
   scheme=https
 fi
 id=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')

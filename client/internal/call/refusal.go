@@ -1,7 +1,6 @@
 package call
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -13,14 +12,11 @@ import (
 	"fencepost/client/internal/endpoints"
 	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/endpointlist"
 )
 
 // This file reads error responses, and decides what each one means for its call: whether the call is decided, may be
 // retried, or may have been applied.
-
-// needsTLS is the start of the body with which a TLS server answers an unencrypted request. The text comes from
-// net/http and may change, so it only serves to improve an error message.
-const needsTLS = "Client sent an HTTP request to an HTTPS server"
 
 // A Refusal is any response other than a success. Its Code is empty if the response is not from a node, but from a
 // proxy, for example. Despite the name, not every Refusal means that nothing was changed: see verdict.
@@ -113,7 +109,7 @@ func readRefusal(node *endpoints.Endpoint, resp *http.Response, body []byte) *Re
 	if r.Code != "" || r.Node != "" || resp.Request == nil {
 		return r
 	}
-	if r.Status == http.StatusBadRequest && resp.Request.URL.Scheme == "http" && bytes.HasPrefix(body, []byte(needsTLS)) {
+	if endpointlist.RefusesPlainHTTP(resp, body) {
 		r.Detail = fmt.Sprintf("the server at %s accepts only TLS: write its endpoint with https://", resp.Request.URL.Host)
 		return r
 	}

@@ -12,13 +12,12 @@ import (
 
 // Parse turns endpoints as users type them, perhaps without a scheme, into base URLs, to which the API's paths are
 // appended. Its errors never quote a password or a query, which may be secret.
-func Parse(endpoints []string, hasTLSSettings bool) (bases []string, err error) {
+func Parse(endpoints []string, settings endpointlist.Settings) (bases []string, err error) {
 	// An "@" marks a user or password. Check for it first, because later errors quote the endpoint.
 	if strings.Contains(strings.Join(endpoints, ","), "@") {
 		return nil, errors.New("an endpoint must not have a user or password; use a bearer token")
 	}
-	// WithSchemes adds a missing scheme: https if there are TLS settings or another endpoint has https, otherwise http.
-	for _, e := range endpointlist.WithSchemes(endpoints, hasTLSSettings) {
+	for _, e := range endpointlist.WithSchemes(endpoints, settings) {
 		base, err := baseURL(e)
 		if err != nil {
 			return nil, err

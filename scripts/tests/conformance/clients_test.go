@@ -214,6 +214,8 @@ func cases() []testCase {
 		{"C25 a NAT forgets all connections", natForgetsAllConnections},
 		{"C25 only holders and waiters keep connections warm", onlyHoldersAndWaitersKeepConnectionsWarm},
 		{"C26 TLS settings mean https", tlsSettingsMeanHTTPS},
+		{"C26 an auth token for another machine means https", authTokenMeansHTTPS},
+		{"C26 an auth token leaves loopback and http alone", authTokenKeepsPlainHTTP},
 		{"C26 no fallback to plain HTTP", noFallbackToPlainHTTP},
 		{"C26 an endpoint without TLS is named", clearTextIsNamed},
 	}

@@ -3,6 +3,8 @@
 package conformance
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -23,6 +25,50 @@ func tlsSettingsMeanHTTPS(s *scene) {
 
 	s.worksWithin(a)
 	equal(s, "the warnings", a.logged(clearTextWarning), 0)
+}
+
+// Only the text of a host counts, so a name stands for another machine although it resolves to a loopback address.
+// The front speaks plain HTTP, so any request that it sees has come in clear text.
+func authTokenMeansHTTPS(s *scene) {
+	s.privateNetwork(nil, "127.0.1.1")
+	for _, name := range []string{"locks", "localhost.test", "127.0.1.1.test"} {
+		s.network.Name(name, "127.0.1.1")
+	}
+	tokenFile := filepath.Join(s.TempDir(), "token")
+	s.must(os.WriteFile(tokenFile, []byte(secret), 0o600))
+
+	for what, settings := range map[string]fields{
+		"an auth token":                      {"endpoints": "locks:7001", "auth_token": secret},
+		"a token's file":                     {"endpoints": "locks:7001", "auth_token_file": tokenFile},
+		"a loopback endpoint, too":           {"endpoints": "127.0.1.1:7001,locks:7001", "auth_token": secret},
+		"a name that begins with localhost":  {"endpoints": "localhost.test:7001", "auth_token": secret},
+		"a name that begins like an address": {"endpoints": "127.0.1.1.test:7001", "auth_token": secret},
+	} {
+		a := s.connect(settings, impatient())
+		s.until("with "+what+", the error names the cure", func() bool {
+			return strings.Contains(a.get(s.name("k")).want("unavailable").Message, "with http://")
+		})
+		equal(s, "the requests in clear text with "+what, len(s.proxy.Seen(faultproxy.Everything)), 0)
+	}
+}
+
+// The fronts speak plain HTTP, so a call succeeds only if the client uses that.
+func authTokenKeepsPlainHTTP(s *scene) {
+	s.privateNetwork(nil, "127.0.0.1", "127.0.1.1")
+	s.network.Name("locks", "127.0.1.1")
+	s.network.Name("other", "127.0.1.1")
+
+	for what, settings := range map[string]fields{
+		"no auth token":                    {"endpoints": "locks:7001"},
+		"loopback":                         {"endpoints": "LocalHost:7001,127.0.1.1:7001,[::1]:7001", "auth_token": secret},
+		"http":                             {"endpoints": "http://locks:7001", "auth_token": secret},
+		"loopback beside another's http":   {"endpoints": "127.0.1.1:7001,http://locks:7002", "auth_token": secret},
+		"http beside an endpoint with TLS": {"endpoints": "http://locks:7001,other:7001", "auth_token": secret},
+	} {
+		a := s.connect(settings)
+		a.get(s.name("k")).want("ok")
+		equal(s, "the warnings with "+what, a.logged(clearTextWarning), 0)
+	}
 }
 
 // The fronts of the proxy speak plain HTTP, so any request that they see has come in clear text.

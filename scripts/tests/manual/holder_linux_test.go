@@ -180,3 +180,24 @@ func TestTheShellHolderPassesItsInputOn(t *testing.T) {
 		wantExit(t, launch(t, cmd), 0, want)
 	}
 }
+
+func TestTheShellHolderUsesTLSToSendAnAuthTokenToAnotherMachine(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	token := filepath.Join(dir, "token")
+	check(t, os.WriteFile(token, []byte("s3cret\n"), 0o600))
+	// This curl sends nothing. It answers with its own arguments and the status 400, which the script prints.
+	check(t, os.WriteFile(filepath.Join(dir, "curl"), []byte("#!/bin/sh\necho \"$* 400\"\n"), 0o700))
+	for _, tt := range []struct{ endpoints, tokenFile, want string }{
+		{"a:1", "", "http"},
+		{"a:1", token, "https"},
+		{"localhost:1,a:1", token, "https"},
+		{"localhost.example:1", token, "https"},
+		{"127.0.0.1.example:1", token, "https"},
+		{"127.0.0.01:1", token, "https"},
+		{"LocalHost,127.255.0.10:1/path,[::1]:1,,http://a:1", token, "http"},
+	} {
+		env := []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "FENCEPOST_ENDPOINTS=" + tt.endpoints, "FENCEPOST_AUTH_TOKEN_FILE=" + tt.tokenFile}
+		wantExit(t, startHolder(t, env, time.Hour, "1", "true"), 1, "--proto-default "+tt.want+" ")
+	}
+}

@@ -132,8 +132,8 @@ func (r *flagReview) checkValues() {
 	}
 }
 
-// ClearTextWarnings returns a warning if some endpoints use plain HTTP although the user evidently wants TLS, because
-// a TLS flag is set or another endpoint uses https. Each endpoint must already have its scheme.
+// ClearTextWarnings returns a warning if some endpoints use plain HTTP. Call it only if the user asks for TLS, with a
+// TLS flag or an https:// endpoint. Each endpoint must already have its scheme.
 //
 // The Go client logs a similar warning. But the subcommands don't print that log record, and may create several
 // clients or none.
@@ -153,10 +153,15 @@ func ClearTextWarnings(cmd *cobra.Command, endpoints []string) []string {
 	}
 	// Some endpoints use TLS. Warn about those that don't.
 	if plain := withoutTLS(endpoints); len(plain) > 0 {
-		return []string{"endpoint " + strings.Join(plain, ", ") +
-			" does not use TLS, so requests and any auth token travel in clear text; write it with https://"}
+		return []string{PlainHTTPWarning(plain...)}
 	}
 	return nil
+}
+
+// PlainHTTPWarning returns the text of the warning that these endpoints use plain HTTP.
+func PlainHTTPWarning(endpoints ...string) string {
+	return "endpoint " + strings.Join(endpoints, ", ") +
+		" does not use TLS, so requests and any auth token travel in clear text; write it with https://"
 }
 
 // withoutTLS returns the endpoints that use plain HTTP.
