@@ -49,7 +49,7 @@ func TestAnotherModuleBuildsWithoutRaft(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"main.go": program,
-		"go.mod":  "module example.com/user\n\ngo 1.26.0\n\nrequire fencepost v0.0.0\n\nreplace fencepost => " + strconv.Quote(repository) + "\n",
+		"go.mod":  "module example.com/user\n\ngo 1.27.0\n\nrequire fencepost v0.0.0\n\nreplace fencepost => " + strconv.Quote(repository) + "\n",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)

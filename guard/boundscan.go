@@ -1,5 +1,3 @@
-//go:build go1.27
-
 package guard
 
 import (
@@ -12,7 +10,7 @@ import (
 	"time"
 )
 
-// Since Go 1.27, a driver may scan into the program's variables itself. pgx does so for slices, maps and structs. But a
+// A driver may scan into the program's variables itself. pgx does so for slices, maps and structs. But a
 // bound handle reads its rows (boundRows) ahead into a buffer, so the driver no longer has them when the program scans.
 // This file converts such values with the type map of pgx's connection instead. This package imports no driver, so it
 // calls pgx's exported methods by name.

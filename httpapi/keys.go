@@ -3,11 +3,10 @@ package httpapi
 import (
 	"cmp"
 	"encoding/base64"
+	"encoding/json/v2"
 	"net/http"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 
 	"fencepost/fsm"
 	"fencepost/httpapi/internal/admission"

@@ -1,10 +1,9 @@
 package httpapi
 
 import (
+	"encoding/json/v2"
 	"net/http"
 	"strconv"
-
-	"github.com/go-json-experiment/json"
 
 	"fencepost/cluster"
 	"fencepost/httpapi/internal/connection"

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"encoding/json/v2"
 	"errors"
 	"io"
 	"net/http"
@@ -8,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"fencepost/cluster"
 	"fencepost/httpapi/internal/problem"

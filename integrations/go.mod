@@ -2,13 +2,12 @@
 // these. It requires the oldest versions that it supports, because Go raises a user's versions to them.
 module fencepost/integrations
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.12
-
-require fencepost v0.0.0
+toolchain go1.27.5
 
 require (
+	fencepost v0.0.0
 	github.com/go-co-op/gocron/v2 v2.12.1
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/pressly/goose/v3 v3.26.0

@@ -24,7 +24,7 @@ func TestTheGuidesExamplePassesInAnotherModule(t *testing.T) {
 	s.Run("sh", "-c", strings.Replace(install, "/path/to/fencepost", `"$0"`, 1), checkout.Root(t))
 	s.Run(bin+"/fencepost", "--help")
 	s.Env = append(s.Env, "GOPROXY=off")
-	s.Write("go.mod", "module example.com/report\n\ngo 1.26.0\n\nrequire fencepost v0.0.0\n\nreplace fencepost => "+strconv.Quote(checkout.Root(t))+"\n")
+	s.Write("go.mod", "module example.com/report\n\ngo 1.27.0\n\nrequire fencepost v0.0.0\n\nreplace fencepost => "+strconv.Quote(checkout.Root(t))+"\n")
 	s.Write("report_test.go", checkout.Read(t, "client/fenceposttest/testdata/report_test.go"))
 	if out := s.Run("go", "test", "-v", "-vet=off", "-ldflags=-w"); !strings.Contains(out, "--- PASS: TestALateWriteIsRefused") {
 		t.Errorf("got:\n%s", out)

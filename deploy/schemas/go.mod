@@ -2,8 +2,8 @@
 // its own, so that the product does not depend on them.
 module fencepost/deploy/schemas
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.12
+toolchain go1.27.5
 
 require github.com/grafana/grafana-foundation-sdk/go v0.0.22

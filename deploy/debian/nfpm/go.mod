@@ -1,9 +1,9 @@
 // Pins nfpm, which scripts/deb.sh runs. It is a module of its own, so that the product does not depend on it.
 module fencepost/deploy/debian/nfpm
 
-go 1.26.4
+go 1.27.0
 
-toolchain go1.26.12
+toolchain go1.27.5
 
 tool github.com/goreleaser/nfpm/v2/cmd/nfpm
 

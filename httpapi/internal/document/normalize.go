@@ -2,11 +2,10 @@ package document
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"

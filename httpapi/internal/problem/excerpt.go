@@ -1,10 +1,9 @@
 package problem
 
 import (
+	"encoding/json/jsontext"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // MaxEcho is the usual limit for Excerpt: how many bytes of a client's string a refusal may quote. Every valid name

@@ -2,11 +2,10 @@ package terraform
 
 import (
 	"crypto/sha256"
+	"encoding/json/v2"
 	"fmt"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"

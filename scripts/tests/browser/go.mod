@@ -1,13 +1,12 @@
 // The tests of the web page. They are a module of their own, so that the product does not depend on chromedp.
 module fencepost/scripts/tests/browser
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.12
-
-require fencepost v0.0.0
+toolchain go1.27.5
 
 require (
+	fencepost v0.0.0
 	github.com/chromedp/cdproto v0.161.4
 	github.com/chromedp/chromedp v0.24.8
 )

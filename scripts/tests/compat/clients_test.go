@@ -127,7 +127,7 @@ func newGoModule(t *testing.T, v *version, file string, source []byte, writtenFo
 	dir = t.TempDir()
 	source = bytes.ReplaceAll(source, []byte(`"`+writtenFor.module+"/"), []byte(`"`+v.module+"/")) // 'make module' renames it
 	must(t, os.WriteFile(filepath.Join(dir, file), source, 0o600))
-	mod := fmt.Appendf(nil, "module goclient\ngo 1.26.0\nrequire %s v0.0.0\nreplace %[1]s => %q\n", v.module, v.source)
+	mod := fmt.Appendf(nil, "module goclient\ngo 1.27.0\nrequire %s v0.0.0\nreplace %[1]s => %q\n", v.module, v.source)
 	must(t, os.WriteFile(filepath.Join(dir, "go.mod"), mod, 0o600))
 	return dir
 }

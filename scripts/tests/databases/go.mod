@@ -2,13 +2,12 @@
 // product does not depend on database drivers.
 module fencepost/scripts/tests/databases
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.12
-
-require fencepost v0.0.0
+toolchain go1.27.5
 
 require (
+	fencepost v0.0.0
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.14.1
 	modernc.org/sqlite v1.64.0

@@ -13,12 +13,11 @@ package control
 import (
 	"bufio"
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"time"
-
-	"github.com/go-json-experiment/json"
 )
 
 const (

@@ -5,12 +5,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"fencepost/guard"
-	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/tests/databases/internal/must"
 )
 
@@ -20,24 +18,15 @@ func GoComparison(t *testing.T, tools *Tools, server *Server) {
 	if server.Dialect == guard.Postgres {
 		server.createForeignGuard(t, database+"_foreign")
 	}
-	// Go 1.27 lets drivers scan values themselves. It has to compile the standard library, which takes too long for a sampled run.
-	toolchains := []string{"local"}
-	if os.Getenv("SAMPLE_SEED") == "" {
-		toolchains = append(toolchains, strings.TrimSpace(checkout.Read(t, ".ci/newest-go")))
-	}
-	for _, toolchain := range toolchains {
-		t.Run(toolchain, func(t *testing.T) {
-			build := fmt.Sprintf(`GOTOOLCHAIN=%s go test -C "$ROOT/%sgo/comparison" -c -buildvcs=false -ldflags=-w -o "$PWD/test"`, toolchain, runners)
-			dir := tools.fill(t, filepath.Join(tools.dir, "comparison-"+toolchain), build)
-			cmd := exec.CommandContext(t.Context(), filepath.Join(dir, "test"), "-test.v", "-test.timeout=20m", "-test.parallel=4")
-			cmd.Env = append(os.Environ(), fmt.Sprint("FENCEPOST_TEST_DIALECT=", server.Dialect), fmt.Sprint("FENCEPOST_TEST_PORT=", server.Port))
-			cmd.Env = append(cmd.Env, "FENCEPOST_TEST_DATABASE="+database)
-			output, err := cmd.CombinedOutput()
-			t.Logf("%s", output)
-			if err != nil {
-				t.Fatal(err)
-			}
-		})
+	build := fmt.Sprintf(`go test -C "$ROOT/%sgo/comparison" -c -buildvcs=false -ldflags=-w -o "$PWD/test"`, runners)
+	dir := tools.fill(t, filepath.Join(tools.dir, "comparison"), build)
+	cmd := exec.CommandContext(t.Context(), filepath.Join(dir, "test"), "-test.v", "-test.timeout=20m", "-test.parallel=4")
+	cmd.Env = append(os.Environ(), fmt.Sprint("FENCEPOST_TEST_DIALECT=", server.Dialect), fmt.Sprint("FENCEPOST_TEST_PORT=", server.Port))
+	cmd.Env = append(cmd.Env, "FENCEPOST_TEST_DATABASE="+database)
+	output, err := cmd.CombinedOutput()
+	t.Logf("%s", output)
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

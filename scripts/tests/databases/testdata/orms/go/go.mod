@@ -1,18 +1,16 @@
 // The runner for GORM, database/sql and pgx. It is a module of its own, so that no other depends on GORM.
 module fencepost/scripts/tests/databases/testdata/orms/go
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.12
-
-require fencepost v0.0.0
-
-require fencepost/integrations v0.0.0
+toolchain go1.27.5
 
 require (
+	fencepost v0.0.0
+	fencepost/integrations v0.0.0
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.14.1
-	gorm.io/driver/mysql v1.6.0
+	gorm.io/driver/mysql v1.6.1
 	gorm.io/driver/postgres v1.6.3
 	gorm.io/gorm v1.31.2
 )

@@ -1,8 +1,6 @@
 package comparison
 
 import (
-	"go/version"
-	"runtime"
 	"slices"
 	"testing"
 
@@ -90,9 +88,6 @@ func TestPgxsConnectionIsUselessAfterARefusal(t *testing.T) {
 
 func TestAnArrayScansIntoASlice(t *testing.T) {
 	needPostgres(t)
-	if version.Compare(runtime.Version(), "go1.27") < 0 {
-		t.Skip("needs Go 1.27")
-	}
 	w := newWorld(t)
 	var got []string
 	w.want(w.bindSQL(w.sqlPool()).QueryRow("SELECT ARRAY['a', 'b,c']").Scan(&got))
