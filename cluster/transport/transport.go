@@ -44,8 +44,6 @@ type Node struct {
 	SnapshotIdle time.Duration
 	// RefusesHandOver reports whether this node must refuse to take over from its leader. It may be nil.
 	RefusesHandOver func() bool
-	// OutOfRoom reports whether the log can't take another entry, so the node must not stand for election. It may be nil.
-	OutOfRoom func() bool
 }
 
 // runningRaft returns this node's Raft, or nil if there is none yet.
@@ -87,8 +85,6 @@ const (
 
 // ErrResigned is the error of the messages that Resign suppresses.
 var ErrResigned = errors.New("this node has resigned as leader")
-
-var errOutOfRoom = errors.New("this node stands in no election until its disk has room")
 
 // Transport is the raft.Transport that a node gives to Raft. It is the top sending layer, and owns the receiver.
 //
@@ -152,13 +148,10 @@ func (t *Transport) Resign(term uint64, abstain time.Duration) {
 
 func (t *Transport) hasResigned(term uint64) bool { return term != 0 && t.resigned.Load().term == term }
 
-// RequestPreVote fails without sending anything while this node abstains after Resign, or its log is out of room.
+// RequestPreVote fails without sending anything while this node abstains after Resign.
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if r := t.resigned.Load(); args.Term > r.term && time.Now().Before(r.abstainUntil) {
 		return ErrResigned
-	}
-	if t.node.OutOfRoom != nil && t.node.OutOfRoom() {
-		return errOutOfRoom
 	}
 	return t.Network.RequestPreVote(id, to, args, resp)
 }
