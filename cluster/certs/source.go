@@ -281,8 +281,7 @@ func (s *Source) parse(raw [4][]byte) (*set, error) {
 	}
 	pair, err := tls.X509KeyPair(raw[0], raw[1])
 	if err != nil {
-		// If the private key has a passphrase, report that, because Go's own error doesn't say so.
-		return nil, fmt.Errorf("certificate %s with key %s: %w", s.files.Cert, s.files.Key, cmp.Or(keyfile.CheckUnencrypted(raw[1]), err))
+		return nil, fmt.Errorf("certificate %s with key %s: %w", s.files.Cert, s.files.Key, keyfile.ExplainPair(raw[0], raw[1], err))
 	}
 	parsed.pair, parsed.begins, parsed.ends = &pair, pair.Leaf.NotBefore, pair.Leaf.NotAfter
 	if s.Host == "" {
@@ -380,7 +379,7 @@ func authorities(file string, text []byte, keys publicKeys) (*x509.CertPool, err
 		keys[string(c.RawSubjectPublicKeyInfo)], found = true, true
 	}
 	if !found {
-		return nil, fmt.Errorf("authority %s: there is no PEM certificate in it", file)
+		return nil, fmt.Errorf("authority %s: there is no PEM certificate in it: %s", file, keyfile.EncodingAdvice)
 	}
 	return pool, nil
 }

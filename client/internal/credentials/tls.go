@@ -83,7 +83,7 @@ func (t *tlsFiles) reloadRoots() error {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(text) {
-		return fmt.Errorf("CA file %s has no PEM certificate", t.ca.path)
+		return fmt.Errorf("CA file %s has no PEM certificate: %s", t.ca.path, keyfile.EncodingAdvice)
 	}
 	t.roots, t.caPEM = roots, text
 	return nil
@@ -110,8 +110,7 @@ func (t *tlsFiles) reloadPair() error {
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		// CheckUnencrypted returns a clearer error if the private key is protected by a passphrase, and otherwise nil.
-		return fmt.Errorf("certificate %s with key %s: %w", t.cert.path, t.key.path, cmp.Or(keyfile.CheckUnencrypted(key), err))
+		return fmt.Errorf("certificate %s with key %s: %w", t.cert.path, t.key.path, keyfile.ExplainPair(cert, key, err))
 	}
 	// Keep the old certificate if it is valid now, and the new one is not.
 	if t.pair != nil && validNow(t.pair.Leaf) && !validNow(pair.Leaf) {

@@ -72,7 +72,7 @@ func (t *tokenFile) read() (string, error) {
 	token, err := CleanToken(string(content))
 	switch {
 	case err != nil:
-		return "", fmt.Errorf("token file %s: %w", t.file.path, err)
+		return "", fmt.Errorf("token file %s: %w; save the file as UTF-8", t.file.path, err)
 	case token == "":
 		return "", fmt.Errorf("token file %s is empty", t.file.path)
 	case len(token) > maxTokenBytes:

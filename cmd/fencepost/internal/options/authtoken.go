@@ -35,15 +35,16 @@ func mayBeToken(path string) bool {
 // CheckToken returns an error if token has any character other than visible ASCII, and so can't be sent in a header.
 // The error names source, where the token came from, and never prints the token.
 func CheckToken(token, source string) error {
+	firstInvalid := strings.IndexFunc(token, func(r rune) bool { return r <= ' ' || r > '~' })
 	var why string
 	switch {
-	case !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }): // all characters are visible ASCII
+	case firstInvalid < 0:
 		return nil
 	case strings.TrimSpace(token) == "":
 		why = "has only white space"
 	case strings.HasPrefix(strings.ToLower(token), "bearer "):
 		why = `begins with "Bearer": give the token alone`
-	case strings.ContainsAny(token, "\r\n"):
+	case token[firstInvalid] == '\r' || token[firstInvalid] == '\n':
 		why = "has several lines: give the token alone"
 	default:
 		why = "has a space, or a character that is not visible ASCII: copy the token again"
@@ -67,9 +68,12 @@ func ReadToken(path string) (token string, once bool, err error) {
 	if token = trimToken(string(content)); token == "" {
 		return "", false, fmt.Errorf("%s is empty", path)
 	}
+	if err := CheckToken(token, path); err != nil {
+		return "", false, fmt.Errorf("%w, and save the file as UTF-8", err) // Windows PowerShell's > writes UTF-16
+	}
 	info, err := os.Stat(path)
 	// The file counts as readable only once if it is not a regular file, such as a pipe, or if its path names an open
 	// file descriptor.
 	once = err == nil && !info.Mode().IsRegular() || path == "/dev/stdin" || strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
-	return token, once, CheckToken(token, path)
+	return token, once, nil
 }
