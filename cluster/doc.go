@@ -83,6 +83,7 @@
 //	formation.go         finding or forming a cluster; PeerStatus; asking to join
 //	registration.go      keeping this node's member record up to date
 //	members.go           admitting, promoting and listing members
+//	founders.go          protecting the names of the first members until they have registered
 //	remove.go            removing a member, and how the removed node finds out
 //	replaced.go          stopping when a recovery has replaced the cluster
 //	memberlists.go       finding a node whose member list differs from the leader's

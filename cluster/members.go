@@ -120,7 +120,7 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 	formerIDs, displaced := ms.predecessors(mb, node)
 	for _, id := range formerIDs {
 		// Only members get heartbeats, so healthy says nothing about an id that has left the configuration.
-		if _, member := mb.server(id); member && mb.healthy(id) {
+		if _, member := mb.server(id); member && (mb.healthy(id) || ms.isStartingFounder(ctx, id)) {
 			return ErrNameInUse
 		}
 	}
@@ -160,6 +160,9 @@ func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formerIDs []st
 		}
 	}
 	_, member := mb.server(node.Id)
+	if !member { // a member must stay able to update its record, even if it shares its name with a founder
+		formerIDs = append(formerIDs, ms.unrecordedFounders(mb, node.Name)...)
+	}
 	for _, s := range mb.configuration().Servers {
 		switch id := string(s.ID); {
 		case string(s.Address) != node.RaftAddr || id == node.Id || slices.Contains(formerIDs, id): // no new conflict
@@ -388,6 +391,9 @@ func (ro *roster) Members(ctx context.Context) []Member {
 		})
 	}
 	wg.Wait()
+	for i, node := range nodes {
+		list[i].Problem = cmp.Or(list[i].Problem, ro.takenNameProblem(mb, node))
+	}
 	ro.markDifferingLists(mb, list) // applies earlier findings, also to members that did not answer
 	return list
 }

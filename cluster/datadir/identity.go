@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"fencepost/cluster/internal/filelock"
 )
@@ -34,6 +35,13 @@ type Identity struct {
 	// node needs them to find its cluster. The nodes in its --peers flag may all have been replaced, and its
 	// replicated state may be empty or outdated until it hears from a leader again.
 	Known []string `json:"known,omitempty"`
+}
+
+// NameOf returns the name of the node with this Raft id. Every release has made ids of the name, a dash and a suffix
+// without dashes, and a data directory never changes its name.
+func NameOf(id string) string {
+	name, _, _ := strings.CutLast(id, "-")
+	return name
 }
 
 // Server is a member's Raft id and Raft address.

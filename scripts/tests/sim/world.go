@@ -221,7 +221,7 @@ func newWorld(opts Options) *world {
 	w.invariants.applied = make(map[uint64]raft.Log)
 	w.beliefs.held = make(map[string]belief)
 	for i := range cmp.Or(opts.Nodes, 3) {
-		h := &host{w: w, name: fmt.Sprintf("n%d", i+1), id: fmt.Sprintf("id%d", i+1), disk: newDisk(w.newRand(), &w.written), change: make(chan struct{}, 1)}
+		h := &host{w: w, name: fmt.Sprintf("n%d", i+1), id: fmt.Sprintf("n%d-0", i+1), disk: newDisk(w.newRand(), &w.written), change: make(chan struct{}, 1)}
 		w.hosts = append(w.hosts, h)
 		w.voters[h.id] = string(raftAddress(h.name))
 	}
