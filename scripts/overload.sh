@@ -7,6 +7,8 @@
 #   scripts/overload.sh -mix 10m -time 1m     how long the first flood takes, and each other
 #   scripts/overload.sh -floods streams,unread-streams    only these
 #   scripts/overload.sh -floods refused-streams -busy 1   with an endless loop on the nodes' processor
+#   scripts/overload.sh -floods mix -procs 2              with two threads for each node, as under a container's limit of one CPU
+#   scripts/overload.sh -floods mix -kill-leader-after 5s    passes if the successor stays, even if leases are lost
 #
 # Environment: SECURE=1, FENCEPOST_BIN (bin/fencepost, built if missing). Needs two processors and taskset.
 set -euo pipefail

@@ -4,16 +4,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"fencepost/client"
@@ -28,7 +27,8 @@ const (
 
 // acceptance is `chaos overload`: the nodes share one processor, the floods have another, and
 // holders renew their leases through all of it. Its exit status is 1 if one of them lost a
-// lease, if the leader changed, or if a flood was none.
+// lease, if the leader changed, or if a flood was none. If it is told to kill the leader, leases
+// may be lost, and exactly one new leader must follow.
 func acceptance(args []string) (code int, err error) {
 	s := new(settings)
 	f := flag.NewFlagSet("overload", flag.ContinueOnError)
@@ -38,6 +38,8 @@ func acceptance(args []string) (code int, err error) {
 	holders := f.Int("holders", 500, "leases that are renewed")
 	only := f.String("floods", "", "which, as mix,streams; all if empty")
 	busy := f.Int("busy", 0, "how many endless loops share the nodes' processor")
+	procs := f.Int("procs", 0, "the nodes' GOMAXPROCS; 0: Go's default")
+	killAfter := f.Duration("kill-leader-after", 0, "kill the leader this long into the first flood; 0: never")
 	f.BoolVar(&s.secure, "secure", false, secureUsage)
 	if err := f.Parse(args); err != nil {
 		return 2, err
@@ -56,14 +58,9 @@ func acceptance(args []string) (code int, err error) {
 	if err != nil {
 		return 2, err
 	}
-	for _, n := range c.Nodes {
-		n.Wrap = func(cmd *exec.Cmd) *exec.Cmd {
-			return exec.Command("taskset", append([]string{"-c", "0"}, cmd.Args...)...)
-		}
-	}
 	ctx := context.Background()
 	defer c.Close()
-	if err := c.Start(ctx); err != nil {
+	if err := startPinned(ctx, c, *procs); err != nil {
 		return 2, err
 	}
 	fmt.Printf("%d holders, %s\n", *holders, s.mode())
@@ -80,11 +77,8 @@ func acceptance(args []string) (code int, err error) {
 		defer stop()
 	}
 	ok, floods := true, 0
-	for _, f := range []struct {
-		kind        string
-		connections int
-		time        time.Duration
-	}{
+	kill := *killAfter
+	for _, f := range []flood{
 		{load.FloodMix, 4000, *first}, {load.FloodRenewals, 200, *each}, {load.FloodRenewal, 4000, *each}, {load.FloodValues, 500, *each}, {load.FloodWatches, 9000, *each},
 		{load.FloodIdle, 5000, *each}, {load.FloodHeaders, 2000, *each}, {load.FloodBodies, 1500, *each}, {load.FloodEndless, 200, *each},
 		{load.FloodStreams, 200, *each}, {load.FloodUnreadStreams, 200, *each},
@@ -93,10 +87,11 @@ func acceptance(args []string) (code int, err error) {
 		if *only != "" && !slices.Contains(strings.Split(*only, ","), f.kind) {
 			continue
 		}
-		passed, err := h.under(ctx, c, f.kind, f.connections, f.time)
+		passed, err := h.under(ctx, c, f, kill)
 		if err != nil {
 			return 2, err
 		}
+		kill = 0 // three nodes can spare only one
 		ok, floods = ok && passed, floods+1
 	}
 	if *only != "" && floods != len(strings.Split(*only, ",")) {
@@ -107,23 +102,18 @@ func acceptance(args []string) (code int, err error) {
 	for _, how := range c.Crashes() {
 		fmt.Println(how)
 	}
-	if lost > 0 || !ok || len(c.Crashes()) > 0 {
+	lostWithoutKill := lost > 0 && *killAfter == 0
+	if lostWithoutKill || !ok || len(c.Crashes()) > 0 {
 		return 1, nil
 	}
 	return 0, nil
 }
 
-// startBusyLoop takes a share of the nodes' processor, as another program on their machine would.
-func startBusyLoop() (stop func(), err error) {
-	cmd := exec.Command("taskset", "-c", "0", "sh", "-c", "while :; do :; done")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	return func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait() // it was killed
-	}, nil
+// A flood is one kind of load, from a number of connections, for some time.
+type flood struct {
+	kind        string
+	connections int
+	time        time.Duration
 }
 
 // renewers are clients that renew leases, and how long their renewals take.
@@ -214,8 +204,12 @@ func (t timed) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // under lets a flood come and go, and prints how the holders and the nodes got through it.
-// It has passed if it landed, and the leader stayed.
-func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, connections int, hold time.Duration) (passed bool, err error) {
+// It has passed if it landed, and the leader stayed. If killAfter is not 0, the leader is killed
+// that long into the flood, and its successor must stay.
+func (h *renewers) under(ctx context.Context, c *testbed.Cluster, f flood, killAfter time.Duration) (passed bool, err error) {
+	if killAfter < 0 || killAfter >= f.time {
+		return false, fmt.Errorf("-kill-leader-after %s is not within the first flood, which takes %s", killAfter, f.time)
+	}
 	h.mu.Lock()
 	h.renewals, h.failed = nil, 0
 	lost := h.lost
@@ -224,14 +218,26 @@ func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, c
 	if err != nil {
 		return false, err
 	}
+	wonBefore := electionsWon(c)
+	if wonBefore == 0 {
+		return false, errors.New("the nodes' logs don't show who won an election")
+	}
 	urls := c.Endpoints(0)
-	if kind == load.FloodValues || kind == load.FloodWatches {
+	if f.kind == load.FloodValues || f.kind == load.FloodWatches {
 		urls = []string{before.Node.URL()}
 	}
-	args := []string{"-kind", kind, "-connections", fmt.Sprint(connections), "-time", hold.String(), "-token", fmt.Sprint(h.token)}
+	args := []string{"-kind", f.kind, "-connections", fmt.Sprint(f.connections), "-time", f.time.String(), "-token", fmt.Sprint(h.token)}
 	wait, err := load.StartFlood(ctx, []string{"taskset", "-c", "1"}, c.Flooder, append(args, urls...))
 	if err != nil {
 		return false, err
+	}
+	wantLeaders := 0
+	if killAfter > 0 {
+		wantLeaders = 1
+		time.Sleep(killAfter)
+		if err := before.Node.Kill(); err != nil {
+			return false, err
+		}
 	}
 	r, err := wait()
 	if err != nil {
@@ -241,14 +247,11 @@ func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, c
 	if err != nil {
 		return false, err
 	}
-	after, err := c.Leader(ctx, 0)
-	if err != nil {
-		return false, err
-	}
+	leaders := electionsWon(c) - wonBefore
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	landed := r.Landed() >= connections
-	fmt.Printf("%s, %d connections, %s: %d answered, %d refused, %d unknown, %d held, %d broken\n", kind, connections, hold, r.Answered, r.Refused, r.Unknown, r.Held, r.Broken)
+	landed := r.Landed() >= f.connections
+	fmt.Printf("%s, %d connections, %s: %d answered, %d refused, %d unknown, %d held, %d broken\n", f.kind, f.connections, f.time, r.Answered, r.Refused, r.Unknown, r.Held, r.Broken)
 	if !landed {
 		fmt.Println("  THE LOAD DID NOT LAND")
 	}
@@ -257,14 +260,16 @@ func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, c
 	for _, ms := range r.RefusedMS {
 		refused = append(refused, time.Duration(ms)*time.Millisecond)
 	}
-	fmt.Printf("  refusals %s; %d leaders came and went; a write was quick again after %s\n", quantiles(refused), after.Term-before.Term, recovery.Round(time.Millisecond))
+	fmt.Printf("  refusals %s; %d leaders came and went; a write was quick again after %s\n", quantiles(refused), leaders, recovery.Round(time.Millisecond))
 	for _, n := range c.Nodes {
-		fmt.Printf("  %s had %d MiB at most\n", n.Name, testbed.PeakMemory(n)>>10)
+		if n.Running() {
+			fmt.Printf("  %s had %d MiB at most\n", n.Name, testbed.PeakMemory(n)>>10)
+		}
 	}
-	if after.Term != before.Term {
+	if leaders != wantLeaders {
 		fmt.Println("  THE LEADER CHANGED")
 	}
-	return landed && after.Term == before.Term, nil
+	return landed && leaders == wantLeaders, nil
 }
 
 // recover is how long it takes until a write takes less than 100 ms.
