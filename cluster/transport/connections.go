@@ -232,7 +232,11 @@ func (s *streamLayer) connect(address raft.ServerAddress, timeout time.Duration)
 
 func dialTCP(address string, timeout time.Duration) (net.Conn, error) {
 	d := net.Dialer{Timeout: timeout, KeepAlive: 5 * time.Second}
-	return d.Dial("tcp", address)
+	c, err := d.Dial("tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return &eagerConn{Conn: c}, nil
 }
 
 // sizedConn extends the deadline of an exchange (a request and its answer) according to the request's size. Raft
