@@ -99,7 +99,7 @@ func (q *query) set(name, value string, limits *service.Limits) error {
 		return service.CheckLength(name, value, limits.NameBytes)
 	case "after":
 		q.after = value
-		return service.CheckLength(name, value, limits.NameBytes)
+		return service.CheckLength(name, value, limits.StoredKeyBytes())
 	case "limit":
 		q.limit = int(n)
 		return must(isNumber && n >= 1 && n <= uint64(limits.PageItems), "must be a whole number from 1 to "+strconv.Itoa(limits.PageItems))

@@ -163,9 +163,8 @@ func (rt *router) find(r *http.Request, answerHeader http.Header, limits *servic
 	if err != nil {
 		return route, "", problem.Invalid(group.field, "must be percent-encoded UTF-8")
 	}
-	// A Terraform state is stored in parts, under keys that add a suffix to its name, such as "/10.8" for part 8 in
-	// storage slot 10. The name must leave room for that suffix.
-	if limit := limits.NameBytes - len("/10.8"); group.prefix == terraformPath && len(name) > limit {
+	// A Terraform state is stored under keys that add a suffix to its name, so that name has a lower limit.
+	if limit := limits.StateNameBytes(); group.prefix == terraformPath && len(name) > limit {
 		return route, name, problem.TooLong(group.field, len(name), limit)
 	}
 	return route, name, limits.CheckName(group.field, name)

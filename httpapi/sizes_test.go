@@ -28,7 +28,7 @@ func TestWhatIsTooLargeIsToldItsSizeAndTheLimit(t *testing.T) {
 		"name has 600 bytes, and the limit is 512":                      acquire(long(600), `{"holder":"h"}`),
 		"name has 600 bytes, and the limit is 507":                      a.do("GET", terraformPath+long(597), ""),
 		"prefix has 600 bytes, and the limit is 512":                    a.do("GET", "/v1/kv?prefix="+long(600), ""),
-		"after has 600 bytes, and the limit is 512":                     a.do("GET", "/v1/leases?after="+long(600), ""),
+		"after has 600 bytes, and the limit is 514":                     a.do("GET", "/v1/leases?after="+long(600), ""),
 		"holder has 300 bytes, and the limit is 256":                    acquire("l", `{"holder":"`+long(300)+`"}`),
 		"metadata has 5001 bytes, and the limit is 4096":                acquire("l", `{"holder":"h","metadata":{"a":"`+long(5000)+`"}}`),
 		"Idempotency-Key has 200 bytes, and the limit is 128":           acquire("l", `{"holder":"h"}`, "Idempotency-Key", long(200)),

@@ -8,7 +8,7 @@ type DeletePrefixRequest struct {
 	// Change nothing, and list the keys that would be deleted.
 	DryRun bool `json:"dry_run,omitzero"`
 	// Continue after this key. Pass the field `next` of the previous answer.
-	After string `json:"after,omitzero" jsonschema:"maxLength=512"`
+	After string `json:"after,omitzero" jsonschema:"maxLength=514"`
 	// Keys that were written after this index are kept. Pass the as_of of the first answer, or of a dry run. The default is now.
 	AsOf uint64 `json:"as_of,omitzero" jsonschema:"minimum=1"`
 }

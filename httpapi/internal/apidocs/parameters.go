@@ -30,7 +30,7 @@ func Parameters() []Parameter {
 		{"file", "path", "", aName, ""},
 		{"consistency", "query", "", `{"type":"string","enum":["linearizable","stale"],"default":"linearizable"}`, "stale: answered by the node asked. Fencepost-Lag-Ms then says how old it may be."},
 		{"prefix", "query", "", `{"type":"string","maxLength":512}`, "Only leases and keys whose name begins so."},
-		{"after", "query", "", `{"type":"string","maxLength":512}`, "Only names after this one."},
+		{"after", "query", "", `{"type":"string","maxLength":514}`, "Only names after this one."},
 		{"limit", "query", "", `{"type":"integer","minimum":1,"maximum":1000,"default":100}`, "At most so many."},
 		{"values", "query", "", aFlag, "With the values. A page then ends early when they get large."},
 		{"ttl", "query", "", `{"type":"string","default":"1h"}`, "The TTL of a lock, such as 90m or 1d. Each upload of the state starts it anew."},

@@ -18,10 +18,22 @@ import (
 // Only the key's name decides this, not its owner. Otherwise a principal that may not save a Terraform state could
 // create its keys first, and so keep everybody else from saving it.
 
+const (
+	statePrefix        = "tf/"   // the name of every Terraform state begins with it
+	lastSlot, lastPart = 10, 999 // the greatest numbers in the last segment of a state's key: see isStatePart
+)
+
+// StateNameBytes is the limit of a Terraform state's name, including its "tf/". It leaves room for a suffix such as
+// "/10.8", but not for the longest ones. It can't be lowered, because states with such names may be stored.
+func (l *Limits) StateNameBytes() int { return l.NameBytes - len("/10.8") }
+
+// StoredKeyBytes is the length of the longest key that can exist, which is a key of a Terraform state. It is more than
+// NameBytes, and is the limit of the key after which a list or a deletion by prefix continues.
+func (l *Limits) StoredKeyBytes() int { return l.StateNameBytes() + len("/10.999") }
+
 // PermissionName returns the name whose permissions apply to a key: the name of the Terraform state
 // that is stored in the key, or else the key itself.
 func PermissionName(key string) string {
-	const statePrefix = "tf/"
 	if !strings.HasPrefix(key, statePrefix) {
 		return key
 	}
@@ -37,7 +49,6 @@ func PermissionName(key string) string {
 // versions of a state, each in a numbered storage slot, and splits each version into numbered parts. So the segment is
 // a slot ("3"), a slot and a part ("3.12"), or one of its two markers, ".last" and ".next".
 func isStatePart(segment string) bool {
-	const lastSlot, lastPart = 10, 999
 	if segment == ".last" || segment == ".next" {
 		return true
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"strconv"
 
+	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/problem"
@@ -29,7 +30,8 @@ type DeletePrefix struct {
 }
 
 // DeletePrefix performs one step of a deletion by prefix, whichever leases own the keys. Only admins may call it. A
-// dry run lists the keys that the step would delete.
+// dry run lists the keys that the step would delete. Both refuse a prefix that would destroy a Terraform state without
+// covering its name (stateprefix.go).
 func (s *Service) DeletePrefix(ctx context.Context, c *Caller, req DeletePrefix) (r Result[*wire.DeletedPrefix], err error) {
 	if err := cmp.Or(c.Admin(), s.limits.checkDeletePrefix(req)); err != nil {
 		return r, err
@@ -38,7 +40,12 @@ func (s *Service) DeletePrefix(ctx context.Context, c *Caller, req DeletePrefix)
 	if req.DryRun {
 		var keys []*fsm.Key
 		var o *fsmpb.Outcome
-		if r.Meta, err = s.Read(ctx, req.Attempt, false, func(s *fsm.State) { keys, o = s.PlanDeletion(command) }); err != nil {
+		var refusal error
+		r.Meta, err = s.Read(ctx, req.Attempt, false, func(s *fsm.State) {
+			keys, o = s.PlanDeletion(command)
+			refusal = checkTerraformState(s, req.Prefix)
+		})
+		if err := cmp.Or(err, refusal); err != nil {
 			return r, err
 		}
 		r.Value, err = deletedPrefix(requestInfo{caller: c}, o, keys, true) // true: a dry run
@@ -49,7 +56,14 @@ func (s *Service) DeletePrefix(ctx context.Context, c *Caller, req DeletePrefix)
 		return r, err
 	}
 	command.Request = NewDigest("POST /v1/delete-prefix").Text(req.Prefix).Text(req.After).Number(req.AsOf).Request(key)
-	reply, err := s.node.DeletePrefix(ctx, req.Received, command)
+	decided, err := s.spareTerraformState(ctx, req.Attempt, command)
+	if err != nil {
+		return r, err
+	}
+	reply := cluster.Reply[*fsmpb.Outcome]{Index: decided.GetIndex(), Outcome: decided}
+	if decided == nil {
+		reply, err = s.node.DeletePrefix(ctx, req.Received, command)
+	}
 	r.Meta = (Meta{Index: reply.Index, Key: key.text})
 	if err == nil {
 		// This is no dry run (false), so there are no keys to list (nil).
@@ -67,8 +81,8 @@ func (l *Limits) checkDeletePrefix(req DeletePrefix) error {
 		return problem.TooLong("prefix", len(req.Prefix), l.NameBytes)
 	case fsm.HasControl(req.Prefix):
 		return problem.Invalid("prefix", "must not contain control characters: no key has them")
-	case len(req.After) > l.NameBytes:
-		return problem.TooLong("after", len(req.After), l.NameBytes)
+	case len(req.After) > l.StoredKeyBytes():
+		return problem.TooLong("after", len(req.After), l.StoredKeyBytes())
 	case req.AsOfGiven:
 		return checkRange("as_of", req.AsOf, 1, wire.MaxNumber)
 	}
@@ -79,7 +93,7 @@ func (l *Limits) checkDeletePrefix(req DeletePrefix) error {
 // info identifies the request, for the wording of a refusal.
 func deletedPrefix(info requestInfo, o *fsmpb.Outcome, keys []*fsm.Key, dryRun bool) (*wire.DeletedPrefix, error) {
 	if o.Field == "as_of" { // the state machine has refused this field
-		return nil, problem.Invalid("as_of", "must be an index that this cluster has reached since its last restore: start with a new dry run")
+		return nil, invalidAsOf()
 	}
 	if p := info.refusal(o, 0); p != nil { // 0: the request has not waited
 		return nil, p
@@ -90,6 +104,10 @@ func deletedPrefix(info requestInfo, o *fsmpb.Outcome, keys []*fsm.Key, dryRun b
 		answer.Keys = append(answer.Keys, wire.MatchedKey{Key: k.Key, Version: k.Version, Bytes: uint64(len(k.Value)), Lease: k.Lease})
 	}
 	return answer, nil
+}
+
+func invalidAsOf() error {
+	return problem.Invalid("as_of", "must be an index that this cluster has reached since its last restore: start with a new dry run")
 }
 
 // auditDeletion logs one step of a deletion by prefix, even if the cluster has no permissions.

@@ -15,7 +15,7 @@ import (
 const (
 	managedLease  = "managed/owner"
 	rivalLease    = "managed/rival"
-	managedPrefix = "managed/keys/"
+	managedPrefix = "tf/managed/"    // so that the leader checks each deletion for a Terraform state
 	managedTTL    = 30 * time.Second // so that a restore finds the lease held
 )
 

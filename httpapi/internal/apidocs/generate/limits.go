@@ -57,6 +57,7 @@ func listRequestLimits(p *markdown.Page, l service.Limits) {
 	p.Row("renewals in a batch", showCount(l.BatchRenewals), "")
 	p.Row("keys in one step of a deletion by prefix", showCount(fsm.MaxDeletionLimit), "clients take as many steps as they need")
 	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values")
+	p.Row("name of a Terraform state", showBytes(l.StateNameBytes()-len("tf/")), "without `tf/`; its keys can have up to "+showBytes(l.StoredKeyBytes())+", and so can `after` in a list or a deletion by prefix")
 	p.Row("Terraform state", showBytes(terraform.StateBytes), "as uploaded, which fits an encrypted state of 32 MiB; without a Content-Length, a larger one is buffered up to the limit before it is refused")
 	p.Row("Terraform lock", showBytes(l.MetadataBytes), "the whole body of a LOCK or UNLOCK")
 	// StateRuns also counts the newest state.
