@@ -398,7 +398,7 @@ BEGIN
   -- Tables that version 0.1.0 protected keep their resource, unless several schemas shared it.
   FOR old IN SELECT *, min(namespace) OVER (PARTITION BY resource) <> max(namespace) OVER (PARTITION BY resource) AS shared FROM (
       SELECT t.tgrelid::regclass AS relation, c.relnamespace::bigint AS namespace,
-             convert_from(rtrim(t.tgargs, '\x00'::bytea), getdatabaseencoding()) AS resource
+             convert_from(rtrim(t.tgargs, decode('00', 'hex')), getdatabaseencoding()) AS resource
         FROM pg_trigger t JOIN pg_class c ON c.oid = t.tgrelid JOIN pg_proc p ON p.oid = t.tgfoid
         WHERE t.tgname = 'fencepost_guarded' AND p.proname = 'fencepost_guarded' AND c.relkind IN ('r', 'p') AND c.relpersistence <> 't'
           AND upgrading) found

@@ -133,7 +133,7 @@ LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
   head  text := split_part(called, '/', 1);
   tail  text := substr(called, length(head) + 1);
-  short name := regexp_replace(head, '^.*\.', '');
+  short name := regexp_replace(head, '^.*[.]', '');
   hit   record;
 BEGIN
   WITH existing AS (
@@ -198,7 +198,7 @@ BEGIN
   SELECT array_agg(c.oid) INTO tables FROM fencepost.tables t JOIN pg_class c ON c.oid = t.relation WHERE t.resource IN (head, id);
   IF tables IS NULL THEN
     SELECT array_agg(c.oid) INTO tables FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-      WHERE c.relname = regexp_replace(head, '^.*\.', '')::name AND head IN (c.relname::text, n.nspname || '.' || c.relname)
+      WHERE c.relname = regexp_replace(head, '^.*[.]', '')::name AND head IN (c.relname::text, n.nspname || '.' || c.relname)
         AND c.relkind IN ('r', 'p', 'f', 'v') AND n.nspname !~ '^(pg_|information_schema$|fencepost$)';
   END IF;
   IF NOT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
