@@ -6,6 +6,7 @@
 //	static/store.js      leases, keys and refusals, as lists and events tell them
 //	static/connection.js keeps the store up to date, and goes on with another node
 //	static/known.js      what a view reads for itself, and how well that is known
+//	static/cut.js        the search in a list that is too long for the store
 //	static/actions.js    buttons that change something, and their dialog
 //	static/focus.js      the keyboard's focus
 //	static/parts.js      what the views share

@@ -7,7 +7,21 @@ const tickMS = 500
 const silenceBound = 25_000 // ms: a live stream says something every 10 s
 const home = new URL('..', location.href).pathname.slice(0, -1) // the sub-path of a proxy, or ''
 
-let token = sessionStorage.getItem(tokenKey) ?? ''
+/**
+ * withStorage calls use with the tab's storage, and returns its result. If the browser blocks storage, it returns null.
+ * @template T
+ * @param {(storage: Storage) => T} use
+ * @returns {T | null}
+ */
+function withStorage(use) {
+	try {
+		return use(sessionStorage)
+	} catch {
+		return null
+	}
+}
+
+let token = withStorage(storage => storage.getItem(tokenKey)) ?? ''
 let node = '' // that is asked: the origin of another member, or '' for the one that this page came from
 let reads = new AbortController() // ends those that are under way
 
@@ -30,10 +44,10 @@ export function askNode(origin) {
 	abortReads()
 }
 
-// setToken keeps the token for this tab only.
+// setToken keeps the token for this tab only. Without storage, it lasts until the page is reloaded.
 export function setToken(t) {
 	token = t
-	t ? sessionStorage.setItem(tokenKey, t) : sessionStorage.removeItem(tokenKey)
+	withStorage(storage => (t ? storage.setItem(tokenKey, t) : storage.removeItem(tokenKey)))
 }
 
 // A Refusal is a problem that a node has answered with.

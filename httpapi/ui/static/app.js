@@ -129,7 +129,7 @@ function SignIn() {
 	return html`
 		<form class="signin" onSubmit=${enter}>
 			<h1>Who are you?</h1>
-			<label>Your token<input type="password" value=${text} onInput=${e => setText(e.target.value)} autocomplete="off" required pattern="\\s*[!-~]+\\s*" title="Tokens have only letters and digits" /></label>
+			<label>Your token<input type="password" value=${text} onInput=${e => setText(e.target.value)} autocomplete="off" required pattern="\\s*[!-~]+\\s*" title="An auth token has only ASCII letters, digits and punctuation, and no spaces" /></label>
 			${hasToken() && html`<p class="failed" role="alert">${whyRejected()}</p>`}
 			<button class="main">Continue</button>
 			<p class="muted">An admin gets one for you with <code>fencepost auth add</code>. This tab keeps it until you sign out.</p>

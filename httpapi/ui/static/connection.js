@@ -7,7 +7,7 @@ import { Refusal, askNode, askedNode, events, isOutage, probe, read, whoami } fr
 import { apply, away, awayNode, changed, forgetEnded, forgetViewer, leaseOf, may, mayLookBack, mostRefusals, origin, others, outdate, replace, scopeFor, setScope, store } from './store.js'
 
 const mostItems = 20_000 // leases, and keys, that the page takes
-const pageItems = 1000
+export const pageItems = 1000
 const checkEveryMS = 2000 // the node, the viewer's permissions, and the cluster's status
 const relistEveryMS = 10_000 // for those who may not watch
 const retryEveryMS = 1000
@@ -59,6 +59,18 @@ function pause(ms, signal) {
 }
 
 /**
+ * readPage reads one page of leases or keys, in the form that the store keeps.
+ * @param {'leases' | 'keys'} kind
+ * @param {Record<string, string>} query
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<{items: object[], next: string, index: number}>} next is '' on the last page
+ */
+export async function readPage(kind, query, signal) {
+	const { body, index } = await read(kind === 'keys' ? '/v1/kv' : '/v1/leases', { limit: pageItems, ...query }, signal)
+	return { items: kind === 'keys' ? body.keys : body.leases.map(leaseOf), next: body.next ?? '', index }
+}
+
+/**
  * list reads all leases or all keys of the scope, up to mostItems.
  * @param {'leases' | 'keys'} kind
  * @param {Record<string, string>} consistency
@@ -69,10 +81,10 @@ async function list(kind, consistency, signal) {
 	const items = new Map()
 	let index, after = ''
 	do {
-		const page = await read(kind === 'keys' ? '/v1/kv' : '/v1/leases', { limit: pageItems, prefix: store.scope, after, ...consistency }, signal)
+		const page = await readPage(kind, { prefix: store.scope, after, ...consistency }, signal)
 		index ??= page.index
-		for (const item of page.body[kind]) items.set(item.name ?? item.key, kind === 'keys' ? item : leaseOf(item))
-		after = page.body.next
+		for (const item of page.items) items.set(item.name ?? item.key, item)
+		after = page.next
 		if (!store.loaded && !consistency.consistency) replace(kind, new Map(items), '') // something to look at until all are here
 	} while (after && items.size < mostItems)
 	return { items, cutAfter: after, index }
@@ -240,6 +252,8 @@ const visible = () => new Promise(done => (document.hidden ? document.addEventLi
 export async function run() {
 	repeat(lookAtNodes)
 	repeat(returnHome)
+	repeat(() => checkCut('leases'))
+	repeat(() => checkCut('keys'))
 	setInterval(forgetEnded, 60_000)
 	for (;;) {
 		await visible()
@@ -303,6 +317,19 @@ async function lookAtNodes() {
 	const drifted = checkClock(store.cluster.clock_ms)
 	if (drifted || elected && store.current) restart()
 	changed()
+}
+
+/**
+ * checkCut lists everything anew if a list is cut, but now has room for the rest, or for another page.
+ * Events don't tell how many items lie beyond the cut, so it asks the node.
+ * @param {'leases' | 'keys'} kind
+ */
+async function checkCut(kind) {
+	const after = store.cutAfter[kind]
+	if (!after || store.state !== 'live') return
+	const room = Math.max(0, mostItems - store[kind].size)
+	const rest = await readPage(kind, { prefix: store.scope, after, limit: Math.min(room + 1, pageItems) }).catch(() => null) // follow reports failures
+	if (rest && rest.items.length <= room) restart()
 }
 
 // returnHome goes back to the node that this page came from when that is ready.

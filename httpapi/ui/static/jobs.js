@@ -4,7 +4,7 @@ import { html, useState } from './preact/htm-preact.js'
 import { clusterNow } from './api.js'
 import { findJobs } from './findjobs.js'
 import { useRead } from './known.js'
-import { Caveat, Detail, Facts, Rows, Search, Time, link, span } from './parts.js'
+import { Caveat, Detail, Facts, NoMatch, Rows, Search, Time, link, span } from './parts.js'
 import { Late, Run, State, duration, isLate } from './runs.js'
 import { may, store } from './store.js'
 
@@ -31,7 +31,8 @@ function useJobs() {
 
 /** @param {{name?: string}} props the key of the job that is open */
 export function Jobs({ name }) {
-	const [text, setText] = useState('')
+	const [typed, setTyped] = useState('')
+	const text = typed.trim()
 	const found = useJobs()
 	const wanted = text.toLowerCase()
 	const shown = (found.value?.jobs ?? []).filter(job => [titleOf(job), job.last.holder].some(s => s.toLowerCase().includes(wanted)))
@@ -40,12 +41,12 @@ export function Jobs({ name }) {
 		<section class="list jobs" aria-label="Jobs">
 			<div class="tools">
 				<h1 tabindex="-1">Jobs</h1>
-				<${Search} label="Find a job or holder" value=${text} onInput=${setText} />
+				<${Search} label="Find a job or holder" value=${typed} onInput=${setTyped} />
 			</div>
 			${found.value?.more && html`<p class="failed" role="alert">This list is cut short: there are more jobs than this page takes.</p>`}
 			${shown.length > 0 && html`<p class="note">Ages count from a run's start, and include any wait for the lease.${shown.some(isLate) && ' A job is late once a whole period has passed without a success.'}</p>`}
 			<${Rows} key=${text} label="Jobs" knowledge=${found} items=${shown} head=${head} row=${job => html`<${Row} key=${job.key} job=${job} open=${job.key === name} />`}>
-				<p>No job was found.</p>
+				${text ? html`<${NoMatch} what="listed job" text=${text} fields="name or last holder" />` : html`<p>No job was found.</p>`}
 				<p class="muted">A job is listed once it has started with <code>fencepost lock --once-per</code></p>
 			<//>
 		</section>

@@ -2,27 +2,30 @@
 
 import { html, useState } from './preact/htm-preact.js'
 import { read } from './api.js'
+import { CutNote, useSearchable } from './cut.js'
 import { useItem } from './known.js'
-import { Caveat, Detail, Facts, Gaps, Rows, Search, Time, count, link, refusalID, within } from './parts.js'
+import { Caveat, Detail, Facts, Gaps, NoMatch, Rows, Search, Time, link, refusalID, within } from './parts.js'
 import { useHistory } from './lease.js'
-import { knowledge, may, permissionName, sorted, store } from './store.js'
+import { may, permissionName } from './store.js'
 import { Value } from './value.js'
 
 export function Keys({ name }) {
-	const [text, setText] = useState('')
+	const [typed, setTyped] = useState('')
+	const text = typed.trim()
+	const { items, listed } = useSearchable('keys', text)
 	const wanted = text.toLowerCase()
-	const shown = sorted('keys').filter(k => wanted === '' || k.key.toLowerCase().includes(wanted) || k.lease.toLowerCase().includes(wanted))
+	const shown = items.filter(k => wanted === '' || k.key.toLowerCase().includes(wanted) || k.lease.toLowerCase().includes(wanted))
 	return html`
 		<section class="list" aria-label="Keys">
-			<div class="tools"><h1 tabindex="-1">Keys</h1><${Search} label="Find a key or its lease" value=${text} onInput=${setText} /></div>
-			${store.cutAfter.keys && html`<p class="note">There are more keys than this page takes. These are the first ${count(store.keys.size)} by name.</p>`}
-			<${Rows} key=${text} label="Keys" knowledge=${knowledge('keys')} items=${shown} head=${[['Key'], ['Belongs to', 'wide'], ['Watermark', 'figure']]} row=${k => html`
+			<div class="tools"><h1 tabindex="-1">Keys</h1><${Search} label="Find a key or its lease" value=${typed} onInput=${setTyped} /></div>
+			<${CutNote} kind="keys" />
+			<${Rows} key=${text} label="Keys" knowledge=${listed} items=${shown} head=${[['Key'], ['Belongs to', 'wide'], ['Watermark', 'figure']]} row=${k => html`
 				<tr key=${k.key} aria-current=${k.key === name ? 'true' : null}>
 					<td class="name"><a class="row" href=${link('keys', k.key)}>${k.key}</a><span class="narrow">${k.lease || 'any lease'}</span></td>
 					<td class="wide">${k.lease || html`<span class="muted">any lease</span>`}</td>
 					<td class="figure number">${k.watermark}</td>
 				</tr>`}>
-				<p>No key${within('keys')} ${store.keys.size > 0 ? 'is like that' : 'has a value yet'}.</p>
+				${text ? html`<${NoMatch} what=${'key' + within('keys')} text=${text} fields="name or lease" />` : html`<p>No key${within('keys')} has a value yet.</p>`}
 			<//>
 		</section>
 		${name !== undefined && html`<${Key} name=${name} key=${name} />`}`

@@ -6,7 +6,7 @@ import { change, clusterNow, path, read, readLease } from './api.js'
 import { useItem } from './known.js'
 import { Caveat, Detail, Facts, Gaps, Left, Time, count, elapsed, keyOf, link, plural, refusalID, span, whyRefused } from './parts.js'
 import { LastRuns, readJobs } from './runs.js'
-import { away, isWatched, leaseOf, may, mayLookBack, store, whyAway } from './store.js'
+import { away, leaseOf, may, mayLookBack, store, whyAway } from './store.js'
 
 const bandTenures = 12 // that the band shows
 const shownItems = 100 // holders, and refused writes
@@ -27,7 +27,8 @@ const forgotten = { held: false, holders: [], queue_length: 0, grace_ms: 0 } // 
 export function Lease({ name }) {
 	const asked = useItem({ name, allowed: may('read', name) }, async consistency => leaseOf(await readLease(name, consistency) ?? forgotten))
 	// The watch is quicker than the next read, and has the renewals. But only a read has the waiters.
-	const lease = isWatched(name) && store.leases.has(name) ? { state: 'known', value: store.leases.get(name) } : asked
+	const watched = store.state === 'live' && store.leases.has(name)
+	const lease = watched ? { state: 'known', value: store.leases.get(name) } : asked
 	const l = lease.value
 	const history = useHistory(name)
 	const versions = [...store.keys.values()].filter(k => k.key.startsWith(name + '/once')).map(k => k.version)
@@ -35,7 +36,7 @@ export function Lease({ name }) {
 	return html`
 		<${Detail} view="leases" kind="Lease" name=${name}>
 			<${Caveat} of=${lease} what="this lease" />
-			${l?.holders.map(h => html`<${Holder} key=${h.token} l=${l} h=${h} outdated=${lease.state === 'outdated'} since=${history.tenures.find(t => t.token === h.token)?.since} />`)}
+			${l?.holders.map(h => html`<${Holder} key=${h.token} l=${l} h=${h} watched=${watched} outdated=${lease.state === 'outdated'} since=${history.tenures.find(t => t.token === h.token)?.since} />`)}
 			${l && !l.held && (lease.state === 'known' ? html`<${Free} l=${l} />` : html`<p class="free">It had no holder at the last look, but may have one now.</p>`)}
 			<${LastRuns} lease=${name} runs=${runs} holders=${l?.holders ?? []} />
 			<${Queue} name=${name} lease=${asked} />
@@ -74,24 +75,37 @@ function asArgument(name) {
 	return /^[\w./:-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`
 }
 
-function Holder({ l, h, since, outdated }) {
+/**
+ * StorageAdvice says how to stop a released holder's writes to other storage. Its command takes the whole lease, which
+ * would shut out the other holders of a shared one. So there is no command for a holder that has only some of the slots.
+ * @param {{name: string, slots: number, take: number}} props
+ */
+function StorageAdvice({ name, slots, take }) {
+	if (take < slots) return html`<p><strong>A database or other storage may still accept its writes.</strong> To stop them, stop the holder.</p>`
+	const allSlots = slots > 1 ? ` --slots ${slots} --take ${slots}` : ''
+	return html`
+		<p><strong>A database or other storage refuses it only after it has seen a newer token.</strong> To stop those writes now, run this after the release, with the job's own fence flag and database settings:</p>
+		<pre>fencepost lock ${asArgument(name)}${allSlots} --fence-login --wait 0s -- true</pre>`
+}
+
+function Holder({ l, h, since, watched, outdated }) {
 	const why = whyNot(l.name)
+	const shared = l.slots > 1
 	const release = async () => {
 		const { released, detail } = await change('/v1/leases/' + path(l.name) + '/release', { token: h.token })
 		if (!released) return `Nothing was released: ${h.holder} (token ${h.token}) no longer held ${l.name}. Somebody else may hold it now.${detail ? ` Note: ${detail}.` : ''}`
 	}
 	return html`
 		<div class="holder">
-			<div class="who"><bdi><strong>${h.holder}</strong></bdi><${Left} until=${h.until} of=${h.ttl_ms} outdated=${outdated} /></div>
+			<div class="who"><bdi><strong>${h.holder}</strong></bdi><${Left} holder=${h} watched=${watched} outdated=${outdated} /></div>
 			<${Facts} of=${[
-				['Token', h.token], ['Since', since && html`<${Time} at=${since} />`], ['Renewed', h.renewals > 0 && plural(h.renewals, 'time')], ['Slots', l.slots > 1 && `${h.take} of ${l.slots}`],
+				['Token', h.token], ['Since', since && html`<${Time} at=${since} />`], ['Renewed', h.renewals > 0 && plural(h.renewals, 'time')], ['Slots', shared && `${h.take} of ${l.slots}`],
 				...Object.entries(h.metadata),
 			].map(([name, value]) => [name, value || null])} />
 			<${Action} label="Release" title=${html`Release <bdi>${l.name}</bdi>?`} why=${why} act=${release}>
 				<p><strong>${h.holder}</strong> loses the lease at once, but may be at work until it notices. The cluster's keys refuse its token ${h.token} from now on.</p>
-				<p><strong>A database or other storage refuses it only after it has seen a newer token.</strong> To stop those writes now, run this after the release, with the job's own fence flag and database settings:</p>
-				<pre>fencepost lock ${asArgument(l.name)} --fence-login --wait 0s -- true</pre>
-				${l.queue_length > 0 && html`<p>The next in the queue gets it.</p>`}
+				<${StorageAdvice} name=${l.name} slots=${l.slots} take=${h.take} />
+				${!shared && l.queue_length > 0 && html`<p>The next in the queue gets it.</p>`}
 			<//>
 			${why && html`<p class="muted">${why}</p>`}
 		</div>`

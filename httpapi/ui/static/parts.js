@@ -43,11 +43,13 @@ export function Time({ at }) {
 	return html`<time datetime=${at} title=${t.toLocaleString()}>${day}${clock}</time>`
 }
 
-// Left counts down, by the clock that never jumps. During an outage it can't: the cluster clock may stand still.
-export function Left({ until, of, outdated }) {
+// Left counts down a holder's time, by the clock that never jumps. During an outage it can't: the cluster clock may stand still.
+// Nor can it if the lease is not watched: the page then misses the renewals, so a working holder would seem to run out of time.
+export function Left({ holder, watched, outdated }) {
 	if (outdated) return html`<span class="left muted">time unknown</span>`
-	const ms = until - performance.now()
-	const part = Math.max(0, Math.min(1, ms / of))
+	if (!watched) return html`<span class="left"><span class="number">${span(holder.expires_in_ms)}</span><small class="muted">at the last look</small></span>`
+	const ms = holder.until - performance.now()
+	const part = Math.max(0, Math.min(1, ms / holder.ttl_ms))
 	return html`<span class="left"><span class="number">${span(ms)}</span><span class="bar" aria-hidden="true"><span style=${{ transform: `scaleX(${part.toFixed(3)})` }}></span></span></span>`
 }
 
@@ -101,6 +103,12 @@ export const within = kind => (store.scope ? ` under ${store.scope}*` : '') + (s
 export function Search({ label, value, onInput }) {
 	return html`<input type="search" class="search" aria-label=${label} placeholder=${label} value=${value} onInput=${e => onInput(e.target.value)} autocomplete="off" spellcheck="false" />`
 }
+
+/**
+ * NoMatch says what a search has looked for, and where: No key has “x” in its name or lease.
+ * @param {{what: string, text: string, fields: string}} props
+ */
+export const NoMatch = ({ what, text, fields }) => html`<p>No ${what} has “<bdi>${text}</bdi>” in its ${fields}.</p>`
 
 // Rows is a table in pages. Arrow keys go from row to row. The children say that there are no items, so they
 // are shown only if that is known.

@@ -1,20 +1,21 @@
 // Guarded writes that were refused.
 
 import { html, useState } from './preact/htm-preact.js'
-import { Caveat, Detail, Facts, Gaps, Rows, Search, Time, keyOf, link, refusalID, whyRefused, within } from './parts.js'
+import { Caveat, Detail, Facts, Gaps, NoMatch, Rows, Search, Time, keyOf, link, refusalID, whyRefused, within } from './parts.js'
 import { Late, useHistory } from './lease.js'
 import { knowledge, store } from './store.js'
 
 const unknown = html`<span class="muted">unknown</span>`
 
 export function Refusals({ name }) {
-	const [text, setText] = useState('')
+	const [typed, setTyped] = useState('')
+	const text = typed.trim()
 	const wanted = text.toLowerCase()
 	const shown = store.refusals.filter(r => [r.key, r.holder, r.lease, r.writer_lease, r.principal].some(s => s?.toLowerCase().includes(wanted)))
 	const open = name && store.refusals.find(r => refusalID(r) === name || String(r.index) === name)
 	return html`
 		<section class="list" aria-label="Refused writes">
-			<div class="tools"><h1 tabindex="-1">Refused writes</h1><${Search} label="Find a key, lease or holder" value=${text} onInput=${setText} /></div>
+			<div class="tools"><h1 tabindex="-1">Refused writes</h1><${Search} label="Find a key, lease or holder" value=${typed} onInput=${setTyped} /></div>
 			<${Rows} key=${text} label="Refused writes" knowledge=${knowledge('refusals')} items=${shown} head=${[['Key'], ['Writer', 'wide'], ['Its lease', 'wide'], ['Reason', 'wide'], ['When', 'figure']]} row=${r => html`
 				<tr key=${refusalID(r)} aria-current=${r === open ? 'true' : null}>
 					<td class="name"><a class="row" href=${link('refusals', refusalID(r))}>${keyOf(r)}</a><span class="narrow">${[r.holder, r.writer_lease, whyRefused(r)].filter(s => s).join(' · ')}</span></td>
@@ -23,7 +24,7 @@ export function Refusals({ name }) {
 					<td class="wide">${whyRefused(r)}</td>
 					<td class="figure"><${Time} at=${r.time} /></td>
 				</tr>`}>
-				${store.refusals.length > 0 ? html`<p>No refused write${within()} is like that.</p>` : html`<p>${store.refusalGaps.length > 0 ? `No refused write${within()} is on record.` : `No write${within()} was refused.`}</p><p class="muted">When a former holder writes too late, you see it here.</p>`}
+				${text ? html`<${NoMatch} what=${'listed refused write' + within()} text=${text} fields="key, lease, holder or principal" />` : html`<p>${store.refusalGaps.length > 0 ? `No refused write${within()} is on record.` : `No write${within()} was refused.`}</p><p class="muted">When a former holder writes too late, you see it here.</p>`}
 			<//>
 			<div class="reach"><${Gaps} of=${store.refusalGaps} /></div>
 		</section>

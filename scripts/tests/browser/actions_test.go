@@ -67,6 +67,27 @@ func TestTheReleaseDialogNamesTheLeaseForAShell(t *testing.T) {
 	}
 }
 
+func TestTheReleaseDialogKnowsSharedLeases(t *testing.T) {
+	t.Parallel()
+	b := browser.Start(t)
+	c := start(t, nodes.Config{Count: 1})
+	p := openPage(b, c.Nodes[0], "")
+	for _, lease := range []struct{ name, claim, want, not string }{
+		{"exclusive", ``, `lock exclusive --fence-login.*The next in the queue gets it`, `--slots`},
+		{"some", `,"slots":4,"take":3`, `may still accept its writes`, `fencepost lock|next in the queue`},
+		{"all", `,"slots":4,"take":4`, `lock all --slots 4 --take 4 --fence-login`, `next in the queue`},
+	} {
+		c.hold(lease.name, "batch-1", lease.claim)
+		c.queue(lease.name, "writer")
+		visit(p, "#/leases/"+lease.name)
+		says(p, ".detail", lease.name+`.*batch-1.*writer`)
+		says(p, "tr[aria-current] .pill", `1`)
+		press(p, ".holder", "Release")
+		says(p, "dialog[open]", lease.want, lease.not)
+		press(p, "dialog[open]", "Keep it")
+	}
+}
+
 func TestTheFocusGoesWhereTheUserWouldGoOn(t *testing.T) {
 	t.Parallel()
 	b := browser.Start(t)

@@ -2,6 +2,7 @@ package browser_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"fencepost/scripts/testkit/nodes"
@@ -86,4 +87,42 @@ func TestSignInSaysWhatIsWrongWithTheAuthToken(t *testing.T) {
 	says(p, ".signin", `auth token expired at \d`)
 	signIn(p, c.Token)
 	hasFocus(p, ".list h1")
+}
+
+func TestTheHintOfTheSignInAllowsPunctuation(t *testing.T) {
+	t.Parallel()
+	b := browser.Start(t)
+	c := start(t, nodes.Config{Count: 1, Permissions: true})
+	p := openAs(b, c.Nodes[0].URL(), "", "fp_with space")
+	var hint string
+	p.Must(`document.querySelector('.signin input:invalid').title`, &hint)
+	if !strings.Contains(hint, "punctuation, and no spaces") {
+		t.Errorf("the hint is %q, but generated auth tokens have an underscore", hint)
+	}
+}
+
+func TestWithoutAWatchNoTimeCountsDown(t *testing.T) {
+	t.Parallel()
+	b := browser.Start(t)
+	c := prepare(t, nodes.Config{Count: 1, Permissions: true})
+	ops := c.addPrincipal("ops", "--admin", "--read", "")
+	c.StartAll()
+	c.hold("db", "batch-1", "")
+	p := openAs(b, c.Nodes[0].URL(), "#/leases/db", ops)
+	p.Await("the page polls", isPolling)
+	says(p, ".holder", `batch-1`)
+
+	// A countdown would lose these ten of its 50 minutes, until the next look.
+	p.Must(`new MutationObserver(() => { window.counted ||= /(3\d|40)\smin/.test(document.body.innerText) }).observe(document.body, { subtree: true, childList: true, characterData: true })`, nil)
+	skipTenMinutes(p)
+	for _, place := range []string{".list", ".holder"} {
+		says(p, place+" .left", `(4\d|50)\smin.*at the last look`)
+	}
+	p.Await("it has never counted down", `!window.counted`)
+	keepPicture(t, p, "last-look.png")
+
+	c.auth("grant", "ops", "--watch", "")
+	for _, place := range []string{".list", ".holder"} {
+		says(p, place+" .left", `min`, `last look`)
+	}
 }
