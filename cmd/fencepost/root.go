@@ -96,10 +96,10 @@ func newRootCommand(env *environment) *cobra.Command {
 		Short: "Leases with fencing tokens, and a key store that checks them",
 		Long: `Leases with fencing tokens, and a key store that checks them.
 
-Every flag can also be given as FENCEPOST_<FLAG> in the environment (dashes become
-underscores: FENCEPOST_AUTH_TOKEN) and in a YAML file (--config), with each command's
-flags under its name. A flag overrides the environment, and the
-environment overrides the file:
+Unless its description says otherwise, a flag can also be given as FENCEPOST_<FLAG> in
+the environment (dashes become underscores: FENCEPOST_AUTH_TOKEN) and in a YAML file
+(--config), with each command's flags under its name. A flag overrides the environment,
+and the environment overrides the file:
 
   endpoints: [http://10.0.0.1:7001, http://10.0.0.2:7001]
   timeout: 5s

@@ -22,7 +22,7 @@ const Path = "docs/reference/commands.md"
 func Page(root *cobra.Command) string {
 	root.InitDefaultCompletionCmd()                                   // adds cobra's 'completion' command, so that it is listed too
 	p := markdown.New("Commands", "cmd/fencepost/internal/reference") // the second argument names the generator in the page's header
-	p.Text("Every flag can also come from [the environment or a file](../guide/options.md). See also the [global flags](#global-flags) and [exit codes](#exit-codes).")
+	p.Text("A flag can also come from [the environment or a file](../guide/options.md), unless its description says otherwise. See also the [global flags](#global-flags) and [exit codes](#exit-codes).")
 	commands := visibleCommands(root)
 	p.Table("command", "purpose")
 	for _, c := range commands {
