@@ -188,7 +188,9 @@ func newDeletePrefixCommand(env *environment) *cobra.Command {
 			case !dryRun && !yes && (env.output == outputJSON || env.config == stream.Stdio):
 				return exit.UsageError(errors.New("-o json and --config - can't ask for confirmation: add --yes or --dry-run"))
 			}
-			if deletion.Client, err = env.client(client.WithConnectTimeout(env.connectTimeout)); err != nil {
+			// The steps' context has no deadline, so the client's patience would end them before a long --timeout.
+			patience := client.WithPatience(max(env.timeout, client.DefaultPatience))
+			if deletion.Client, err = env.client(client.WithConnectTimeout(env.connectTimeout), patience); err != nil {
 				return err
 			}
 			defer deletion.Client.Close()

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"fencepost/client"
 )
 
-// A Timeout is the error for work that has made no progress for the time of --timeout. A subcommand that restarts that
-// time at each step can't use a context's deadline. It cancels the context from a timer, with a Timeout as the cause.
+// A Timeout is the error for work that has run out of time. A subcommand that restarts or extends the time of --timeout
+// can't use a context's deadline. It cancels the context from a timer, with a Timeout as the cause.
 type Timeout time.Duration
 
 func (t Timeout) Error() string {
@@ -38,5 +39,6 @@ func ExplainTimeout(ctx context.Context, err error) error {
 	if !cancelled(call.Last) {
 		outcome.Last = call.Last
 	}
-	return fmt.Errorf("%w: %w", timeout, outcome)
+	before, after, _ := strings.Cut(err.Error(), call.Error()) // what the errors that wrap call have added
+	return fmt.Errorf("%s%w: %w%s", before, timeout, outcome, after)
 }

@@ -149,7 +149,7 @@ func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Leas
 	var err error
 	k.untilSignal(endExtension, func() { _, err = turn.Record(bounded) })
 	if err != nil {
-		return exit.With(ExitNotRecorded, fmt.Errorf("the command succeeded, but %v", err))
+		return exit.With(ExitNotRecorded, fmt.Errorf("the command succeeded, but %v", exit.ExplainTimeout(bounded, err)))
 	}
 	return nil
 }
@@ -160,16 +160,17 @@ func (k *lock) recordContext(extension context.Context) (context.Context, contex
 	if k.TimeoutGiven {
 		return context.WithTimeout(context.Background(), k.Timeout)
 	}
-	bounded, cancel := context.WithCancel(context.Background())
+	began := time.Now()
+	bounded, cancel := context.WithCancelCause(context.Background())
 	timeout := time.AfterFunc(k.Timeout, func() {
 		if extension.Err() == nil {
 			say(k.progress(), "the command succeeded: still trying to record that, while lease %s lasts", k.Name)
 		}
-		context.AfterFunc(extension, cancel)
+		context.AfterFunc(extension, func() { cancel(exit.Timeout(time.Since(began).Round(time.Second))) })
 	})
 	return bounded, func() {
 		timeout.Stop()
-		cancel()
+		cancel(nil)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/exit"
 )
 
 // damagedKey answers every request with a key whose value is not base64, and counts the reads of keys.
@@ -92,6 +93,9 @@ func TestARecordGetsAtLeastTheTimeout(t *testing.T) {
 			<-bounded.Done()
 			if got := time.Since(began); got != tt.want {
 				t.Errorf("%+v: it ended after %s", tt, got)
+			}
+			if cause := context.Cause(bounded); !tt.given && cause != exit.Timeout(tt.want) {
+				t.Errorf("%+v: it ended with %v, want a timeout", tt, cause)
 			}
 		})
 	}
