@@ -26,8 +26,8 @@
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
     <junit.version>6.1.3</junit.version>
     <junit5.version>5.14.5</junit5.version>
-    <shedlock.version>7.9.0</shedlock.version>
-    <boot4.version>4.2.0</boot4.version>
+    <shedlock.version>7.12.0</shedlock.version>
+    <boot4.version>4.2.1</boot4.version>
     <!-- The adapters' tests take the versions of their libraries and drivers from this Spring Boot. -->
     <boot.version>${boot4.version}</boot.version>
     <scripts.directory>${project.basedir}/../../../scripts</scripts.directory>
@@ -56,7 +56,7 @@
       <dependency>
         <groupId>org.apache.tomcat</groupId>
         <artifactId>tomcat-jdbc</artifactId>
-        <version>11.0.29</version>
+        <version>11.0.30</version>
       </dependency>
     </dependencies>
   </dependencyManagement>
@@ -86,7 +86,7 @@
         </plugin>
         <plugin>
           <artifactId>maven-surefire-plugin</artifactId>
-          <version>3.6.1</version>
+          <version>3.7.0</version>
           <configuration>
             <useModulePath>false</useModulePath>
             <environmentVariables>
@@ -106,7 +106,7 @@
         <plugin>
           <groupId>org.codehaus.mojo</groupId>
           <artifactId>exec-maven-plugin</artifactId>
-          <version>3.7.0</version>
+          <version>3.8.1</version>
           <executions>
             <execution>
               <id>test-program</id>
@@ -144,7 +144,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-enforcer-plugin</artifactId>
-        <version>3.7.0</version>
+        <version>3.8.0</version>
         <executions>
           <execution>
             <goals>
@@ -256,7 +256,7 @@
           <plugin>
             <groupId>org.codehaus.mojo</groupId>
             <artifactId>build-helper-maven-plugin</artifactId>
-            <version>3.8.0</version>
+            <version>3.9.1</version>
             <executions>
               <execution>
                 <goals>
@@ -342,7 +342,7 @@
         <plugins>
           <plugin>
             <artifactId>maven-source-plugin</artifactId>
-            <version>3.4.0</version>
+            <version>3.5.0</version>
             <executions>
               <execution>
                 <goals>

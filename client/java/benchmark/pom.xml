@@ -30,7 +30,7 @@
     <dependency>
       <groupId>org.apache.zookeeper</groupId>
       <artifactId>zookeeper</artifactId>
-      <version>3.9.6</version>
+      <version>3.10.0</version>
       <exclusions>
         <!-- Without settings, Logback would log every request, and slow ZooKeeper down. -->
         <exclusion>

@@ -12,7 +12,7 @@ import (
 )
 
 // Boot4 is the version of Spring Boot that the Java project is built with. The starter's own tests also use Boot 3.
-const Boot4 = "4.2.0"
+const Boot4 = "4.2.1"
 
 // briefJVM are the flags for a JVM that runs too briefly to gain from the optimizing compiler.
 var briefJVM = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"}
