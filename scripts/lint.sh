@@ -12,7 +12,7 @@ added=$(git diff --name-only --find-renames -l0 --diff-filter=A 28f7d6a)
 on() { { grep -P "$1" <<<"$added" || true; } | xargs -r -d '\n' "${@:2}"; }
 
 on '\.sh$' shellcheck
-on '^(?!client/python/).*\.py$' ruff check --no-cache
+on '^(?!client/python/).*\.py$' ruff check --no-cache --target-version py315
 on '^(?!client/python/|.*/(test_|testdata/)).*\.py$' mypy --strict --cache-dir /dev/null
 (cd client/python && ruff check --no-cache . && mypy --cache-dir /dev/null fencepost _fencepost_pytest.py conformance benchmarks)
 on '^(?!client/typescript/).*\.[cm]?js$' eslint --config .ci/eslint.config.cjs

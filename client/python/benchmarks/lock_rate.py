@@ -1,11 +1,9 @@
 """Threads take and free locks: this client on fencepost, beside kazoo on ZooKeeper.
 
-    apt-get install libzookeeper-java default-jre-headless python3-venv
+    apt-get install libzookeeper-java default-jre-headless
     python3 client/python/benchmarks/lock_rate.py
 
 This runs the Python rows of 'make bench-peers', which scripts/peers/README.md describes."""
-
-from __future__ import annotations
 
 import argparse
 import os

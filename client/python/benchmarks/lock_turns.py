@@ -2,8 +2,6 @@
 
 'make bench-peers' runs this program. scripts/peers/systems/program.go describes its input and output."""
 
-from __future__ import annotations
-
 import functools
 import os
 import pathlib

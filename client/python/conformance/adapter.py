@@ -1,8 +1,6 @@
 """Lets scripts/tests/conformance drive the Python client: adapter.py sync, or adapter.py async.
 The protocol is in docs/reference/clients.md."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ctypes
@@ -74,7 +72,7 @@ def client_options(request: Fields) -> Fields:
 
 def lease_options(request: Fields) -> Fields:
     wait = request["wait_ms"]
-    optional = {name: request[name] for name in ("slots", "take", "metadata") if name in request}
+    optional: Fields = {name: request[name] for name in ("slots", "take", "metadata") if name in request}
     return {"ttl": request["ttl_ms"] / 1000, "wait": math.inf if wait < 0 else wait / 1000, "holder": request["holder"], **optional}
 
 

@@ -10,7 +10,7 @@
         run_payroll()  # the database refuses these transactions once there is a newer holder
 
 To guard other storage, pass it lease.token. A lease finds the nodes in the environment variable FENCEPOST_ENDPOINTS,
-unless you give it a Client. This package needs only the standard library, and Python 3.9 or newer.
+unless you give it a Client. This package needs only the standard library, and Python 3.15 or newer.
 
 The protocol is written once, as coroutines. They sleep and wait for sockets only through an object called the "driver".
 The driver of the blocking API (_sync) blocks the thread, and that of the asyncio API (_async) uses the event loop.

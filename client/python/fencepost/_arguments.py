@@ -1,7 +1,5 @@
 """Validates the caller's names and numbers before anything is sent, and builds URL paths from names."""
 
-from __future__ import annotations
-
 import functools
 import math
 import numbers

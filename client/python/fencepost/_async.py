@@ -9,8 +9,6 @@ From the base classes: self._nodes is the client's view of the cluster, with its
 owns its background tasks. self._terms holds the options of a lease's acquire. The "default client" is shared by all
 leases that were given no client."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math
@@ -19,7 +17,7 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta, tzinfo
 from types import TracebackType
-from typing import Any
+from typing import Any, Self
 
 from . import _keys, _lead, _reads
 from ._client.block import Block
@@ -46,7 +44,7 @@ class AsyncClient(BaseClient):
     def _new_driver(self) -> EventLoop:
         return EventLoop()
 
-    async def __aenter__(self) -> AsyncClient:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *error: object) -> None:
@@ -200,7 +198,7 @@ class AsyncLease(BaseLease):
     def __getstate__(self) -> dict[str, Any]:
         return {**super().__getstate__(), "_interrupter": None}
 
-    async def __aenter__(self) -> AsyncLease:
+    async def __aenter__(self) -> Self:
         task = asyncio.current_task()
         if task is None:
             raise RuntimeError("an AsyncLease must be entered in a task")
@@ -296,7 +294,7 @@ class AsyncWatch:
     def __init__(self, follower: Follower) -> None:
         self._follower = follower  # reads the events, and reconnects after a failure
 
-    async def __aenter__(self) -> AsyncWatch:
+    async def __aenter__(self) -> Self:
         await self._follower.begin()
         return self
 

@@ -2,8 +2,6 @@
 
 The node takes control requests on its stdin, and answers on its stdout, with one line of JSON each."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

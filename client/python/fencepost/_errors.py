@@ -1,9 +1,6 @@
 """The package's exceptions, and its logger for failures that raise no exception."""
 
-from __future__ import annotations
-
 import logging
-import socket
 from collections.abc import Mapping
 from typing import Any
 
@@ -84,7 +81,7 @@ class NetworkError(OSError):
     It catches this class and not every OSError, because a signal handler may raise an OSError too."""
 
 
-class TimedOut(NetworkError, socket.timeout):
+class TimedOut(NetworkError, TimeoutError):
     """The peer has not responded in time."""
 
 

@@ -3,8 +3,6 @@
 Each `with` block of a lease has a HookQueue, which keeps its calls in order. One _Runner per process provides the
 threads."""
 
-from __future__ import annotations
-
 import atexit
 import collections
 import contextvars

@@ -5,20 +5,18 @@ The functions named is_* and _is_* tell a node's answer from the JSON of another
 A Request's third argument is a function that returns its body. Its `expect` is one of the is_* functions, or the name
 of a field that the answer must have. A Call sends a Request with all its retries, to the nodes that Nodes knows."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json
 from collections.abc import Mapping, Sequence
-from typing import Any, Union
+from typing import Any
 
 from ._arguments import check_index, check_name, path_of
 from ._cluster.calls import Call, Expect, Request
 from ._cluster.nodes import Nodes
 from ._errors import Refused
 
-Value = Union[bytes, bytearray, memoryview, str]
+Value = bytes | bytearray | memoryview | str
 
 
 @dataclasses.dataclass(frozen=True)
@@ -56,7 +54,7 @@ class Check:
     if_version: int
 
 
-Op = Union[Put, Delete, Check]
+Op = Put | Delete | Check
 
 
 async def get_document(nodes: Nodes, path: str, expect: Expect) -> Mapping[str, Any] | None:

@@ -6,11 +6,7 @@ may be temporary, such as a lost lease or an outage, lead() pauses and starts an
 lease._grant is the client's record of the lease's latest acquisition, or None. nodes.answered_by is the id of the
 cluster that last answered a call, or None if none has. The cluster was "replaced" if that id has changed."""
 
-from __future__ import annotations
-
-import builtins
 import random
-import sys
 
 from ._client.lease import BaseLease
 from ._errors import LeaseLost, OutcomeUnknown, Refused, Unavailable, log
@@ -33,8 +29,8 @@ def should_retry(lease: BaseLease, error: BaseException) -> bool:
     # _chain yields the error, and the exceptions that were being handled when it was raised.
     if any(isinstance(earlier, (KeyboardInterrupt, SystemExit)) for earlier in _chain(error)):
         return False  # the job was told to stop, and this error comes from its clean-up
-    if members := _members(error):
-        return all(should_retry(lease, member) for member in members)
+    if isinstance(error, BaseExceptionGroup):
+        return all(should_retry(lease, member) for member in error.exceptions)
     if not isinstance(error, Refused):
         return isinstance(error, (LeaseLost, OutcomeUnknown, Unavailable))
     # A 404 without an error code comes from a proxy. It is temporary if the client has reached the cluster before.
@@ -47,18 +43,9 @@ def should_retry(lease: BaseLease, error: BaseException) -> bool:
     return replaced or error.code in ("token_not_issued", "too_many_requests")
 
 
-def _members(error: BaseException) -> tuple[BaseException, ...]:
-    """Returns the exceptions in an exception group, or () for any other error.
-
-    Before Python 3.11, libraries such as anyio raise the groups of the backport `exceptiongroup`."""
-    module = builtins if sys.version_info >= (3, 11) else sys.modules.get("exceptiongroup")
-    is_group = isinstance(error, getattr(module, "BaseExceptionGroup", ()))
-    return getattr(error, "exceptions", ()) if is_group else ()
-
-
 def announce_retry(lease: BaseLease, error: BaseException) -> float:
     """Logs that another term follows, and returns the seconds to pause before it."""
-    while members := _members(error):  # a group's own message doesn't name the cause
-        error = members[0]
+    while isinstance(error, BaseExceptionGroup):  # a group's own message doesn't name the cause
+        error = error.exceptions[0]
     log.warning("the candidate for %s tries again: %s", lease.name, error, extra={"lease": lease.name})
     return random.uniform(_MAX_PAUSE_SECONDS / 2, _MAX_PAUSE_SECONDS)

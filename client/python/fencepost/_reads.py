@@ -3,8 +3,6 @@
 get_document sends a GET request to the cluster (Nodes), and returns the JSON body, or None if nothing was found. Its
 last argument tells a node's answer from a proxy's: it is a field that the answer must have, or a check function."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import urllib.parse

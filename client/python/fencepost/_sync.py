@@ -8,8 +8,6 @@ From the base classes: self._nodes is the client's view of the cluster, with its
 options of a lease's acquire, and its cleanup_seconds() is how long to retry a release. self._blocks has the running
 Block by process id, and _forget removes it. self._write sends a guarded write, and returns its version."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math
@@ -19,6 +17,7 @@ import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta, tzinfo
 from types import TracebackType
+from typing import Self
 
 from . import _keys, _lead, _reads
 from ._client.block import Block
@@ -39,7 +38,7 @@ class Client(BaseClient):
     def _new_driver(self) -> Blocking:
         return Blocking()
 
-    def __enter__(self) -> Client:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -215,7 +214,7 @@ class Lease(BaseLease):
             raise TypeError("a Lease needs a Client: with an AsyncClient, use AsyncLease")
         super().__init__(name, Terms(ttl, wait, holder, slots, take, grace, metadata), hooks, client or default_client(Client))
 
-    def __enter__(self) -> Lease:
+    def __enter__(self) -> Self:
         _warn_in_event_loop("Lease")
         block = self._new_block()
         try:
@@ -279,7 +278,7 @@ class Watch:
     def __init__(self, follower: Follower) -> None:
         self._follower = follower
 
-    def __enter__(self) -> Watch:
+    def __enter__(self) -> Self:
         run(self._follower.begin())
         return self
 

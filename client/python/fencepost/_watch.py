@@ -6,8 +6,6 @@ can have several events. A watch has "begun" once a message has arrived and the 
 
 Nodes is the client's view of the cluster, and a Call sends a Request to its nodes with all retries."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses

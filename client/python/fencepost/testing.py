@@ -8,8 +8,6 @@
 It needs the program fencepost, at FENCEPOST_BIN or on the PATH.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
@@ -19,7 +17,7 @@ import threading
 import unittest
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from typing import Any, Self
 
 from ._async import AsyncClient, AsyncLease
 from ._client.config import reread_environment
@@ -75,7 +73,7 @@ class Server:
         _environment.enter(self.endpoint)
         self.client = Client(self.endpoint)
 
-    def __enter__(self) -> Server:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *error: object) -> None:

@@ -1,7 +1,5 @@
 """A proxy in front of the real node that counts connections and requests, and breaks what a test tells it to."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import http.server

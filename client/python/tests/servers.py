@@ -1,7 +1,5 @@
 """Real nodes, and servers that answer what a test tells them to."""
 
-from __future__ import annotations
-
 import atexit
 import base64
 import contextlib

@@ -5,7 +5,6 @@ import contextlib
 import gc
 import itertools
 import math
-import sys
 import threading
 import time
 import unittest
@@ -15,8 +14,6 @@ import warnings
 from fencepost import AsyncClient, AsyncLease, Client, Lease, LeaseLost, OutcomeUnknown, Refused
 
 from .servers import Node, ask, eventually, real_node
-
-counts_cancellations = unittest.skipIf(sys.version_info < (3, 11), "needs Task.uncancel")
 
 
 async def forever():
@@ -62,8 +59,7 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
 
     async def assert_not_cancelled_later(self):
         await asyncio.sleep(0.01)
-        if sys.version_info >= (3, 11):
-            self.assertEqual(asyncio.current_task().cancelling(), 0)
+        self.assertEqual(asyncio.current_task().cancelling(), 0)
 
     async def test_a_loss_cancels_the_work_and_raises_lease_lost(self):
         with contextlib.ExitStack() as clock, self.assertRaises(LeaseLost) as raised:
@@ -167,7 +163,6 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
         await asyncio.wait([task])
         self.assertEqual((task.cancelled(), self.state()), (True, (False, 0)))
 
-    @counts_cancellations
     async def test_an_outside_cancellation_before_the_loss_is_noticed(self):
         task = await self.holding()
         with jump(600):
@@ -176,7 +171,6 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
             await asyncio.wait([task])
         self.assertTrue(task.cancelled())
 
-    @counts_cancellations
     async def test_an_outside_cancellation_wins_over_a_loss(self):
         async def work():
             try:
@@ -190,7 +184,6 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
             await asyncio.wait([task])
         self.assertEqual((task.cancelled(), self.state()), (True, (False, 0)))
 
-    @counts_cancellations
     async def test_a_timeout_around_the_block(self):
         with self.assertRaises(TimeoutError):
             async with asyncio.timeout(None) as timeout, self.lease():

@@ -1,7 +1,5 @@
 """Behind a TCP load balancer, only a new connection reaches another node."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import unittest

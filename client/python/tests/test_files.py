@@ -1,7 +1,5 @@
 """What the conformance suite can't see of token and TLS files."""
 
-from __future__ import annotations
-
 import os
 import pathlib
 import pickle

@@ -1,7 +1,5 @@
 """Input as people type it, and secrets that stay out of errors."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math

@@ -1,10 +1,7 @@
 """Client.lead and AsyncClient.lead. The conformance suite has their plain stops."""
 
 import asyncio
-import builtins
 import json
-import sys
-import types
 import unittest
 import unittest.mock
 
@@ -17,15 +14,8 @@ def refused(status, code=""):
     return Refused(status, {"code": code, "detail": "the token belongs to another principal"})
 
 
-class BackportedGroup(Exception):
-    """Stands in for the group of the package exceptiongroup."""
-
-    def __init__(self, message, exceptions):
-        self.exceptions = tuple(exceptions)
-
-
 def group(*members):
-    return getattr(builtins, "ExceptionGroup", BackportedGroup)("several", members)
+    return ExceptionGroup("several", members)
 
 
 class Blocking(unittest.TestCase):
@@ -79,18 +69,16 @@ class Blocking(unittest.TestCase):
         after_exit.__context__ = SystemExit()
         wrapped = RuntimeError()
         wrapped.__cause__ = LeaseLost("a")
-        backport = types.SimpleNamespace(BaseExceptionGroup=BackportedGroup)
-        with unittest.mock.patch.dict(sys.modules, exceptiongroup=backport):
-            for error in group(LeaseLost("a")), group(group(LeaseLost("a"), Unavailable("b")), refused(429, "too_many_requests")):
-                with self.subTest(repr(error)), self.assertLogs("fencepost") as logs:
-                    self.assertEqual(self.fail_once(error), "second")
-                    self.assertIn(f"WARNING:fencepost:the candidate for {self.name} tries again: a", logs.output)
-            for other in ValueError(), refused(403, "forbidden"), wrapped, after_exit:
-                error = group(LeaseLost("a"), group(Unavailable("b"), other))
-                with self.subTest(repr(other)):
-                    with self.assertRaises(type(error)) as raised:
-                        self.fail_once(error)
-                    self.assertIs(raised.exception, error)
+        for error in group(LeaseLost("a")), group(group(LeaseLost("a"), Unavailable("b")), refused(429, "too_many_requests")):
+            with self.subTest(repr(error)), self.assertLogs("fencepost") as logs:
+                self.assertEqual(self.fail_once(error), "second")
+                self.assertIn(f"WARNING:fencepost:the candidate for {self.name} tries again: a", logs.output)
+        for other in ValueError(), refused(403, "forbidden"), wrapped, after_exit:
+            error = group(LeaseLost("a"), group(Unavailable("b"), other))
+            with self.subTest(repr(other)):
+                with self.assertRaises(type(error)) as raised:
+                    self.fail_once(error)
+                self.assertIs(raised.exception, error)
 
     def test_a_job_that_returns_after_a_loss_runs_again(self):
         def job(lease):
@@ -166,7 +154,6 @@ class WithAsyncio(Blocking):
 
         self.assertRaises(LeaseLost, self.stop_with, last_write)
 
-    @unittest.skipIf(sys.version_info < (3, 11), "asyncio has no TaskGroup")
     def test_a_loss_that_a_task_group_finds_does_not_end_the_call(self):
         async def job(lease):
             if len(self.tokens) > 1:

@@ -1,7 +1,5 @@
 """Waiting and the deadline, with scripted nodes."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """HTTP as other servers speak it, DNS, and members, with scripted servers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """Which connections outlive a failure, and when the client opens new ones."""
 
-from __future__ import annotations
-
 import asyncio
 import pathlib
 import pkgutil

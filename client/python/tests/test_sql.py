@@ -1,7 +1,5 @@
 """What fenced and refusal do without a database server. The tests with the ORMs are in orms/."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import pathlib

@@ -1,7 +1,5 @@
 """The fixture, on the real program."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pathlib

@@ -20,10 +20,9 @@ const guide = "docs/guide/election.md"
 
 // A language has the command lines of one client's programs.
 type language struct {
-	name     string
-	leaders  []program // as the manual prints them; none for Go, whose leader is Run
-	stubborn []program // leaders whose work misses the first request to stop
-	adapter  []string  // of the conformance suite
+	name    string
+	leaders []program // as the manual prints them; none for Go, whose leader is Run
+	adapter []string  // of the conformance suite
 }
 
 // A program is a candidate for the lease billing.
@@ -65,25 +64,11 @@ func buildPython(t *testing.T) language {
 	}
 	runTool(t, python("-c", "import fencepost")...) // compiles the modules, once for all cells
 	asyncio := writeFile(t, dir, "candidate_asyncio.py", asyncioSource)
-	swallowing := writeFile(t, dir, "swallowing.py", swallowOneCancellation(t, asyncioSource))
 	return language{
-		name:     "Python",
-		leaders:  []program{{"Python leader", python(leader, holder)}, {"asyncio leader", python(asyncio, holder)}},
-		stubborn: []program{{"asyncio leader that swallows a cancellation", python(swallowing, holder)}},
-		adapter:  python(client+"/conformance/adapter.py", "sync"),
+		name:    "Python",
+		leaders: []program{{"Python leader", python(leader, holder)}, {"asyncio leader", python(asyncio, holder)}},
+		adapter: python(client+"/conformance/adapter.py", "sync"),
 	}
-}
-
-// swallowOneCancellation makes the work do for certain what asyncio.wait_for may do before Python 3.12.
-func swallowOneCancellation(t *testing.T, source string) string {
-	before, after, found := strings.Cut(source, "    while True:\n")
-	if !found {
-		t.Fatalf("the guide's asyncio program has no loop:\n%s", source)
-	}
-	return before + `    with contextlib.suppress(asyncio.CancelledError):
-        await asyncio.Event().wait()
-    while True:
-` + after
 }
 
 func buildTypeScript(t *testing.T) language {

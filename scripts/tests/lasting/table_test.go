@@ -78,13 +78,7 @@ func TestTable(t *testing.T) {
 	leaders := leadersOf(languages)
 	t.Run("forbidden", func(t *testing.T) { leadersEndForAMissingPermission(t, leaders) })
 	t.Run("reissued", func(t *testing.T) { leadersMeetAnotherPrincipalsToken(t, leaders) })
-	t.Run("SIGTERM", func(t *testing.T) {
-		programs := slices.Clone(leaders)
-		for _, l := range languages {
-			programs = append(programs, l.stubborn...)
-		}
-		leadersStopAtSIGTERM(t, programs)
-	})
+	t.Run("SIGTERM", func(t *testing.T) { leadersStopAtSIGTERM(t, leaders) })
 	running.Wait()
 }
 

@@ -98,11 +98,11 @@ func prepareFor(t *testing.T, page string) string {
 func startPostgres(t *testing.T) string {
 	t.Helper()
 	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
-	if err := exec.Command("/usr/bin/python3", "-c", "import psycopg").Run(); err != nil || len(servers) == 0 {
-		testtools.Missing(t, "needs PostgreSQL and python3-psycopg")
+	if err := exec.Command("python3", "-c", "import psycopg").Run(); err != nil || len(servers) == 0 {
+		testtools.Missing(t, "needs PostgreSQL and psycopg")
 	}
 	return fmt.Sprintf(`
-export PATH="/usr/bin:$PATH" PGUSER=postgres PGHOST=$(mktemp -d)
+export PGUSER=postgres PGHOST=$(mktemp -d)
 chown postgres "$PGHOST"
 as_postgres() { (cd / && setpriv --reuid=postgres --regid=postgres --clear-groups %s/"$@" >/dev/null); }
 as_postgres initdb -D "$PGHOST/data" -A trust --no-sync
@@ -113,8 +113,8 @@ as_postgres pg_ctl -D "$PGHOST/data" -o "-k $PGHOST -c listen_addresses= -c wal_
 // startDjango is startPostgres for a page that also needs Django.
 func startDjango(t *testing.T) string {
 	t.Helper()
-	if err := exec.Command("/usr/bin/python3", "-c", "import django, psycopg2").Run(); err != nil {
-		testtools.Missing(t, "needs python3-django and python3-psycopg2")
+	if err := exec.Command("python3", "-c", "import django").Run(); err != nil {
+		testtools.Missing(t, "needs Django")
 	}
 	return startPostgres(t)
 }

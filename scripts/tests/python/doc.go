@@ -3,5 +3,5 @@
 //
 //	go test -tags suite ./scripts/tests/python
 //
-// It needs git, mypy, PostgreSQL, and Debian's python3-build, -pip, -psycopg, -pytest, -setuptools, -venv and -wheel.
+// It needs git, PostgreSQL, and a python3 that has the packages of .ci/requirements.txt.
 package python

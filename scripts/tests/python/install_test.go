@@ -13,9 +13,6 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-// systemPython sees Debian's packages.
-const systemPython = "/usr/bin/python3"
-
 func TestMain(m *testing.M) { testtools.Main(m) }
 
 func newShell(t *testing.T) *clienttest.Shell {
@@ -26,16 +23,16 @@ func newShell(t *testing.T) *clienttest.Shell {
 
 func TestTheInstalledClientRunsItsExamples(t *testing.T) {
 	t.Parallel()
-	testtools.Need(t, "git", "mypy", "psql")
+	testtools.Need(t, "git", "python3", "mypy", "psql")
 	sources := newShell(t)
-	if out, err := sources.Try(systemPython, "-c", "import setuptools, build, pip, psycopg, pytest, venv, wheel"); err != nil {
-		testtools.Missing(t, "needs Debian's Python packages: "+out)
+	if out, err := sources.Try("python3", "-c", "import setuptools, build, pip, psycopg, pytest"); err != nil {
+		testtools.Missing(t, "needs the packages of .ci/requirements.txt: "+out)
 	}
 	if err := os.CopyFS(filepath.Join(sources.Dir, "client/python"), os.DirFS("../../../client/python")); err != nil {
 		t.Fatal(err)
 	}
 	sources.Run("sh", "-c", "git init -q && git add . && git -c user.name=test -c user.email=test@localhost commit -qm test")
-	sources.Run(systemPython, "-m", "build", "--no-isolation", "--outdir", "dist", "client/python")
+	sources.Run("python3", "-m", "build", "--no-isolation", "--outdir", "dist", "client/python")
 
 	for name, source := range map[string]string{
 		"wheel": onlyFile(t, sources.Dir+"/dist/*.whl"),
@@ -67,10 +64,17 @@ func onlyFile(t *testing.T, pattern string) string {
 
 // install makes a virtual environment, which must get the typed package, its pytest plugin, and nothing else.
 func install(s *clienttest.Shell, source string) {
-	s.Run(systemPython, "-m", "venv", "--system-site-packages", "--without-pip", "venv")
+	s.Run("python3", "-m", "venv", "--without-pip", "venv")
+	// The environment borrows pip, pytest and psycopg. --system-site-packages would miss them if python3 is in a virtual environment itself.
+	const printPackages = "import sysconfig; print(sysconfig.get_path('purelib'))"
+	packages := s.Run("venv/bin/python", "-c", printPackages)
+	borrowed := s.Run("python3", "-c", printPackages)
+	if err := os.WriteFile(packages+"/borrowed.pth", []byte(borrowed), 0o600); err != nil {
+		s.T.Fatal(err)
+	}
 	s.Run("venv/bin/python", "-m", "pip", "install", "--no-index", "--no-build-isolation", "--disable-pip-version-check", source)
-	packages := filepath.Dir(filepath.Dir(onlyFile(s.T, s.Dir+"/venv/lib/*/site-packages/fencepost/py.typed")))
-	s.Expect("fencepost", "ls", "--ignore=fencepost-*.dist-info", "--ignore=_fencepost_pytest.py", "--ignore=__pycache__", packages)
+	onlyFile(s.T, packages+"/fencepost/py.typed")
+	s.Expect("fencepost", "ls", "--ignore=fencepost-*.dist-info", "--ignore=_fencepost_pytest.py", "--ignore=__pycache__", "--ignore=borrowed.pth", packages)
 	s.Expect(packages+"/fencepost/__init__.py", "venv/bin/python", "-c", "import fencepost; print(fencepost.__file__)")
 }
 

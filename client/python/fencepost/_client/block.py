@@ -3,8 +3,6 @@
 Lease and AsyncLease both use Block. It relies on the package _lease, where an Acquisition asks for the lease, a Grant
 tracks the lease once it is granted, and a Keeper renews it. The "work" is the body of the `with` block."""
 
-from __future__ import annotations
-
 import contextvars
 import json
 import os

@@ -5,13 +5,11 @@ blocks the thread, or uses asyncio. See _runtime/driver.py.
 
 A Secret is a str whose repr hides it from tracebacks. A PerProcess holds a value that a forked child creates afresh."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import ssl
 from collections.abc import Sequence
-from typing import TypeVar, Union, cast
+from typing import cast
 
 from .. import _limits as limits
 from .._arguments import check_seconds
@@ -26,8 +24,7 @@ from .._lease.keeper import Keeper
 from .._runtime.driver import Driver
 from .._runtime.process import PerProcess
 
-_Path = Union[str, "os.PathLike[str]", None]
-_C = TypeVar("_C", bound="BaseClient")
+_Path = str | os.PathLike[str] | None
 _FILE_VARIABLES = ("AUTH_TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY")  # the FENCEPOST_ variables that name files
 
 # Incremented by reread_environment. A client compares it with its own copy to see whether its settings are outdated.
@@ -143,7 +140,7 @@ class BaseClient:
         return self._session().nodes
 
 
-def default_client(kind: type[_C]) -> _C:
+def default_client[C: BaseClient](kind: type[C]) -> C:
     """Returns the client of class kind that a lease uses if it was given no client.
 
     Such leases share the client, and so its connections and renewals. A new client is built whenever the settings in
@@ -156,7 +153,7 @@ def default_client(kind: type[_C]) -> _C:
     known = _defaults.get(kind)  # (settings, client)
     if known is None or known[0] != settings:
         known = _defaults[kind] = settings, kind()
-    return cast(_C, known[1])
+    return cast(C, known[1])
 
 
 def reread_environment() -> None:

@@ -3,8 +3,6 @@
 Terms holds the options of an acquire. A Block runs one `with` block from acquire to release. A Grant tracks the token
 and deadline of the acquired lease."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -9,8 +9,6 @@ to time by a new attempt with the same idempotency key, which keeps the place in
 
 The "driver" is the object through which the client sleeps and waits. A Secret is a str that tracebacks don't show."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import os

@@ -1,7 +1,5 @@
 """Hedging: when an attempt is overdue, it stays open while the next one starts, and the first answer wins (C18)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from .. import _limits as limits

@@ -3,8 +3,6 @@
 A "configured" address comes from the endpoints that the user gave. A "target" is an address's IP address and port,
 which identifies it regardless of its URL."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Mapping, Sequence

@@ -11,8 +11,6 @@
 - pool.addresses() returns the addresses with an idle connection. pool.busy holds those with a connection in use.
 - A PerProcess holds a value, returned by get(), that a forked child creates afresh."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import math

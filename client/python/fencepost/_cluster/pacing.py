@@ -4,8 +4,6 @@ A "spare" is a node that the client is not using, but could fail over to. A TLS 
 much as a renewal, and after a failover all clients would make one at the same time. So a client that holds or awaits a
 lease "warms" its spares: it connects to them ahead of time, and keeps the connections alive with pings."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 A waiter is an acquire that waits for a lease. Its request gets no answer while it waits, so a separate "probe" request
 has to check that the node is still alive."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import re

@@ -3,8 +3,6 @@
 "Token" in this file means the auth token. A "rotation" is the replacement of the token in its file, and in the nodes'
 permissions. The two don't change at the same moment, so a node may refuse a good token with 401 for a while."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import threading

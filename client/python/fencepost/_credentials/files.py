@@ -4,8 +4,6 @@ If a reload fails, it raises, and the last good content stays in use. Only one t
 
 A "rotation" is the replacement of a file's content with a new secret. A Secret is a str that tracebacks don't show."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import re
@@ -44,7 +42,7 @@ def _read(path: str) -> _Content:
         return _content(path, file)
 
 
-def _content(path: str, file: BufferedReader) -> _Content:
+def _content(path: str, file: BufferedReader[Any]) -> _Content:
     """Reads an open file, without any byte order mark. Raises ValueError if it is too large."""
     content = _Content(file.read(limits.MAX_FILE_BYTES + 1).removeprefix(codecs.BOM_UTF8))
     size = os.fstat(file.fileno()).st_size or f"at least {len(content)}"  # a pipe has no size

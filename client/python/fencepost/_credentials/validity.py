@@ -2,8 +2,6 @@
 
 It parses the certificate by hand, because the ssl module reports the period only for a peer's or a CA's certificate."""
 
-from __future__ import annotations
-
 import base64
 import re
 import time

@@ -3,8 +3,6 @@
 The "driver" does the waiting, by blocking or with asyncio. pool.busy is the set of addresses with a connection that is
 in use and will soon be back, so that background requests can wait for it and need not open another."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import Mapping

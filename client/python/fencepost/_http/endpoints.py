@@ -1,7 +1,5 @@
 """Parses the nodes' URLs (endpoints), and resolves each to its IP addresses."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import ipaddress

@@ -2,8 +2,6 @@
 
 The standard library's parser can't be used, because it can only read from a blocking file."""
 
-from __future__ import annotations
-
 import functools
 import json
 import re
@@ -81,7 +79,7 @@ class Response:
         if len(self.body) > limits.MAX_ANSWER_BYTES:
             raise NetworkError(f"the answer has more than {limits.MAX_ANSWER_BYTES} bytes")
 
-    def _parse(self) -> Generator[None, None, None]:
+    def _parse(self) -> Generator[None]:
         """Parses the response. Like the generators below, it yields whenever it needs more input, and feed resumes it."""
         for _ in range(_MAX_INTERIM_ANSWERS):
             version, status = _match(r"HTTP/1\.([01]) ([1-9]\d\d)\b.*", (yield from self._line()))
@@ -129,7 +127,7 @@ class Response:
         del self._input[: end + 1]
         return line
 
-    def _copy(self, size: int) -> Generator[None, None, None]:
+    def _copy(self, size: int) -> Generator[None]:
         """Moves the next size bytes of the input to the body."""
         while size:
             if not self._input:

@@ -10,8 +10,6 @@ process still has its full reserve of descriptors for holders.
 A "chore" is background work on a connection, such as a ping. A "network check" is a chore that pings another node
 when a request is slow, to tell a slow node from a broken network. pooled.py runs both."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import math

@@ -9,8 +9,6 @@ A "chore" is background work on a connection: such a check, a ping of a spare no
 A "kept" connection is one that came from the pool. A "spare node" is one that the client is not using, but could fail
 over to. The "driver" does the waiting, by blocking or with asyncio."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import ssl

@@ -3,8 +3,6 @@
 A Socket is tied to no thread and no event loop. It waits only through a Timeout, whose Driver either blocks the thread
 or uses asyncio. TLS runs on memory buffers, which the Socket copies to and from the network."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -5,8 +5,6 @@ A Call (_cluster/calls.py) sends one Request, with all its retries, under one id
 A waiting acquire keeps a connection open. If the process has too few file descriptors for that, the Call raises
 NoDescriptor, and the waiter "polls": it asks for the lease from time to time, without joining the queue."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import math

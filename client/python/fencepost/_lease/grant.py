@@ -7,8 +7,6 @@ margin, which is limits.MARGIN of the TTL.
 A First is a write-once value: offer() stores a value and returns True only for the first caller. clock.until(a, b) is
 the seconds from b to a. To "report" a grant's end is to call its `lost` or `released` hook, and to log a loss."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Cancels the task that runs an `async with AsyncLease(...)` block, once the lease is lost."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc
@@ -24,16 +22,14 @@ class Interrupter:
     It cancels only from callbacks of the event loop. The task is then suspended inside the block, so no cancellation
     can arrive after the block.
 
-    One cancellation is not enough, because code can swallow it, as asyncio.wait_for does before Python 3.12. So the
-    Interrupter cancels repeatedly. But a task that is handling the cancellation gets limits.CLEANUP_SECONDS to clean
-    up."""
+    One cancellation is not enough, because code can swallow it. So the Interrupter cancels repeatedly. But a task that
+    is handling the cancellation gets limits.CLEANUP_SECONDS to clean up."""
 
     def __init__(self, grant: Grant, task: asyncio.Task[Any]) -> None:
         self._grant = grant
         self._task = task
         self.loop = task.get_loop()
-        if sys.version_info >= (3, 11):
-            self._earlier = task.cancelling()  # the cancellations that were pending before the block
+        self._earlier = task.cancelling()  # the cancellations that were pending before the block
         # The exceptions that were already being handled when the block began, as in a retry inside `except LeaseLost`.
         # _cleans_up must not mistake their handling for this block's clean-up.
         self._old_errors = list(_chain(sys.exc_info()[1]))
@@ -62,24 +58,18 @@ class Interrupter:
             # still has time for that.
             if since < _AGAIN_SECONDS / 2 or since < limits.CLEANUP_SECONDS and self._cleans_up(self._task):
                 return
-            if sys.version_info >= (3, 11):
-                self._task.uncancel()  # undo our previous cancellation, so that all of ours count as one
+            self._task.uncancel()  # undo our previous cancellation, so that all of ours count as one
         self._cancelled_at = monotonic()
         self._task.cancel(f"lease {self._grant.name} was lost")
 
     def stop(self) -> bool:
-        """Stops watching. Returns True if this Interrupter has cancelled the task, and nobody else has.
-
-        Before Python 3.11, a task doesn't count its cancellations, so those of others go unnoticed."""
+        """Stops watching. Returns True if this Interrupter has cancelled the task, and nobody else has."""
         self._stopped = True
         self._old_errors.clear()
         self._timer.cancel()
         fired = self._cancelled_at is not None
-        if sys.version_info >= (3, 11):
-            # uncancel withdraws our cancellation, and returns how many remain. Any more than before the block are
-            # others'.
-            return fired and self._task.uncancel() <= self._earlier
-        return fired
+        # uncancel withdraws our cancellation, and returns how many remain. Any more than before the block are others'.
+        return fired and self._task.uncancel() <= self._earlier
 
     def _cleans_up(self, future: object) -> bool:
         """Reports whether a task, or a task that it awaits, is cleaning up after a cancellation or a LeaseLost.

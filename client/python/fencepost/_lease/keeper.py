@@ -11,8 +11,6 @@ Times that come from clock.clocks() are pairs, in which [0] is the monotonic clo
 The "driver" starts threads or tasks (spawn, which returns None if it can't). Nodes is the client's view of the cluster.
 Its `pacing` schedules the client's background traffic: polls for the members, and connections to other nodes."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import logging

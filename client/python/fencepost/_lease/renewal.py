@@ -9,8 +9,6 @@ The calls of nodes.answered, nodes.refused and nodes.broke report the result to 
 A Grant is the client's record of a held lease. grant.renewed is when its newest successful renewal was sent, and
 grant.renewed_before is the same for the one before. grant.failure is the error of its last attempt, or None."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Mapping, Sequence

@@ -7,8 +7,6 @@ job is "due" while no run counts for the current period or the given value. peri
 A run's state in the record is TRYING (in progress or failed), DONE (succeeded), or STARTED (an at-most-once run has
 begun). A Call sends a Request with all its retries, and lease._write sends a guarded write and returns its version."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -16,7 +14,7 @@ import inspect
 import re
 import zoneinfo
 from collections.abc import Iterator, Mapping
-from datetime import datetime, timedelta, timezone, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 from time import monotonic
 from typing import Any
 
@@ -47,7 +45,7 @@ class Run:
 
 
 def now() -> datetime:
-    return datetime.now(timezone.utc)
+    return datetime.now(UTC)
 
 
 class Turn:
@@ -259,4 +257,4 @@ def _calendar(per: float | timedelta | None, zone: str | tzinfo | None, value: s
             raise ValueError(f"unknown time zone {zone!r}: name one like Europe/Berlin") from e
     if zone is not None and not isinstance(zone, tzinfo):
         raise TypeError(f"zone must be str or tzinfo, not {type(zone).__name__}")
-    return Calendar(timedelta(seconds=seconds), zone or timezone.utc)
+    return Calendar(timedelta(seconds=seconds), zone or UTC)

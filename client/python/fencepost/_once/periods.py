@@ -8,12 +8,10 @@ Example: a daily job is scheduled for midnight, and one machine starts it at 23:
 
 All clients share a job's record, so this must agree with client/onceperiod.go."""
 
-from __future__ import annotations
-
-from datetime import datetime, timedelta, timezone, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 
 _MAX_MARGIN = timedelta(seconds=20)  # how far apart in time machines may start the same scheduled run
-_ORIGIN = datetime(1, 1, 1, tzinfo=timezone.utc)  # periods are counted from here, which is a Monday
+_ORIGIN = datetime(1, 1, 1, tzinfo=UTC)  # periods are counted from here, which is a Monday
 _SECOND, _HOUR, _DAY = timedelta(seconds=1), timedelta(hours=1), timedelta(days=1)
 
 

@@ -5,13 +5,11 @@ for that period or value. The record keeps the run of the last period, and the r
 
 docs/reference/job-record.md defines the format. All clients share it, so this must agree with client/oncerecord.go."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re
 from collections.abc import Mapping
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from typing import Any
 
 from .._http.messages import document
@@ -72,13 +70,11 @@ class Record:
 
 
 def parse_time(text: object) -> datetime:
-    """Parses an RFC 3339 time into UTC, or raises ValueError. Before Python 3.11, datetime.fromisoformat can't do that
-    alone."""
-    if not isinstance(text, str) or not (match := _RFC3339.fullmatch(text)):
+    """Parses an RFC 3339 time into UTC, or raises ValueError. datetime.fromisoformat alone accepts other forms too."""
+    if not isinstance(text, str) or not _RFC3339.fullmatch(text):
         raise ValueError(f"{text!r} is not a time")
     try:
-        # The format 0<6.6 pads or cuts the fraction of a second to six digits.
-        return datetime.fromisoformat(f"{match[1]}.{match[2] or '':0<6.6}{match[3].replace('Z', '+00:00')}").astimezone(timezone.utc)
+        return datetime.fromisoformat(text).astimezone(UTC)
     except OverflowError as e:
         raise ValueError(f"{text!r} is out of range") from e
 

@@ -3,8 +3,6 @@
 It waits by blocking the thread, and runs background work in new threads. Its coroutines never suspend, so they need no
 event loop."""
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import socket

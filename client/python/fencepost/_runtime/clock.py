@@ -3,8 +3,6 @@
 They use time.clock_gettime where it exists, because test libraries such as freezegun freeze time.monotonic and
 time.time. The client's clocks must keep running then, since the cluster still expires the lease."""
 
-from __future__ import annotations
-
 import sys
 import time
 

@@ -8,8 +8,6 @@ keeps a few "spare" descriptors open on /dev/null, which it closes when a holder
 This code also runs in background threads, at times when a program's test may have replaced open or os.open with a mock.
 So it imports the real functions under its own names."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import errno

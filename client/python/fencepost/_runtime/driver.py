@@ -3,8 +3,6 @@
 The rest of the client is written as coroutines that wait only by calling a Driver. So the same code serves the blocking
 API (blocking.py) and the asyncio API (eventloop.py)."""
 
-from __future__ import annotations
-
 import math
 import select
 from collections.abc import Callable, Coroutine, Sequence

@@ -1,8 +1,4 @@
-"""The Driver of the asyncio API. A Driver is the object through which the client waits and starts background work.
-
-This file avoids asyncio.wait_for, which can swallow a cancellation before Python 3.12."""
-
-from __future__ import annotations
+"""The Driver of the asyncio API. A Driver is the object through which the client waits and starts background work."""
 
 import asyncio
 import collections

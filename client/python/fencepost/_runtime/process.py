@@ -3,16 +3,12 @@
 A signal handler can use the client in the middle of another call, and a fork can copy a lock while it is locked. In
 both cases the code would wait for that lock forever, so this package never waits for one."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """Holds a value that make() creates on first use. A forked child, or an unpickled copy, creates its own value."""
 
     def __init__(self, make: Callable[[], T]) -> None:
@@ -29,7 +25,7 @@ class PerProcess(Generic[T]):
         return self._values[pid]
 
 
-class First(Generic[T]):
+class First[T]:
     """A write-once value: it keeps the first value that any thread offers. value is None until then."""
 
     def __init__(self) -> None:

@@ -5,8 +5,6 @@ the fence.
 
 link.driver is the database driver's connection, and link.mysql is true for MySQL and MariaDB."""
 
-from __future__ import annotations
-
 import copy
 import sys
 from collections.abc import Iterable, Iterator

@@ -3,8 +3,6 @@
 Such a block fences every thread of the process. If it ends badly, its threads may still be running. The fence then
 stays "closed", and refuses new blocks until reset_fence is called."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import NamedTuple
 

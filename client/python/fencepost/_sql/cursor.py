@@ -16,14 +16,12 @@ The Fence's methods:
 - explain(error) adds a reason to the error, or raises StaleToken, if the guard has ended the database session.
 - link.complete(f) calls f and waits for its statement, even in psycopg's pipeline mode."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import re
 import sys
 from collections.abc import Callable, Generator, Iterator, Sequence
-from typing import Any
+from typing import Any, Self
 
 from . import batch, effects
 from .fence import CannotFence, Fence
@@ -56,7 +54,7 @@ def _subclass_of(base: type) -> type:
     """Returns a subclass of both FencedCursor and psycopg2's cursor class, which forwards the latter's attributes to
     the wrapped cursor."""
     names = (name for name in vars(base) if not name.startswith("_") and name not in vars(FencedCursor))
-    forwarded = {name: property(functools.partial(FencedCursor.__getattr__, name=name)) for name in names}
+    forwarded = {name: property(functools.partial(FencedCursor.__getattr__, name=name)) for name in names}  # type: ignore[call-arg]  # mypy takes it as positional-only
     return type("FencedCursor", (FencedCursor, base), forwarded)
 
 
@@ -107,7 +105,7 @@ class FencedCursor:
     def __next__(self) -> Any:
         return self._fetch("next", next, (self._cursor,), {})
 
-    def __enter__(self) -> FencedCursor:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -331,7 +329,7 @@ class FencedCursor:
         Only its start holds the connection's lock (Fence.in_turn), because the job may never finish the iteration. In
         auto-commit mode, the fence refuses other statements until then."""
 
-        def send(alone: bool) -> Generator[Any, None, None]:
+        def send(alone: bool) -> Generator[Any]:
             self._note(name)
             yield None  # signals that the guard has run; in_turn below consumes this item
             yield from method(*arguments, **options)

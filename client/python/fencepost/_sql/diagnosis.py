@@ -6,8 +6,6 @@ stale. And on PostgreSQL, the guard limits how long a transaction may be idle.
 A Scope stands for one `fenced` block, and has its lease (grant), its guard and its database. connect_apart opens a
 connection outside the pool, and run_unfenced calls a function with the fence switched off."""
 
-from __future__ import annotations
-
 import functools
 
 from .._errors import StaleToken, log

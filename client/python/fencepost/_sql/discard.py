@@ -12,8 +12,6 @@ The adapters, django.py and sqlalchemy.py, ask is_tainted and close such a conne
 A connection here is the driver's own object, not the ORM's wrapper. The references are weak, so they keep no connection alive.
 """
 
-from __future__ import annotations
-
 import weakref
 
 # The drivers' connections, by id. Unlike a WeakSet, such a dictionary can be listed while other threads add to it.

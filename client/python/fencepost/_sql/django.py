@@ -14,8 +14,6 @@ returns the error with which the fence has rolled the transaction back, or None.
 that this task or thread uses the connection outside any block, so that its open transaction can't be guarded later.
 in_turn(f, ...) calls f, and in auto-commit mode holds the connection's lock meanwhile."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Callable, Hashable, Iterator

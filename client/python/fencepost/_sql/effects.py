@@ -7,8 +7,6 @@ first_words returns the first words of each statement in a text, and mysql_words
 upper case, with one space after each word or sign, as in "SHOW COUNT ( * ) WARNINGS ". _NEEDS_TRANSACTION and the
 patterns for diagnostics match that form."""
 
-from __future__ import annotations
-
 import functools
 import re
 

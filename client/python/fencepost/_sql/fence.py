@@ -24,8 +24,6 @@ block. Its `snapshot` keeps the guard's query from taking PostgreSQL's snapshot 
 A Kind (statements.py) classifies a statement. A SETTING changes no table. An OPAQUE or AMBIGUOUS statement may end the
 transaction unseen. An UNFENCEABLE one would run outside the guarded transaction. SAVEPOINT_END is RELEASE or ROLLBACK TO."""
 
-from __future__ import annotations
-
 import abc
 import copy
 import os
@@ -201,7 +199,7 @@ class Fence(abc.ABC):
             self._handle_error(transaction, error, alone=False)
             raise
 
-    def statement(self, sql: str, kind: Kind, send: Callable[[bool], Iterator[T]]) -> Generator[T, None, None]:
+    def statement(self, sql: str, kind: Kind, send: Callable[[bool], Iterator[T]]) -> Generator[T]:
         """Guards the transaction if necessary, and then runs the job's statement.
 
         send(alone) is a generator function that sends the statement, and this method yields whatever it yields. alone

@@ -7,8 +7,6 @@ the block ends the Scope, rolls back what the job has left open, and closes "tai
 A connection is tainted if it may have settings or locks that a refused job could not undo. A Grant is the client's
 record of a held lease. A Database is an ORM's adapter, and its `key` identifies the database."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -3,8 +3,6 @@
 The guard has two forms. The "concurrent" call waits only for transactions with older tokens. The older, exclusive call
 also waits for the job's own other transactions. A Link (link.py) wraps the database driver's connection."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Installs the SQL guard in a test's database, for fencepost.testing."""
 
-from __future__ import annotations
-
 import subprocess
 
 from .link import Link

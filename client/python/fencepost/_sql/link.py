@@ -3,8 +3,6 @@
 The fence (fence.py) uses it to send its own statements, and to ask for the connection's state. Nothing that is sent
 through a Link is fenced. The drivers are told apart by their attributes: for example, only psycopg 3 has `pgconn`."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -2,8 +2,6 @@
 
 An ORM wraps the driver's exception, so these functions look through the whole chain of causes."""
 
-from __future__ import annotations
-
 import sys
 
 from .._errors import GuardSetupError, StaleToken

@@ -9,13 +9,11 @@ A scope reaches code in three ways:
 A scope stays attached after its block has ended, so that the statements of leftover work are refused. `key` always
 identifies a database. A "tainted" connection may have settings or locks that a refused job could not undo (discard.py)."""
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import os
 from collections.abc import Callable, Hashable, Iterator
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from .._errors import GuardSetupError, StaleToken, log
 from .._lease.grant import Grant
@@ -23,8 +21,6 @@ from .discard import UsedConnections
 from .guard import Guard
 from .link import Link
 from .refusal import is_from_driver, refusal
-
-T = TypeVar("T")
 
 
 class Database(Protocol):
@@ -43,7 +39,7 @@ class Database(Protocol):
     def close_tainted(self) -> None:
         """Closes the tainted connections that are idle. The adapter closes the others before they are reused."""
 
-    async def run_blocking(self, function: Callable[[], T]) -> T:
+    async def run_blocking[T](self, function: Callable[[], T]) -> T:
         """Calls a function that uses links, without blocking the event loop."""
 
 
@@ -235,7 +231,7 @@ def is_unfenced() -> bool:
     return _in_unfenced.get() and not _entered.get()
 
 
-def run_unfenced(function: Callable[[], T]) -> T:
+def run_unfenced[T](function: Callable[[], T]) -> T:
     """Calls function outside all scopes. It uses a copy of the context, so that no exception can leave the caller
     unfenced."""
     context = contextvars.copy_context()

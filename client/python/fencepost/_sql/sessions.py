@@ -3,8 +3,6 @@
 A session that is created in a block stays fenced in any thread or task that uses it. After the block, the fence refuses
 leftover work in that session. But a long-lived session that the program simply goes on using must not be refused."""
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections.abc import Hashable

@@ -7,8 +7,6 @@ testdata/sql/README.md has the rules and their test cases.
 The patterns match normalized text (see statements.py): upper case, without comments, and with one space after each word
 or sign. normalize returns a whole text in that form, and first_words the start of each of its statements."""
 
-from __future__ import annotations
-
 import functools
 import re
 

@@ -10,8 +10,6 @@ query instead.
 A Link runs the fence's own statements on the connection. lock_or_snapshot(sql) tells which comes first in the text: a
 LOCK (First.LOCK), a statement that takes the snapshot (First.SNAPSHOT), or neither."""
 
-from __future__ import annotations
-
 from .link import Link
 from .statements import First, Kind, lock_or_snapshot, may_end_read_only
 

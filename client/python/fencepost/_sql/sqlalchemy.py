@@ -14,8 +14,6 @@ the error with which the fence has rolled the transaction back, or None. note_un
 task or thread uses the connection outside any block, so that its open transaction can't be guarded later.
 in_turn(f, ...) calls f, and in auto-commit mode holds the connection's lock meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

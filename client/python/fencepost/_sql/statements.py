@@ -5,8 +5,6 @@ A "text" is what the program passes to the driver, and may hold several statemen
 (words, signs and quoted strings), and matches the first words of each statement against rules. This catches mistakes,
 but is no defence against hostile SQL. testdata/sql/README.md describes the test cases, which all clients share."""
 
-from __future__ import annotations
-
 import enum
 import functools
 import re

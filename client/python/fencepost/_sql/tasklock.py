@@ -3,8 +3,6 @@
 That code has no `await`, but SQLAlchemy runs it inside an asyncio task. A threading lock would not do, because all
 tasks of an event loop share one thread."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

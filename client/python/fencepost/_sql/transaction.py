@@ -2,8 +2,6 @@
 
 A "scope" stands for one `fenced` block, and the "job" is the program's code in that block."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import threading

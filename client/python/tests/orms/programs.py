@@ -1,7 +1,5 @@
 """One interface to Django and to both kinds of SQLAlchemy's engines. Each program has a single connection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator

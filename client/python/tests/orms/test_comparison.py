@@ -1,7 +1,5 @@
 """While its lease is held, a program sees and stores the same with the fence as without. SAMPLE_SEED chooses the sequences."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -34,7 +34,7 @@ def function_facts(path: str, function: Callable[..., object]) -> Iterator[str]:
 
 def instance_attributes(cls: type) -> Iterator[str]:
     """Yields the fields of a dataclass, and the names that methods assign to self."""
-    yield from vars(cls).get("__annotations__", {})
+    yield from inspect.get_annotations(cls)
     for method in vars(cls).values():
         if inspect.isfunction(method) and method.__code__.co_filename.startswith(os.path.dirname(fencepost.__file__)):
             for node in ast.walk(ast.parse(textwrap.dedent(inspect.getsource(method)))):

@@ -10,8 +10,12 @@ import (
 // Each job replaces the table report by one with the sum of the orders.
 func TestJobsThatReplaceTheirTables(t *testing.T) {
 	eachVersion(t, func(t *testing.T, bin string) {
+		const version = "scripts/tests/databases/fence/testdata/.python-version"
 		const pins = "scripts/tests/databases/fence/testdata/requirements.txt"
-		python := tools.Install(t, `python3 -m venv . && bin/pip install -q --disable-pip-version-check --no-compile --no-deps -r "$ROOT/`+pins+`"`, pins)
+		python := tools.Install(t, `
+			cp "$ROOT/`+version+`" . # a version manager looks for it in the current directory
+			"python$(cat .python-version)" -m venv .
+			bin/pip install -q --disable-pip-version-check --no-compile --no-deps -r "$ROOT/`+pins+`"`, version, pins)
 		server := startWithRoles(t, bin).with("BIN="+python+"/bin", "DATA="+must.Get(filepath.Abs("testdata")),
 			"DO_NOT_TRACK=1", "DBT_SEND_ANONYMOUS_USAGE_STATS=false")
 		server.run(`cp -R "$DATA/dbt" .`)
