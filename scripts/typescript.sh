@@ -1,9 +1,7 @@
 #!/usr/bin/env bash
-# Tests the TypeScript client and its pg adapter on the machine's Node, and again on the newest.
-# The first run also tests Bun 1.3, where the fence must refuse to start, and the second a Bun on which it works.
-# It needs npm, PostgreSQL and micromamba, which installs the old Bun and the newest Node into a temporary directory.
-#
-#   typescript.sh [installed | newest]   only on that Node
+# Tests the TypeScript client and its pg adapter on Node.js, on a Bun on which the fence works,
+# and on Bun 1.3, where the fence must refuse to start.
+# It needs npm, PostgreSQL and micromamba, which installs the old Bun into a temporary directory.
 #
 # Environment: FENCEPOST_BIN (built from the checkout).
 set -euo pipefail
@@ -20,16 +18,10 @@ scripts/test-typescript.sh . "$work/client/typescript"
 ln -s "$PWD/scripts" "$PWD/testdata" "$work"
 cd "$work/client/typescript"
 
-if [[ ${1:-} != newest ]]; then
-  micromamba create -q -y -p "$work/old-bun" -c conda-forge bun=1.3 >/dev/null
-  node --version
-  PATH=$work/old-bun/bin:$PATH npm test --ignore-scripts # skips pretest, which would compile again
-fi
-if [[ ${1:-} != installed ]]; then
-  micromamba create -q -y -p "$work/node" -c conda-forge nodejs >/dev/null
-  npm install --prefix "$work/bun" --ignore-scripts --prefer-offline --no-audit --no-fund --no-update-notifier bun@1.5.0 >/dev/null
-  bun_builds=("$work"/bun/node_modules/@oven/*/bin)
-  PATH=$work/node/bin:${bun_builds[0]}:$PATH
-  node --version
-  npm test --ignore-scripts
-fi
+npm install --prefix "$work/bun" --ignore-scripts --prefer-offline --no-audit --no-fund --no-update-notifier bun@1.5.0 >/dev/null
+bun_builds=("$work"/bun/node_modules/@oven/*/bin)
+node --version
+PATH=${bun_builds[0]}:$PATH npm test --ignore-scripts # skips pretest, which would compile again
+
+micromamba create -q -y -p "$work/old-bun" -c conda-forge bun=1.3 >/dev/null
+PATH=$work/old-bun/bin:$PATH node --throw-deprecation --test test/postgres/bun.mjs

@@ -3,7 +3,7 @@
 //
 //	go test -tags suite ./scripts/tests/typescript
 //
-// They need Node 20 or newer, npm with a registry, and PostgreSQL.
+// They need Node.js 26, npm with a registry, and PostgreSQL.
 package typescript
 
 import (

@@ -60,13 +60,14 @@ const withoutNodeTypes = `
 import "./all.js";
 export const timer: number = setTimeout(() => {});`
 
-// newestTypeScript is what users get. The package is built with the version in its package.json.
-const newestTypeScript = "typescript@7.1.2"
+// olderTypeScript is a compiler that users may still have. With module commonjs, it ignores a package's exports.
+const olderTypeScript = "typescript@5.9.3"
 
 func TestThePackage(t *testing.T) {
 	built := clienttest.NewShell(t)
 	built.Dir = Build(t, "../../..")
 	built.Run("sh", "-c", "rm -r dist && npm pack && mv fencepost-*.tgz package.tgz")
+	olderCompiler := installCompiler(t, olderTypeScript)
 
 	// install makes a user's project, which must get the client and nothing else.
 	install := func(t *testing.T) *clienttest.Shell {
@@ -111,7 +112,7 @@ func TestThePackage(t *testing.T) {
 		s := install(t)
 		s.Write("package.json", `{}`)
 		s.Run("node", "--eval", importAll)
-		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "commonjs", "--target", "es2022", "--lib", "es2022", "all.ts")
+		s.Run(olderCompiler, "--strict", "--skipLibCheck", "--module", "commonjs", "--target", "es2022", "--lib", "es2022", "all.ts")
 		s.Expect("function", "node", "--print", `typeof require("./all.js").fenced`)
 	})
 
@@ -120,14 +121,14 @@ func TestThePackage(t *testing.T) {
 		linkModules(t, built, s, "@types")
 		modules := strings.Fields(s.Run("node", "--eval", importEach))
 		s.Write("node.ts", withNodeTypes)
-		tsc := []string{built.Dir + "/node_modules/.bin/tsc", "--noEmit", "--strict", "--module", "nodenext", "--target", "es2020", "node.ts"}
+		tsc := []string{olderCompiler, "--noEmit", "--strict", "--module", "nodenext", "--target", "es2020", "node.ts"}
 		s.Run(append(tsc, modules...)...)
 	})
 
 	t.Run("the declarations compile with the newest TypeScript", func(t *testing.T) {
 		s := install(t)
 		linkModules(t, built, s, "@types")
-		tsc := installCompiler(t, newestTypeScript)
+		tsc := built.Dir + "/node_modules/.bin/tsc"
 		// One at a time, so that no subpath relies on what another one loads.
 		for module := range strings.FieldsSeq(s.Run("node", "--eval", importEach)) {
 			s.Run(tsc, "--module", "nodenext", module)
