@@ -36,7 +36,7 @@ export class Client {
   constructor(options: ClientOptions = {}) {
     this.#options = options;
     this.#connection = this.#connect();
-    warnOfClearText(options, this.#cluster.settings);
+    warnOfClearText(this.#cluster.settings);
   }
 
   #connect() {

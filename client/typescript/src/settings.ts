@@ -1,3 +1,4 @@
+import { isIPv4 } from "node:net";
 /** @ts-ignore It is `any` in a project that doesn't load Node's types. */
 import type { SecureContextOptions } from "node:tls";
 import { Credentials, type Sources } from "./credentials.js";
@@ -10,7 +11,8 @@ import { duration } from "./time.js";
 export interface ClientOptions {
   /**
    * URLs of nodes, as a list or with commas. Default: FENCEPOST_ENDPOINTS, or else ports 7001 to 7003 of 127.0.0.1.
-   * `host:port` means https if the client has TLS settings or another endpoint is https, and otherwise http.
+   * `host:port` means https if the client has TLS settings, if another endpoint is https, or if the client has an auth
+   * token and any endpoint without a scheme is not loopback. Otherwise it means http.
    */
   endpoints?: string | readonly string[] | undefined;
   /** The auth token, which is sent as a bearer token. Default: FENCEPOST_AUTH_TOKEN. */
@@ -20,7 +22,7 @@ export interface ClientOptions {
    * FENCEPOST_AUTH_TOKEN_FILE.
    */
   authTokenFile?: string | undefined;
-  /** Node's TLS options, such as `ca`, `cert` and `key` as PEM text. */
+  /** Node's TLS options, such as `ca`, `cert` and `key` as PEM text. Any object, even `{}`, is a TLS setting. */
   tls?: SecureContextOptions | undefined;
   /** Paths of PEM files, which are reread when they change. Default, without `tls`: FENCEPOST_TLS_CA, _CERT and _KEY. */
   tlsFiles?: { ca?: string | undefined; cert?: string | undefined; key?: string | undefined } | undefined;
@@ -35,6 +37,8 @@ export interface ClientOptions {
 /** A client's options, after validation and with the defaults filled in. */
 export interface Settings {
   endpoints: string[];
+  /** Whether the user has given TLS settings, or has written an endpoint with https://. */
+  asksForTls: boolean;
   credentials: Credentials;
   patienceMs: number;
   /** Whether the user has set patienceMs. */
@@ -62,15 +66,20 @@ export function settings(options: ClientOptions): Settings {
     .split(",")
     .map((text) => text.trim())
     .filter(Boolean);
+  const asksForTls = hasTlsSettings(options) || typed.some((text) => /^https:\/\//i.test(text));
+  const auth = tokenSources(options);
+  const hasToken = auth.token !== "" || auth.tokenFile !== undefined;
+  const leavesMachine = typed.some((text) => !text.includes("://") && !isLoopback(text));
   // The scheme of an endpoint that has none (C26).
-  const scheme = hasTlsSettings(options) || typed.some((text) => /^https:\/\//i.test(text)) ? "https://" : "http://";
+  const scheme = asksForTls || (hasToken && leavesMachine) ? "https://" : "http://";
   const endpoints = typed.map((text) => baseUrl(text.includes("://") ? text : scheme + text));
   if (endpoints.length === 0) throw new TypeError("no endpoints");
 
   const secure = endpoints.some((url) => url.startsWith("https:"));
   return {
     endpoints: [...new Set(endpoints)],
-    credentials: new Credentials({ ...tokenSources(options), ...(secure && tlsSources(options)) }, log),
+    asksForTls,
+    credentials: new Credentials({ ...auth, ...(secure && tlsSources(options)) }, log),
     patienceMs: duration("patienceMs", options.patienceMs ?? 30_000, 0, MAX_PATIENCE_MS),
     patienceGiven: typeof options.patienceMs === "number",
     hooks: options.hooks,
@@ -79,23 +88,38 @@ export function settings(options: ClientOptions): Settings {
 }
 
 /**
- * Warns of http:// endpoints if the user seems to want TLS: there are TLS settings, or another endpoint is https://. An
- * auth token alone is no sign of that, because a sidecar may add TLS.
+ * Warns of http:// endpoints if the user has asked for TLS elsewhere. An auth token alone causes no warning, because a
+ * sidecar may add TLS.
  */
-export function warnOfClearText(options: ClientOptions, { endpoints, log }: Settings): void {
+export function warnOfClearText({ endpoints, asksForTls, log }: Settings): void {
   const plain = endpoints.filter((url) => url.startsWith("http:"));
-  if (plain.length === 0) return;
-  if (!hasTlsSettings(options) && plain.length === endpoints.length) return;
+  if (plain.length === 0 || !asksForTls) return;
   log.warn(`endpoint ${plain.join(", ")} does not use TLS, so requests and any auth token travel in clear text; write it with https://`);
 }
 
+/**
+ * Reports whether the host of an endpoint without a scheme is localhost, 127.x.x.x or [::1]. It doesn't parse the
+ * endpoint as a URL, which would also accept spellings such as 127.1 that the other clients don't take for loopback.
+ */
+function isLoopback(endpoint: string): boolean {
+  const host = endpoint.replace(/\/.*/, "").replace(/:\d+$/, "");
+  return host.toLowerCase() === "localhost" || host === "[::1]" || (isIPv4(host) && host.startsWith("127."));
+}
+
+/** Reports whether the client has TLS settings. It throws if `tls` has a value such as `true` in place of an object. */
 function hasTlsSettings(options: ClientOptions): boolean {
+  let tls: unknown;
+  let hasFiles: boolean;
   try {
+    tls = options.tls;
     const { ca, cert, key } = tlsPaths(options);
-    return [ca, cert, key].some(Boolean) || Object.values(options.tls ?? {}).some(Boolean);
+    hasFiles = [ca, cert, key].some(Boolean);
   } catch {
     return true; // a getter in the options has thrown; it may read a file that exists only where TLS is used
   }
+  if (!tls) return hasFiles;
+  if (typeof tls !== "object") throw new TypeError(`tls must be an object, not a ${typeof tls}; for TLS with the default CAs, write tls: {}`);
+  return true;
 }
 
 function variable(name: string): string | undefined {
@@ -125,7 +149,7 @@ function tlsSources(options: ClientOptions): Partial<Sources> {
   const { ca, cert, key } = tlsPaths(options);
   // Refuse a certificate without its private key, or the reverse, both among the files and in `tls`.
   if (!cert !== !key || !tls?.cert !== !tls?.key) throw new TypeError("a client certificate and its key must be given together");
-  return { tls: tls ?? {}, ca: ca ? caFile(ca) : undefined, pair: cert && key ? pairFiles(cert, key) : undefined };
+  return { tls: tls || {}, ca: ca ? caFile(ca) : undefined, pair: cert && key ? pairFiles(cert, key) : undefined };
 }
 
 /** Validates an endpoint that has a scheme, and returns its normalized URL, without a slash at the end. */
