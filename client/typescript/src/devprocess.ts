@@ -5,6 +5,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { sleep } from "./time.js";
+import { LEASE_NAME, wellFormed } from "./wire.js";
 
 const ANSWER_MS = 120_000; // fails a test that hangs; even a busy machine answers much sooner
 const MAX_LOG_CHARACTERS = 16_384;
@@ -68,7 +69,7 @@ export class DevProcess {
    */
   async ask(op: "revoke" | "replace", name: string, token = 0): Promise<Answer> {
     if (this.#child.stdin.writableEnded) throw new Error(`${op}: the test's server has been stopped`);
-    this.#child.stdin.write(JSON.stringify({ op, name, token }) + "\n");
+    this.#child.stdin.write(JSON.stringify({ op, name: wellFormed(name, LEASE_NAME), token }) + "\n");
     const answer = await this.#read<Answer & { error?: string }>();
     if (answer.error) throw new Error(`${op}: ${answer.error}`);
     return answer;

@@ -10,6 +10,8 @@ import { wallClock } from "./time.js";
 
 const MAX_FILE_BYTES = 4 << 20;
 const MAX_TOKEN_BYTES = 16 << 10;
+/** Advice for a file that can't be parsed. Windows PowerShell's `>` writes UTF-16, which looks right in an editor. */
+const SAVE_AS_UTF8 = "if the file is in UTF-16, save it as UTF-8";
 
 /** A value that is parsed from one or more files. If the files become unusable, the last good value stays. */
 export class Reloaded<T> {
@@ -44,7 +46,7 @@ export class Reloaded<T> {
       this.#texts = this.#paths.map((path) => text(readFileSync(path)));
       this.value = parse(this.#texts);
     } catch (error) {
-      throw new TypeError(`${this.#what}: ${describe(error)}`);
+      throw new TypeError(`${this.#what}: ${describe(error)}`, { cause: error });
     }
   }
 
@@ -95,7 +97,7 @@ export function tokenFile(path: string): Reloaded<string> {
     const token = content.trim();
     if (!token) throw new Error("it is empty");
     // "!" to "~" are the visible ASCII characters.
-    if (/[^!-~]/.test(token)) throw new Error("it must have one token: visible ASCII characters, without a space");
+    if (/[^!-~]/.test(token)) throw new Error(`it must have one token: visible ASCII characters, without a space; ${SAVE_AS_UTF8}`);
     if (token.length > MAX_TOKEN_BYTES)
       throw new Error(`its token has ${token.length} bytes, and the limit is ${MAX_TOKEN_BYTES}`);
     return token;
@@ -106,7 +108,7 @@ export function caFile(path: string): Reloaded<string> {
   return new Reloaded<string>("the CA file", [path], ([ca = ""], before) => {
     // On a reload (`before` is the previous content), the file may be only half written.
     if (before !== undefined) refuseCutOff(ca);
-    new X509Certificate(ca); // throws for an invalid certificate; TLS would accept any text, and then trust nobody
+    parsePem(() => new X509Certificate(ca)); // throws for an invalid certificate; TLS would accept any text, and then trust nobody
     return ca;
   });
 }
@@ -120,11 +122,21 @@ export interface Pair {
 export function pairFiles(certPath: string, keyPath: string): Reloaded<Pair> {
   return new Reloaded<Pair>("the client certificate", [certPath, keyPath], ([cert = "", key = ""], before) => {
     if (before) refuseCutOff(cert);
-    if (!new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) throw new Error("the key does not match");
+    const matches = parsePem(() => new X509Certificate(cert).checkPrivateKey(createPrivateKey(key)));
+    if (!matches) throw new Error("the key does not match");
     // On a reload, keep a valid certificate until its replacement is valid, too.
     if (before && validNow(before.cert) && !validNow(cert)) throw new Error("it has expired, or is not valid yet");
     return { cert, key };
   });
+}
+
+/** Runs a function that parses PEM text, and adds advice to its error, in which OpenSSL names no cause. */
+function parsePem<T>(parse: () => T): T {
+  try {
+    return parse();
+  } catch (cause) {
+    throw new Error(`it can't be read as PEM (${describe(cause)}); ${SAVE_AS_UTF8}`, { cause });
+  }
 }
 
 /**

@@ -69,8 +69,8 @@ export async function* list(cluster: Cluster, options: ListOptions): AsyncGenera
   let { after } = options;
   do {
     const query = new URLSearchParams({ limit: String(PAGE_SIZE) });
-    if (prefix) query.set("prefix", wellFormed(prefix));
-    if (after) query.set("after", wellFormed(after));
+    if (prefix) query.set("prefix", wellFormed(prefix, "prefix"));
+    if (after) query.set("after", wellFormed(after, "after"));
     if (values) query.set("values", "true");
     const call = { method: "GET", path: `/v1/kv?${query.toString()}`, what: "list keys", key: null } as const;
     const page = (await cluster.call<Schemas["Keys"]>({ ...call, expect: isPage, signals: [signal] })).document;
@@ -140,7 +140,7 @@ function isPage(answer: Partial<Schemas["Keys"]>): boolean {
 function txnOp(o: Operation): Schemas["TxnOp"] {
   return {
     op: o.op,
-    key: wellFormed(o.key),
+    key: wellFormed(o.key, "an operation's key"),
     if_version: version(o.ifVersion),
     ...(o.op === "put" && { value_base64: bytes(o.value).toString("base64"), content_type: o.contentType, open: o.open }),
   };
@@ -157,7 +157,7 @@ function version(ifVersion: number | undefined): number | undefined {
 }
 
 function keyCall(method: "GET" | "PUT" | "DELETE", key: string) {
-  return { method, path: `/v1/kv/${escape(key)}`, what: `${method.toLowerCase()} ${key}` };
+  return { method, path: `/v1/kv/${escape(key, "the key")}`, what: `${method.toLowerCase()} ${key}` };
 }
 
 /** Returns the headers of a guarded write: the lease, its token, the guard mode, and any condition on the version. */
@@ -174,7 +174,7 @@ function guard({ name, token }: Writer, ifVersion: number | undefined): Record<s
 
 /** Copies a value into a Buffer, so that each retry sends the same bytes even if the caller changes its array. */
 function bytes(value: Value): Buffer {
-  if (typeof value === "string") return Buffer.from(wellFormed(value));
+  if (typeof value === "string") return Buffer.from(wellFormed(value, "the value"));
   if (value instanceof Uint8Array) return Buffer.from(value);
   throw new TypeError("a value must be a string or a Uint8Array");
 }

@@ -15,6 +15,7 @@ import { hold, Lease } from "./lease.js";
 import { find, forgot, MAX_VALUES, parseRecord, rfc3339, type Run, type RunRecord, withRun } from "./record.js";
 import type { Renewer } from "./renewer.js";
 import { duration, Stopwatch } from "./time.js";
+import { LEASE_NAME, wellFormed } from "./wire.js";
 
 interface PerPeriod {
   /** The length of a period, from a second to a year. Days begin at midnight, and weeks on Monday. */
@@ -89,7 +90,7 @@ class Turn {
     readonly name: string,
     { perMs, zone, for: value, onceName }: OnceOptions,
   ) {
-    this.#key = recordKey(name, onceName);
+    this.#key = recordKey(wellFormed(name, LEASE_NAME), onceName);
     if ((perMs === undefined) === (value === undefined)) throw new TypeError("once needs either perMs or for");
     if (value === undefined) {
       this.#when = new Calendar(duration("perMs", perMs, 1000, 366 * DAY_MS), zone);

@@ -91,7 +91,7 @@ async function* follow(
   if (from !== undefined && !(Number.isSafeInteger(from) && from >= 0))
     throw new RangeError(`from must be an index, not ${from}`);
   const query = new URLSearchParams(kinds.map((kind): [string, string] => ["kind", kind]));
-  if (prefix) query.set("prefix", wellFormed(prefix));
+  if (prefix) query.set("prefix", wellFormed(prefix, "prefix"));
   if (renewals) query.set("renewals", "true");
   const position = new Position();
   // `from: 0` is treated like no `from`.

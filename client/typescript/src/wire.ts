@@ -40,9 +40,13 @@ export function parse<T extends object>(text: Buffer | string, expect: Expect<T>
   }
 }
 
-/** Returns the text, or throws if UTF-8 can't encode it unchanged. */
-export function wellFormed(text: string): string {
-  if (/\p{Surrogate}/u.test(text)) throw new TypeError("the text has half of a surrogate pair, which UTF-8 can't encode");
+/** How an error refers to the argument that names a lease. */
+export const LEASE_NAME = "the lease's name";
+
+/** Returns the text, or throws if it is no string, or UTF-8 can't encode it unchanged. `what` names the argument. */
+export function wellFormed(text: string, what: string): string {
+  if (typeof text !== "string") throw new TypeError(`${what} must be a string, but it is ${text === null ? "null" : `of type ${typeof text}`}`);
+  if (!text.isWellFormed()) throw new TypeError(`${what} has half of a surrogate pair, which UTF-8 can't encode`);
   return text;
 }
 
@@ -53,10 +57,10 @@ class InvalidNameError extends TypeError {
 
 /**
  * Escapes the name of a lease or key for a URL's path. It throws for a name that a proxy could normalize into another
- * name. The cluster does all other validation.
+ * name. The cluster does all other validation. `what` names the argument.
  */
-export function escape(name: string): string {
-  const segments = wellFormed(name).split("/");
+export function escape(name: string, what = LEASE_NAME): string {
+  const segments = wellFormed(name, what).split("/");
   if (segments.some((segment) => ["", ".", ".."].includes(segment))) {
     throw new InvalidNameError(`the name ${JSON.stringify(name)} has an empty, "." or ".." segment`);
   }
