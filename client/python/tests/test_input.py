@@ -66,6 +66,11 @@ class Credentials(unittest.TestCase):
             with self.subTest(url):
                 self.assert_hidden(functools.partial(Client, url.format(SECRET)), with_locals=False)
 
+    def test_a_query_or_fragment_is_refused_and_not_shown(self) -> None:
+        for url in "https://node:7001?token={}", "node:7001/?token=a,{} b", "node:7001#{}":
+            with self.subTest(url):
+                self.assert_hidden(functools.partial(Client, url.format(SECRET)), with_locals=False)
+
     def test_a_password_in_a_url_is_dropped_with_one_warning(self) -> None:
         node = Raw(self, lambda request: reply(403, b"no"))
         with self.assertLogs("fencepost") as logs:
@@ -91,6 +96,12 @@ class Endpoints(unittest.TestCase):
         for wrong in b"a:1", [None]:
             with self.subTest(wrong), self.assertRaisesRegex(TypeError, "endpoints must be"):
                 Client(wrong)
+
+    def test_a_url_that_cannot_be_a_nodes(self) -> None:
+        for typed in "http://a/;http://b/", "http://a:1/http://b:1", "a:1/v1", "http://a:1/v1/", "http:/a:1", "a:1?", "a:1/#":
+            for kind in Client, AsyncClient:
+                with self.subTest(typed), self.assertRaisesRegex(ValueError, "Separate several by commas, and add no /v1, query or fragment"):
+                    kind(typed)
 
     def test_a_sub_path(self) -> None:
         node = Raw(self, lambda request: key(b"value"))

@@ -78,8 +78,7 @@ class _Arguments:
         return {name: _variable(name.upper()) if path is None else path for name, path in paths.items()}
 
     def has_tls_settings(self) -> bool:
-        """Reports whether a TLS context or a TLS file is set. An auth token doesn't count, because a sidecar may add
-        the TLS."""
+        """Reports whether a TLS context or a TLS file is set."""
         return self.tls is not None or any(self.tls_paths().values())
 
 
@@ -100,7 +99,8 @@ class BaseClient:
         """Creates a client.
 
         endpoints are the nodes' URLs, in a list or separated by commas. A bare host:port means https if the client has
-        TLS settings or another endpoint is https, and http otherwise.
+        TLS settings, if another endpoint is https, or if the client has an auth token and any bare host is not
+        loopback. Otherwise it means http.
 
         Arguments that are not given come from the variables that the fencepost program reads: FENCEPOST_ENDPOINTS,
         FENCEPOST_AUTH_TOKEN, FENCEPOST_AUTH_TOKEN_FILE, FENCEPOST_TLS_CA, FENCEPOST_TLS_CERT and FENCEPOST_TLS_KEY. The
@@ -180,7 +180,7 @@ def _connect(driver: Driver, given: _Arguments) -> Nodes:
     if patience > limits.LONGEST_WAIT_SECONDS:
         raise ValueError(f"patience is at most {limits.LONGEST_WAIT_SECONDS:g} seconds, not {patience}")
     listed = os.environ.get("FENCEPOST_ENDPOINTS", limits.LOCAL_CLUSTER) if given.endpoints is None else given.endpoints
-    endpoints = parse_endpoints(driver, listed, given.has_tls_settings())
+    endpoints = parse_endpoints(driver, listed, has_tls_settings=given.has_tls_settings(), has_auth_token=bool(token or token_file))
     tls: ssl.SSLContext | TLSFiles | None = given.tls
     if tls is not None and not hasattr(tls, "wrap_bio"):  # the only method of the context that the client calls
         raise TypeError(f"tls must be an ssl.SSLContext, not {type(tls).__name__}")
@@ -201,7 +201,9 @@ def _variable(name: str) -> Secret:
 
 
 def _warn_of_clear_text(endpoints: Sequence[Endpoint], given: _Arguments) -> None:
-    """Warns about http:// endpoints if the other settings suggest that the user wants TLS (C26)."""
+    """Warns about http:// endpoints if the user has TLS settings, or has written https:// in another endpoint (C26).
+
+    An auth token doesn't count, because a sidecar may add the TLS."""
     plain = dict.fromkeys(endpoint.url for endpoint in endpoints if endpoint.scheme == "http")
-    if plain and (given.has_tls_settings() or any(endpoint.scheme == "https" for endpoint in endpoints)):
+    if plain and (given.has_tls_settings() or any(endpoint.scheme == "https" and endpoint.scheme_was_given for endpoint in endpoints)):
         log.warning("endpoint %s does not use TLS, so requests and any auth token travel in clear text; write it with https://", ", ".join(plain))

@@ -17,14 +17,17 @@ from .._runtime.driver import Background, Driver
 class Endpoint:
     """A URL, and the addresses from the last successful DNS lookup of its host."""
 
-    def __init__(self, driver: Driver, url: str) -> None:
-        """Parses a URL, which must have a scheme. Raises ValueError, whose text may quote a part of the URL, such as a
-        password."""
-        parts = urllib.parse.urlsplit(url)
-        # Refuse other schemes, a missing host, white space and control characters. Also refuse an @ in the path, which
-        # is where it ends up if a password contains a slash.
-        if parts.scheme not in ("http", "https") or not parts.hostname or re.search(r"[\x00-\x20\x7f]", url) or "@" in parts.path:
+    def __init__(self, driver: Driver, url: str, default_scheme: str = "http") -> None:
+        """Parses a URL. Raises ValueError, whose text may quote a part of the URL, such as a password."""
+        self.scheme_was_given = "://" in url
+        parts = urllib.parse.urlsplit(url if self.scheme_was_given else f"{default_scheme}://{url}")
+        # Refuse other schemes, a missing host, white space, control characters, a query and a fragment.
+        if parts.scheme not in ("http", "https") or not parts.hostname or re.search(r"[\x00-\x20\x7f?#]", url):
             raise ValueError("not a URL")
+        # An @ ends up in the path if a password contains a slash, and :// does if URLs are not separated by commas.
+        # The client adds /v1 itself. The mistyped scheme of "http:/x" looks like a host without a port.
+        if "@" in parts.path or "://" in parts.path or parts.path.rstrip("/") == "/v1" or (parts.netloc.endswith(":") and parts.path.strip("/")):
+            raise ValueError("not a node's URL")
         self.scheme, self.host = parts.scheme, parts.hostname.encode("idna").decode()
         usual_port = 443 if parts.scheme == "https" else 80
         self.port = parts.port or usual_port
@@ -91,27 +94,40 @@ def _warn_of_password(url: str) -> None:
     log.warning("the user and password in the endpoint %s are ignored: use a bearer token", url)
 
 
-def parse_endpoints(driver: Driver, given: str | Sequence[str], has_tls_settings: bool) -> list[Endpoint]:
+def _is_loopback(endpoint: str) -> bool:
+    """Reports whether the host of an endpoint without a scheme is localhost, ::1, or an address in 127.0.0.0/8.
+
+    It asks no DNS. Other spellings, such as 127.1, don't count, so that all clients decide alike."""
+    try:
+        host = urllib.parse.urlsplit("//" + endpoint).hostname  # in lower case
+        return host in ("localhost", "::1") or ipaddress.IPv4Address(host).is_loopback
+    except ValueError:
+        return False
+
+
+def parse_endpoints(driver: Driver, given: str | Sequence[str], *, has_tls_settings: bool, has_auth_token: bool) -> list[Endpoint]:
     """Parses a list of URLs. Each string may hold several, separated by commas.
 
-    A URL without a scheme means https if the client has TLS settings, or if another endpoint is https (C26)."""
+    All URLs without a scheme get the same one (C26). It is https if the client has TLS settings, if another endpoint is
+    https, or if http could send the auth token to another machine in clear text."""
     items = [given] if isinstance(given, str) else list(given)
     if not all(isinstance(item, str) for item in items):
         raise TypeError("endpoints must be a str, or a list of them")
     urls = [url.strip() for item in items for url in item.split(",") if url.strip()]
-    wants_tls = has_tls_settings or any(url.lower().startswith("https://") for url in urls)
-    scheme = "https://" if wants_tls else "http://"
+    exposes_token = has_auth_token and any("://" not in url and not _is_loopback(url) for url in urls)
+    wants_tls = has_tls_settings or exposes_token or any(url.lower().startswith("https://") for url in urls)
+    scheme = "https" if wants_tls else "http"
     endpoints = []
     for number, url in enumerate(urls, 1):
         with contextlib.suppress(ValueError):
-            endpoints.append(Endpoint(driver, url if "://" in url else scheme + url))
+            endpoints.append(Endpoint(driver, url, scheme))
         # If nothing was appended, the URL is invalid. Raise here and not in an except clause, so that the traceback
         # omits Endpoint's own error, which may quote a password.
         if len(endpoints) < number:
-            # If any URL has an @ or a ?, the list may hold a password. Then give the URL's position, and don't quote
-            # it.
-            shown = number if re.search("[@?]", "".join(urls)) else repr(url)
-            raise ValueError(f"endpoint {shown} is not a URL like http://host:port")
+            # If any URL has an @, a ? or a #, the list may hold a secret. Then give the URL's position, and don't
+            # quote it.
+            shown = number if re.search("[@?#]", "".join(urls)) else repr(url)
+            raise ValueError(f"endpoint {shown} is not a URL like http://host:port. Separate several by commas, and add no /v1, query or fragment")
     if not endpoints:
         raise ValueError("no endpoints: give URLs like http://host:port, or set FENCEPOST_ENDPOINTS")
     return endpoints
