@@ -8,8 +8,10 @@ import tempfile
 import traceback
 import unittest
 import unittest.mock
+from typing import Any
 
 from fencepost import Client
+from fencepost import _limits as limits
 
 from .servers import Raw, eventually, key
 
@@ -61,6 +63,18 @@ class Files(unittest.TestCase):
         eventually("the read hangs", lambda: self.sent(client) and client._nodes.credentials._reader)
         self.assertEqual(self.sent(client), "in-file")
         self.path.write_text("")  # ends the read
+
+    def test_a_file_in_utf_16_gets_the_cure(self) -> None:
+        for option, text in (
+            ("auth_token_file", "token"),
+            ("auth_token_file", "x" * limits.MAX_TOKEN_BYTES),
+            ("tls_ca", "-----BEGIN CERTIFICATE-----"),
+            ("tls_cert", "-----BEGIN CERTIFICATE-----"),
+        ):
+            self.path.write_text(text + "\r\n", encoding="utf-16")
+            options: dict[str, Any] = {option: self.path}
+            with self.subTest(option), self.assertRaisesRegex((OSError, ValueError), "save it as UTF-8"):
+                Client("https://node", **options)
 
     def test_errors_name_the_file_and_show_no_secret(self) -> None:
         self.path.write_text(f"{SECRET} {SECRET}")

@@ -15,6 +15,8 @@ from .. import _limits as limits
 from .._http.messages import Secret
 from .validity import valid_now
 
+_ENCODING_HINT = "If a file is in UTF-16, save it as UTF-8"  # PowerShell's > writes UTF-16
+
 
 class _Content(bytes):
     """A file's bytes, with a repr that hides them, so that a traceback with local variables doesn't show them."""
@@ -71,10 +73,11 @@ class TokenFile:
         token = Secret(content.strip().decode("latin-1"))
         if not token:
             raise ValueError(f"the token file {self.path} is empty")
+        if not re.fullmatch("[!-~]+", token):
+            wanted = f"up to {limits.MAX_TOKEN_BYTES} visible ASCII characters, without a space"
+            raise ValueError(f"the token file {self.path} must have one token: {wanted}. {_ENCODING_HINT}")
         if len(token) > limits.MAX_TOKEN_BYTES:
             raise ValueError(f"the token in the token file {self.path} has {len(token)} bytes, and the limit is {limits.MAX_TOKEN_BYTES}")
-        if not re.fullmatch("[!-~]+", token):
-            raise ValueError(f"the token file {self.path} must have one token: up to {limits.MAX_TOKEN_BYTES} visible ASCII characters, without a space")
         self.replaced = self.replaced or self.token not in ("", token)  # the first read is no change
         self.token = token
 
@@ -104,12 +107,12 @@ class TLSFiles:
         for path, content in zip(self._paths, contents):
             if content.count(b"-----BEGIN") > len(re.findall(rb"-----END [^-]+-----", content)):
                 raise ValueError(f"{path} ends in the middle of a PEM block")
+        context = self._load("")  # the empty password keeps OpenSSL from prompting for one
         if self._cert:
             at = self._paths.index(self._cert)
             if valid_now(self._contents[at]) and not valid_now(contents[at]):
                 raise ValueError(f"the certificate {self._cert} has expired, or is not valid yet")
-        # The empty password keeps OpenSSL from prompting for one.
-        self.context, self._contents = self._load(""), contents
+        self.context, self._contents = context, contents
 
     def _load(self, password: str | None) -> ssl.SSLContext:
         """Builds an SSLContext from the files. password is that of the private key. An error names the file that
@@ -120,6 +123,8 @@ class TLSFiles:
             what = f"the certificate {self._cert} with the key {self._key or self._cert}"
             if self._cert:
                 context.load_cert_chain(self._cert, self._key or None, password)
+        except ssl.SSLError as e:
+            raise type(e)(e.errno, f"{what}: {e.strerror}. {_ENCODING_HINT}") from None
         except OSError as e:
             raise type(e)(e.errno, f"{what}: {e.strerror}") from None
         return context
