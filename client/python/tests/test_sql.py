@@ -125,6 +125,16 @@ class StatementsTest(unittest.TestCase):
         for case in cases:
             self.assertEqual(lock_or_snapshot(case["text"]).name.lower(), case["first"], repr(case["text"]))
 
+    def test_only_ascii_is_white_space(self) -> None:
+        for letter in "\u00a0", "\u0085", "\u2003", "\u3000":
+            with self.subTest(ascii(letter)):
+                # The $a$ belongs to the name before it, and so begins no string.
+                self.assertIs(classify(f"SELECT 1 AS {letter}$a$; COMMIT; SELECT 1 AS b$a$", mysql=False), Kind.UNFENCEABLE)
+                self.assertIs(classify(f"SELECT 1 --{letter} FROM t; COMMIT", mysql=True), Kind.UNFENCEABLE)
+                for function in f"my{letter}count", f"count{letter}", f"{letter}count":
+                    self.assertFalse(only_reads(f"SELECT {function}(1)", mysql=False))
+                    self.assertTrue(changes_session(f"SELECT {function}(1)", mysql=False))
+
     def test_a_long_text_is_read_to_its_end(self) -> None:
         long_insert = "INSERT INTO t VALUES " + "('a;b'), " * 5000 + "('c')"
         for mysql in False, True:

@@ -31,7 +31,8 @@ _ONLY_READS_DIAGNOSTICS = re.compile(rf"({_SHOW_DIAGNOSTICS}(LIMIT [\d, ]+)?|SEL
 _QUERY = re.compile(r"[\s(]*(SELECT|WITH)\b", re.IGNORECASE)
 # A word that may write or lock (as in FOR UPDATE or SELECT INTO), or a second statement.
 _WRITES_OR_LOCKS = re.compile(r"\b(FOR|INTO|LOCK|INSERT|UPDATE|DELETE|MERGE)\b|;\s*\S", re.IGNORECASE)
-_BEFORE_PARENTHESIS = re.compile(r"""(\.?\b\w+|["`])\s*\(""")  # captures what may be the name of a function
+# Captures what may be the name of a function. Every character outside ASCII can be part of a name.
+_BEFORE_PARENTHESIS = re.compile(r"""(\.?(?<![\w\x80-\U0010ffff])[\w\x80-\U0010ffff]+|["`])\s*\(""", re.ASCII)
 # The keywords and functions that may precede a parenthesis in a query that only reads.
 _HARMLESS = re.compile(
     "SELECT|FROM|JOIN|LATERAL|ON|USING|WHERE|AND|OR|NOT|IN|ANY|ALL|EXISTS|AS|BY|HAVING|UNION|DISTINCT|WHEN|THEN|ELSE|OVER|FILTER|VALUES|LIKE|"

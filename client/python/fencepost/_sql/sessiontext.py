@@ -43,7 +43,7 @@ _SESSION_STATE = re.compile(
 # write.
 _LOOKALIKES = re.compile(r"SET_CONFIG \([^()]*, TRUE \)|\b(INSERT|MERGE|REPLACE|IGNORE) INTO\b")
 _QUERY = re.compile(r"[ (]*(SELECT|VALUES|WITH) ")
-_NAME = re.compile(r'[^\W\d]|"')  # the first character of a name or keyword
+_NAME = re.compile(r'[A-Z_"\x80-\U0010ffff]')  # the first character of a name or keyword
 
 
 def changes_session(sql: str, mysql: bool) -> bool:
@@ -75,7 +75,7 @@ def _calls_without_table(statement: str) -> bool:
     Such a query counts as a change of the session. A function in a query on a table does not."""
     if not _QUERY.match(statement):
         return False
-    words = f"; ; ; {statement} ; ;".split()  # padded, so that the loop can look three words back and two ahead
+    words = re.findall("[^ ]+", f"; ; ; {statement} ; ;")  # padded, so that the loop can look three words back and two ahead
     not_tables = {"DUAL"}  # names after FROM that are no tables: MySQL's dummy table, and the WITH queries found below
     calls = in_from = False  # calls: an unknown function was seen. in_from: the word is in a FROM clause
     skip_to = 0  # the words before this index are the arguments of an unknown function

@@ -44,18 +44,18 @@ _STAY_INSIDE = Kind.PLAIN, Kind.SETTING, Kind.SAVEPOINT_END  # the kinds that le
 # (quotecontinue in its scan.l). After E'...', a backslash then escapes a quote in the later part too.
 _CONTINUATION = r"'[ \t\f\v]*(?:--[^\n\r]*)?[\n\r](?:[ \t\n\r\f\v]|--[^\n\r]*[\n\r])*'"
 # One token. Line by line: white space or a comment; a quoted string or name; a dollar-quoted string; a word or any
-# other character.
+# other character. White space is ASCII only: PostgreSQL takes any other character, such as U+00A0, for a letter.
 _POSTGRES_TOKEN = re.compile(
     rf"""(?P<skip> \s+ | --[^\n\r]* ) | (?P<comment> /\* )
     | [eE]'(?:[^'\\]+|\\.|''|{_CONTINUATION})*'? | '[^']*'? | "[^"]*"?
     | (?P<tag>\$(?![0-9])[\w\x80-\U0010ffff]*\$).*?(?:(?P=tag)|\Z)
     | [\w\x80-\U0010ffff][\w$\x80-\U0010ffff]* | .""",
-    re.VERBOSE | re.DOTALL,
+    re.VERBOSE | re.DOTALL | re.ASCII,
 )
 # MySQL executes the content of a comment that begins with /*! or /*M!, so only the delimiters of such a comment are
 # skipped.
 _MYSQL_TOKEN = re.compile(
-    r"""(?P<skip> \s+ | (?:--(?=\s|$)|\#)[^\n]* | /\*M?!\d* | /\*.*?\*/ | \*/(?!\*) )
+    r"""(?P<skip> \s+ | (?:--(?=(?a:\s)|$)|\#)[^\n]* | /\*M?!\d* | /\*.*?\*/ | \*/(?!\*) )
     | '(?:[^'\\]+|\\.)*'? | "(?:[^"\\]+|\\.)*"? | `[^`]*`?
     | [\w$]+ | .""",
     re.VERBOSE | re.DOTALL,
