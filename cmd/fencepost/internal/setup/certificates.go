@@ -233,7 +233,7 @@ func readPEM[T any](p *plan, file string, parse func([]byte) (T, error)) (v T, e
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return v, fmt.Errorf("%s is damaged, it has no PEM block: restore it, or move it away", p.path(file))
+		return v, fmt.Errorf("%s has no PEM block: %s. If it is damaged, restore it, or move it away", p.path(file), keyfile.EncodingAdvice)
 	}
 	if v, err = parse(block.Bytes); err != nil {
 		if err := keyfile.CheckUnencrypted(text); err != nil {

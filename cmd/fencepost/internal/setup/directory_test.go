@@ -225,7 +225,7 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 		{"ca/raft-1.key", "", add, "raft-1.key is missing"},
 		{"ca/raft-1.crt", "", add, "raft-1.crt is missing"},
 		{"ca/raft-1.key", good["ca/api-1.key"], Directory.Renew, "is not the key of"},
-		{"nodes/n1/raft.key", "cut off", Directory.Renew, "raft.key is damaged"},
+		{"nodes/n1/raft.key", "cut off", Directory.Renew, "raft.key has no PEM block: save the file as PEM, in UTF-8"},
 		{"nodes/n1/raft.crt", good["nodes/n1/api.crt"], Directory.Renew, "not from a trusted CA"},
 		{"nodes/n1/auth.yaml", good["auth.yaml"] + "# mine\n", add, "only a copy"},
 		{"nodes/n1/fencepost.yaml", "server: [", add, "can't be updated"},
