@@ -36,7 +36,7 @@ func install(t testing.TB) string {
 	staging, err := os.MkdirTemp(cache, "tlc")
 	must(t, err)
 	defer os.RemoveAll(staging)
-	fetch := exec.CommandContext(t.Context(), "mvn", "-B", "-q", copyPlugin, "-Dartifact="+artifact, "-DoutputDirectory="+staging)
+	fetch := exec.CommandContext(t.Context(), "mvn", "-B", "-itr", "-q", copyPlugin, "-Dartifact="+artifact, "-DoutputDirectory="+staging)
 	fetch.Dir = staging
 	if out, err := fetch.CombinedOutput(); err != nil {
 		t.Fatalf("fetching %s: %v\n%s", artifact, err, out)

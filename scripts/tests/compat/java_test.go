@@ -82,7 +82,7 @@ func buildJava(t *testing.T, v *version) javaBuild {
 	must(t, err)
 	dir := t.TempDir()
 	mustPass(t, command(t.Context(), filepath.Join(v.source, "client/java"), "sh", "-c", `tar -c --exclude=target . | tar -x --no-same-owner -C "$0"`, dir))
-	mustPass(t, command(t.Context(), dir, "mvn", "-B", "-q", "-Dmaven.repo.local="+filepath.Join(cache, "fencepost-compat/maven"),
+	mustPass(t, command(t.Context(), dir, "mvn", "-B", "-itr", "-q", "-Dmaven.repo.local="+filepath.Join(cache, "fencepost-compat/maven"),
 		"package", "-Dmaven.test.skip",
 		"dependency:copy-dependencies", "-DexcludeGroupIds=fencepost,org.junit", "-DoutputDirectory="+filepath.Join(dir, "lib"),
 		"dependency:copy", "-Dartifact="+junitConsole))

@@ -66,7 +66,7 @@ func TestANewProjectRunsTheGuidesExamples(t *testing.T) {
 	s.Write("pom.xml", fmt.Sprintf(userPOM, s.Run("cat", "dependencies")))
 	s.WriteExamples(guide, "java", "src/main/java/Export.java", "src/main/java/Report.java")
 	s.Write("src/test/java/ReportTest.java", checkout.Read(t, "scripts/tests/java/testdata/ReportTest.java"))
-	out := s.Run("mvn", "-B", repository, "-DincludeScope=runtime", "-Dmdep.outputFile=classpath", "test", "dependency:build-classpath")
+	out := s.Run("mvn", "-B", "-itr", repository, "-DincludeScope=runtime", "-Dmdep.outputFile=classpath", "test", "dependency:build-classpath")
 	if !strings.Contains(out, "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0") {
 		t.Errorf("the testing guide's two tests have not passed:\n%s", out)
 	}

@@ -107,7 +107,7 @@ func (s shop) adoptStarter() {
 
 func (s shop) passes(tests int, logged ...string) {
 	s.T.Helper()
-	out := s.Run("mvn", "-B", "-ntp", s.repository, "-DargLine="+quickJVM, "test")
+	out := s.Run("mvn", "-B", "-itr", "-ntp", s.repository, "-DargLine="+quickJVM, "test")
 	for _, want := range append(logged, fmt.Sprintf("Tests run: %d, Failures: 0, Errors: 0, Skipped: 0", tests)) {
 		if !strings.Contains(out, want) {
 			s.T.Fatalf("the output lacks %q:\n%s", want, out)

@@ -19,7 +19,7 @@ var briefJVM = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"}
 
 // maven returns the shell's words for Maven. Its repository is the tests' own, so nothing is installed in the user's.
 func (tools *Tools) maven() string {
-	return fmt.Sprintf("MAVEN_OPTS=%q mvn -B -q -Dmaven.repo.local=%q", strings.Join(briefJVM, " "), filepath.Join(tools.cache, "maven"))
+	return fmt.Sprintf("MAVEN_OPTS=%q mvn -B -itr -q -Dmaven.repo.local=%q", strings.Join(briefJVM, " "), filepath.Join(tools.cache, "maven"))
 }
 
 // installJars builds a copy of client/java, and installs its jars as a user does. It returns their version.
@@ -44,7 +44,7 @@ func (tools *Tools) installJars(t testing.TB) string {
 // Jars returns the class path of a project's dependencies. They get a repository of their own, because another suite may be running Maven.
 func (tools *Tools) Jars(t testing.TB, pom string) string {
 	t.Helper()
-	const list = `mvn -B -q -Dmaven.repo.local="$PWD/repository" -Dmdep.outputFile=classpath dependency:build-classpath`
+	const list = `mvn -B -itr -q -Dmaven.repo.local="$PWD/repository" -Dmdep.outputFile=classpath dependency:build-classpath`
 	dir := tools.cached(t, `cp "$ROOT/`+pom+`" pom.xml; `+list, pom)
 	jars, err := os.ReadFile(filepath.Join(dir, "classpath"))
 	if err != nil {
