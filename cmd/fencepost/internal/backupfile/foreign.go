@@ -16,12 +16,21 @@ import (
 
 // setAsideForeign renames the file at path, and warns of that, if it is a backup of a cluster other than clusterID. The
 // new name is the old one, followed by the other cluster's id. If path is a symbolic link, its target is renamed.
+// A file that can't be read may be such a backup, too, and gets the suffix "unreadable".
 func (e Files) setAsideForeign(path, clusterID string) error {
 	target, err := datadir.RegularFile(path)
 	if err != nil {
 		return err
 	}
-	other := clusterOfFile(target)
+	other, readErr := clusterOfFile(target)
+	if readErr != nil {
+		kept, err := renameToUnused(target, target+".unreadable")
+		if err != nil {
+			return fmt.Errorf("%s may be a backup of another cluster (%w), and renaming it failed: %w", path, readErr, err)
+		}
+		e.Warn("%s may have been a backup of another cluster (%v): it is kept as %s", path, readErr, kept)
+		return nil
+	}
 	if other == "" || other == clusterID {
 		return nil
 	}
@@ -33,19 +42,22 @@ func (e Files) setAsideForeign(path, clusterID string) error {
 	return nil
 }
 
-// clusterOfFile returns the cluster id in the header of the backup at path. It returns "" if the file is missing,
-// can't be read, or is no backup.
-func clusterOfFile(path string) string {
+// clusterOfFile returns the cluster id in the header of the backup at path. It returns "" if the file is missing or
+// is no backup, and an error if it can't be read.
+func clusterOfFile(path string) (string, error) {
 	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
 	if err != nil {
-		return ""
+		return "", err
 	}
 	defer f.Close()
 	header, err := fsm.PeekBackup(f)
-	if err != nil {
-		return ""
+	if _, readFailed := errors.AsType[*fs.PathError](err); readFailed {
+		return "", err
 	}
-	return header.ClusterId
+	return header.GetClusterId(), nil
 }
 
 // renameToUnused renames a file to name or, if that is taken, to name.2, name.3 and so on. It returns the name that it
