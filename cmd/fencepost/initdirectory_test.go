@@ -101,3 +101,27 @@ func TestAuthChangesNothingIfTheClustersOriginalIsMissing(t *testing.T) {
 		}
 	}
 }
+
+// Without cluster.yaml, a change would not reach the nodes' copies, and a new original would later overwrite them.
+func TestAuthChangesNothingIfTheClustersStateFileIsMissing(t *testing.T) {
+	t.Parallel()
+	cluster := filepath.Join(t.TempDir(), "cluster")
+	if out, err := exec.Command(testtools.Program(t), "init", "--dir", cluster, "n1=10.0.0.1").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for _, file := range []string{"cluster.yaml", "auth.yaml"} {
+		if err := os.Remove(filepath.Join(cluster, file)); err != nil {
+			t.Fatal(err)
+		}
+		before := testdir.Contents(t, cluster)
+		add := exec.Command(testtools.Program(t), "auth", "add", "job")
+		add.Dir = cluster
+		out, _ := add.CombinedOutput()
+		if code := add.ProcessState.ExitCode(); code != exitRefused || !strings.Contains(string(out), "cluster.yaml is missing or damaged") {
+			t.Errorf("without %s: exit %d:\n%s", file, code, out)
+		}
+		if testdir.Contents(t, cluster) != before {
+			t.Errorf("without %s, auth add has changed the directory", file)
+		}
+	}
+}

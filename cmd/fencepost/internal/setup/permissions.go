@@ -122,8 +122,12 @@ func (p *plan) saveStateAndPermissions() error {
 
 // CheckOriginal returns an error if file is the original of a cluster directory, and is missing. Call it before editing
 // a permissions file. The edit would create a new original, which would then overwrite the nodes' copies: the only ones
-// that are left.
+// that are left. It also fails if the directory has lost its cluster.yaml, because the edit would not reach the copies.
 func CheckOriginal(file string) error {
+	dir, name := filepath.Split(file)
+	if name == permissionsFile && !isCluster(absolute(dir)) && hasNodeCopies(dir) {
+		return fmt.Errorf("%s is missing or damaged: put it back, or a change would not reach the nodes' folders", filepath.Join(dir, stateFile))
+	}
 	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -141,6 +145,20 @@ func isOriginal(file string) bool {
 	return name == permissionsFile && isCluster(absolute(dir))
 }
 
+// hasNodeCopies reports whether a node's folder in dir has a permissions file that init wrote.
+func hasNodeCopies(dir string) bool {
+	folders, _ := os.ReadDir(filepath.Join(dir, nodesFolder)) // most directories have none
+	return slices.ContainsFunc(folders, func(folder fs.DirEntry) bool {
+		return isFromInit(filepath.Join(dir, nodesFolder, folder.Name(), permissionsFile))
+	})
+}
+
+// isFromInit reports whether a permissions file begins with the heading that init writes.
+func isFromInit(file string) bool {
+	text, _ := os.ReadFile(file)
+	return bytes.HasPrefix(text, []byte(permissionsHeading))
+}
+
 func missingOriginal(file string) error {
 	return fmt.Errorf("%s is missing: put it back; each node has a copy", file)
 }
@@ -153,8 +171,7 @@ func PermissionsChanged(file string) (next string, err error) {
 		return "", err
 	}
 	if !isOriginal(file) {
-		// If the file begins with the heading that init writes, it is a node's copy.
-		if text, _ := os.ReadFile(file); bytes.HasPrefix(text, []byte(permissionsHeading)) {
+		if isFromInit(file) {
 			return "", fmt.Errorf("%s is a copy from 'fencepost init': change the original too, or the next copy undoes this", file)
 		}
 		return "", nil
