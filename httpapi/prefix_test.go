@@ -35,6 +35,17 @@ func TestDeletePrefixRefusesWhatCouldDeleteTooMuch(t *testing.T) {
 	a.do("GET", "/v1/kv/a", "").is(200, "")
 }
 
+func TestARefusalThatSparesATerraformStateIsAudited(t *testing.T) {
+	var log bytes.Buffer
+	a := newGuardedAPI(t, hclog.New(&hclog.LoggerOptions{Output: &log}))
+
+	a.deletePrefix(`{"prefix":"tf/net/","as_of":1000}`, "Authorization", bearer("ops")).is(400, "invalid_request")
+
+	if want := "deleting by prefix failed"; !strings.Contains(log.String(), want) {
+		t.Errorf("the log lacks %q:\n%s", want, &log)
+	}
+}
+
 func TestDeletePrefixIsAuditedAndAppliedOnce(t *testing.T) {
 	var log bytes.Buffer
 	a := newGuardedAPI(t, hclog.New(&hclog.LoggerOptions{Output: &log}))

@@ -58,6 +58,7 @@ func (s *Service) DeletePrefix(ctx context.Context, c *Caller, req DeletePrefix)
 	command.Request = NewDigest("POST /v1/delete-prefix").Text(req.Prefix).Text(req.After).Number(req.AsOf).Request(key)
 	decided, err := s.spareTerraformState(ctx, req.Attempt, command)
 	if err != nil {
+		c.auditDeletion(req, nil, err)
 		return r, err
 	}
 	reply := cluster.Reply[*fsmpb.Outcome]{Index: decided.GetIndex(), Outcome: decided}
