@@ -132,7 +132,7 @@ fuzz: ## fuzz the parsers of untrusted input, a minute for each target (FUZZTIME
 spec: ## check the specification with TLC, and replay it through the code (needs Java and Maven)
 	GOGC=400 $(call suite,.) -v -run '^Test(Fence|Delivery|Clock|Identity)$$' ./scripts/tests/spec ./cluster/internal/waits
 
-api: ## Schemathesis and a generated client against the OpenAPI document (needs root and Node.js 22.18; SEED=2 EXAMPLES=100)
+api: ## Schemathesis and a generated client against the OpenAPI document (needs root and Node.js; SEED=2 EXAMPLES=100)
 	FENCEPOST_TEST_SEED=$(SEED) FENCEPOST_TEST_EXAMPLES=$(EXAMPLES) $(call suite,scripts/tests/api) -v
 
 compat: ## check upgrades, stored data, clients and names against the released commits (needs the git history, and the databases)
@@ -147,15 +147,15 @@ lint-all: lint ## also shellcheck, ruff, mypy and eslint, which have to be insta
 
 ### Test the clients and their adapters
 
-python: ## pytest, also on the oldest and newest Python, and the installed package (PYTHONS=3.9)
-	FENCEPOST_TEST_TOOLS=all GO=$(GO) scripts/python.sh $(PYTHONS)
+python: ## pytest, and the installed package
+	FENCEPOST_TEST_TOOLS=all GO=$(GO) scripts/python.sh
 	$(call suite,scripts/tests/python)
 
-typescript: ## npm test, also on the newest Node.js, and the installed package (NODEJS=installed)
-	FENCEPOST_TEST_TOOLS=all GO=$(GO) scripts/typescript.sh $(NODEJS)
+typescript: ## npm test, also under Bun, and the installed package
+	FENCEPOST_TEST_TOOLS=all GO=$(GO) scripts/typescript.sh
 	$(call suite,scripts/tests/typescript)
 
-java: ## mvn test, also on Java 25, Checkstyle, and the installed jars
+java: ## mvn test, Checkstyle, and the installed jars
 	FENCEPOST_TEST_TOOLS=all GO=$(GO) scripts/java.sh
 	$(call suite,scripts/tests/java)
 

@@ -74,7 +74,7 @@ func buildPython(t *testing.T) language {
 func buildTypeScript(t *testing.T) language {
 	dir := typescript.Build(t, checkout.Root(t))
 	source := writeFile(t, dir, "candidate.mts", testdocs.Blocks(t, guide, "In TypeScript", "ts")[0].Text)
-	runTool(t, "env", "-C", dir, "node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--types", "node", "--target", "es2022", "--module", "node16", source)
+	runTool(t, "env", "-C", dir, "node_modules/.bin/tsc", "--ignoreConfig", "--strict", "--skipLibCheck", "--types", "node", "--target", "es2022", "--module", "node16", source)
 	return language{
 		name:    "TypeScript",
 		leaders: []program{{"TypeScript leader", []string{"node", dir + "/candidate.mjs", holder}}},
