@@ -87,7 +87,7 @@ export interface paths {
         put?: never;
         /**
          * Save a state under its lock
-         * @description Up to 43 MiB, which fits an encrypted state of 32 MiB. The body is stored as it is, whether it is JSON or not. A repetition succeeds without effect. 409 lease_lost: the lock has ended, and the state was not saved.
+         * @description Up to 43 MiB, which fits an encrypted state of 32 MiB. The body is stored as it is, whether it is JSON or not, but must not be empty. A repetition succeeds without effect. 409 lease_lost: the lock has ended, and the state was not saved.
          */
         post: operations["putState"];
         /**
@@ -265,7 +265,7 @@ export interface paths {
         put?: never;
         /**
          * Delete keys by prefix, as an admin
-         * @description It needs no fencing token, and deletes keys of any lease. A deleted key keeps its watermark. It keeps its owning lease until that lease's present holders can no longer write. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full.
+         * @description It needs no fencing token, and deletes keys of any lease. A deleted key keeps its watermark. It keeps its owning lease until that lease's present holders can no longer write. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full. 400: the prefix matches keys of a stored Terraform state, but does not cover its name, as tf/net/ does with the state net.
          */
         post: operations["deletePrefix"];
         delete?: never;
@@ -1972,7 +1972,7 @@ export interface components {
             taken: string;
             /**
              * Format: int64
-             * @description The number of keys, including those that have only a watermark.
+             * @description The number of keys that have a value. Deleted keys are not counted.
              */
             keys: number;
             /**
