@@ -58,7 +58,7 @@ func Open(addr string, o Options) (*Connections, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for Raft: %w", err)
 	}
-	return OpenOn(l, adv, dialTCP, o), nil
+	return OpenOn(eagerListener{l}, adv, dialTCP, o), nil
 }
 
 // OpenOn is like Open, but uses the given listener and dialer, which need not be TCP.
@@ -138,6 +138,9 @@ func (s *streamLayer) greet(raw net.Conn) {
 	if !ours {
 		c.Close()
 		return
+	}
+	if eager, ok := raw.(*eagerConn); ok {
+		eager.interval = requestInterval
 	}
 	select {
 	case s.greeted <- c:
@@ -236,7 +239,7 @@ func dialTCP(address string, timeout time.Duration) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &eagerConn{Conn: c}, nil
+	return &eagerConn{socket: c.(socket), interval: answerInterval}, nil
 }
 
 // sizedConn extends the deadline of an exchange (a request and its answer) according to the request's size. Raft

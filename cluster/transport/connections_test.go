@@ -23,7 +23,7 @@ func listening(t *testing.T, o Options) (*streamLayer, raft.ServerAddress) {
 		t.Fatal(err)
 	}
 	o.Log, o.Advertise = hclog.NewNullLogger(), l.Addr().String()
-	s := newStreamLayer(l, l.Addr(), dialTCP, o)
+	s := newStreamLayer(eagerListener{l}, l.Addr(), dialTCP, o)
 	t.Cleanup(func() { s.Close() })
 	return s, raft.ServerAddress(l.Addr().String())
 }

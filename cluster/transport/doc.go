@@ -18,7 +18,7 @@
 //	secret.go      then both sides prove that they know the secret
 //	rotation.go    open connections follow a change of the secret
 //	pools.go       outgoing connections, which are dropped if they lead to the wrong node
-//	eager.go       answers are read in time, even while clients flood the node
+//	eager.go       messages are read in time, even while clients flood the node
 //
 // New puts a Transport between Raft and these Connections, or the network of a simulation. It changes what
 // hashicorp/raft sends and receives, wherever the library alone would be unsafe or slow.

@@ -10,16 +10,18 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 )
 
 // watchedConn tells a test when a read of the socket has timed out.
 type watchedConn struct {
-	net.Conn
+	socket
 	timedOut chan struct{}
 }
 
 func (c watchedConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	n, err := c.socket.Read(b)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		select {
 		case c.timedOut <- struct{}{}:
@@ -52,7 +54,7 @@ func eagerPair(t *testing.T) (dialled, accepted net.Conn, awaitRetry func()) {
 		t.Fatalf("dialTCP returned a %T, whose reads depend on the poller", dialled)
 	}
 	timedOut := make(chan struct{})
-	eager.Conn = watchedConn{eager.Conn, timedOut}
+	eager.socket = watchedConn{eager.socket, timedOut}
 	return dialled, accepted, func() {
 		t.Helper()
 		select {
@@ -91,6 +93,32 @@ func wantNetTimeout(t *testing.T, err error) {
 	}
 }
 
+func TestAnAcceptedConnectionIsEagerAfterItsGreeting(t *testing.T) {
+	opened, err := Open("127.0.0.1:0", Options{Advertise: "127.0.0.1:1", Log: hclog.NewNullLogger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer opened.Close()
+	if _, ok := opened.layer.Listener.(eagerListener); !ok {
+		t.Errorf("Open listens with a %T", opened.layer.Listener)
+	}
+
+	layer, address := listening(t, Options{ClusterID: "c1"})
+	dialled, err := layer.Dial(address, time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dialled.Close()
+	accepted, err := layer.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer accepted.Close()
+	if got := accepted.(*eagerConn).interval; got != requestInterval {
+		t.Errorf("after its greeting, the connection's interval is %s, want %s", got, requestInterval)
+	}
+}
+
 func TestAWaitingReadRetriesUnnoticed(t *testing.T) {
 	for name, deadline := range map[string]time.Time{"without a deadline": {}, "before its deadline": time.Now().Add(time.Hour)} {
 		t.Run(name, func(t *testing.T) {
@@ -108,7 +136,7 @@ func TestAWaitingReadRetriesUnnoticed(t *testing.T) {
 }
 
 func TestAnEagerReadTimesOutAtItsDeadline(t *testing.T) {
-	for _, wait := range []time.Duration{-time.Second, rereadInterval / 4, 3 * rereadInterval} {
+	for _, wait := range []time.Duration{-time.Second, answerInterval / 4, 3 * answerInterval} {
 		c, peer, _ := eagerPair(t)
 		deadline := time.Now().Add(wait)
 		c.SetReadDeadline(deadline)
