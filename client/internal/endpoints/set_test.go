@@ -11,6 +11,7 @@ import (
 	"fencepost/client/internal/background"
 	"fencepost/client/internal/credentials"
 	"fencepost/client/internal/transport"
+	"fencepost/internal/endpointlist"
 )
 
 // All nodes that were configured have been replaced, and the last of them that led is
@@ -80,7 +81,7 @@ func TestEachAddressIsAnEndpoint(t *testing.T) {
 // newTestSet returns a set whose requests go to the transport, unless that is nil.
 func newTestSet(t *testing.T, custom http.RoundTripper, urls ...string) *Set {
 	t.Helper()
-	bases, err := Parse(urls, false)
+	bases, err := Parse(urls, endpointlist.Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
