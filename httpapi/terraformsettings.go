@@ -41,7 +41,7 @@ func checkTerraformMethod(r *http.Request) error {
 		query := r.URL.Query()
 		switch {
 		case query.Get("all") != "true" && query.Get("earlier") != "true":
-			return problem.New(wire.CodeMethod, "nothing was deleted: to delete all states, add ?all=true, or ?earlier=true to keep the newest. "+
+			return problem.New(wire.CodeMethod, "nothing was deleted: to delete this state and its earlier ones, add ?all=true, or ?earlier=true to keep the newest. "+
 				"If this request was meant to unlock, "+useDefaultMethods)
 		case !hasChecksum && r.ContentLength <= 0: // a real deletion
 			return nil
