@@ -62,10 +62,10 @@ var layers = map[string][]string{
 	"client/internal/transport":   {"client/internal/clock", "client/internal/credentials"},
 	"client/internal/stream":      {"client/internal/clock", "client/internal/credentials", "client/internal/retry", "httpapi/wire"},
 	"client/internal/endpoints":   {"client/internal/clock", "client/internal/stream", "client/internal/transport", "client/internal/retry", "client/internal/background", "httpapi/wire", "internal/endpointlist"},
-	"client":                      {"client", "httpapi/wire", "internal/rundetails"},
+	"client":                      {"client", "httpapi/wire", "internal/endpointlist", "internal/rundetails"},
 	"client/internal/call": {
 		"client/internal/endpoints", "client/internal/stream", "client/internal/transport", "client/internal/idempotency", "client/internal/flatjson",
-		"client/internal/credentials", "client/internal/retry", "client/internal/clock", "client/internal/background", "httpapi/wire",
+		"client/internal/credentials", "client/internal/retry", "client/internal/clock", "client/internal/background", "httpapi/wire", "internal/endpointlist",
 	},
 
 	"internal/fencing": {},
