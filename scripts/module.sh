@@ -34,7 +34,7 @@ rename() {
     OLD=$old NEW=$new xargs -0 perl -pi -e '
       s{"\Q$ENV{OLD}\E/(?!pg"|testing")}{"$ENV{NEW}/}g;
       s{^module \Q$ENV{OLD}\E(/|$)}{module $ENV{NEW}$1};
-      s{(require[ =])\Q$ENV{OLD}\E((?:/integrations)?[@ ]v0)}{$1$ENV{NEW}$2}g;
+      s{(require[ =]|^\t)\Q$ENV{OLD}\E((?:/integrations)?[@ ]v0)}{$1$ENV{NEW}$2}g;
       s{(replace[ =])\Q$ENV{OLD}\E((?:/integrations)?(?: =>|=))}{$1$ENV{NEW}$2}g'
   grep -rlFZ --include='*.go' --exclude='*.pb.go' "\"$new/" . | xargs -0 gofmt -w
   echo "The module is $new now. Look at 'git diff', run 'make test', and commit with integrations/go.work."
