@@ -35,8 +35,8 @@ const maxAdvance = 1000
 //   - grants a lease to one waiter: of those that can be granted, the one with the lowest ticket.
 func (s *State) advance() *fsmpb.Outcome {
 	s.dropExpiredStaging()
-	budget := s.dropWaitersBeforeJump(maxAdvance) // returns how much of maxAdvance is left
-	for ; budget > 0; budget-- {
+	budgetLeft := s.dropWaitersBeforeJump(maxAdvance) // returns how much of maxAdvance is left
+	for ; budgetLeft > 0; budgetLeft-- {
 		d, ok := s.nextExpiry()
 		if !ok || d.at > s.clockMS {
 			break
@@ -46,21 +46,21 @@ func (s *State) advance() *fsmpb.Outcome {
 	// If the budget is used up, a queue may still be full of waits that have timed out. Before it grants, grantHead
 	// removes all of those, regardless of the budget. So in that case, the grant at the end of this function is left to
 	// a later Advance.
-	backlog := budget == 0
-	for ; budget > 0; budget-- {
+	backlog := budgetLeft == 0
+	for ; budgetLeft > 0; budgetLeft-- {
 		// Remove the next lease record or the next remembered request, whichever is due first.
-		d, hasLease := s.leaseRemovals.Min()
-		r, done := s.requestRemovals.Min() // done is true if there is such a request
-		if hasLease && d.at <= s.clockMS && (!done || d.at <= r.goneMS()) {
-			s.setLease(d.key, nil) // nil removes the record
-		} else if done && r.goneMS() <= s.clockMS {
-			s.removeRequest(r)
+		lease, hasLease := s.leaseRemovals.Min()
+		request, hasRequest := s.requestRemovals.Min()
+		if hasLease && lease.at <= s.clockMS && (!hasRequest || lease.at <= request.goneMS()) {
+			s.setLease(lease.key, nil) // nil removes the record
+		} else if hasRequest && request.goneMS() <= s.clockMS {
+			s.removeRequest(request)
 		} else {
 			break
 		}
 	}
 	s.raiseFloor() // the oldest tokens may no longer be on record after the changes above
-	for ; budget > 0; budget-- {
+	for ; budgetLeft > 0; budgetLeft-- {
 		// A token at or below the floor is refused for every key, so such a watermark is no longer needed.
 		d, ok := s.tombstones.Min()
 		if !ok || d.at > s.floor {
@@ -68,8 +68,8 @@ func (s *State) advance() *fsmpb.Outcome {
 		}
 		s.setKey(d.key, nil)
 	}
-	s.updateReady() // the changes above may have made queue heads grantable
-	if d, ok := s.ready.Min(); ok && !backlog {
+	s.updateReadyHeads() // the changes above may have made queue heads grantable
+	if d, ok := s.readyHeads.Min(); ok && !backlog {
 		s.grantHead(d.key)
 	}
 	return &fsmpb.Outcome{}
@@ -80,7 +80,7 @@ func (s *State) expire(d due) {
 	switch d.kind {
 	case dueWait:
 		if w, ok := s.waiters.Get(waiterAt(d.key, d.token)); ok {
-			s.leave(w, s.whyWaitEnded(w)) // removes the waiter from its queue without a grant
+			s.endWait(w, s.whyWaitEnded(w)) // removes the waiter from its queue without a grant
 		}
 	case dueGrace:
 		if l, ok := s.leases.Get(d.key); ok {
@@ -96,7 +96,7 @@ func (s *State) expire(d due) {
 // NextExpiryMS returns the cluster time from which an Advance has work that clients may be waiting for: a holder, grace
 // or wait to end, or a waiter to grant. It returns false if no such work is pending.
 func (s *State) NextExpiryMS() (uint64, bool) {
-	if s.ready.Len() > 0 || s.hasWaitersBeforeJump() {
+	if s.readyHeads.Len() > 0 || s.hasWaitersBeforeJump() {
 		return s.clockMS, true
 	}
 	d, ok := s.nextExpiry()
@@ -136,16 +136,16 @@ func (s *State) NextRemovalMS() (uint64, bool) {
 // RemovesMany reports whether so many records of one kind are due for removal that they would use at least half of an
 // Advance's budget. The leader should then propose the next Advance without delay.
 func (s *State) RemovesMany() bool {
-	const many = maxAdvance / 2 // counted separately for requests, leases and tombstones
-	// Each index is sorted, so if its item at position many-1 is due, all items before that one are due too.
-	if r, ok := s.requestRemovals.GetAt(many - 1); ok && r.goneMS() <= s.clockMS {
+	const manyOfOneKind = maxAdvance / 2 // counted separately for requests, leases and tombstones
+	// Each index is sorted, so if its item at position manyOfOneKind-1 is due, all items before that one are due too.
+	if r, ok := s.requestRemovals.GetAt(manyOfOneKind - 1); ok && r.goneMS() <= s.clockMS {
 		return true
 	}
-	d, ok := s.leaseRemovals.GetAt(many - 1)
+	d, ok := s.leaseRemovals.GetAt(manyOfOneKind - 1)
 	if ok && d.at <= s.clockMS {
 		return true
 	}
-	d, ok = s.tombstones.GetAt(many - 1)
+	d, ok = s.tombstones.GetAt(manyOfOneKind - 1)
 	return ok && d.at <= s.floor
 }
 

@@ -56,17 +56,17 @@ type Backup struct {
 func (p *Snapshot) WriteBackup(w io.Writer, clusterID string, takenUnixMS int64) (int64, error) {
 	buffered := bufio.NewWriterSize(w, 256<<10)
 	out := &frameWriter{w: buffered, sum: sha256.New()}
-	out.raw([]byte(backupMagic))
+	out.writeRaw([]byte(backupMagic))
 	s := p.s // the state as it was when the snapshot was taken
 	// The first argument of record and keys says which kind of record to write.
-	out.record(backupField, &fsmpb.BackupHeader{
+	out.writeRecord(backupField, &fsmpb.BackupHeader{
 		Version: BackupVersion, ClusterId: clusterID, Index: s.index, TakenUnixMs: takenUnixMS,
 		Keys: uint64(s.keys.Len()), DataBytes: s.dataBytes,
 	})
-	out.keys(keyField, s.keys, (*Key).record) // Key.record converts a key to its protobuf message
+	out.writeKeys(keyField, s.keys, (*Key).toProto) // Key.record converts a key to its protobuf message
 	// s.keySum is the sum of the keys' digests.
-	out.record(trailerField, &fsmpb.Trailer{Records: out.records, Digest: s.keySum})
-	if err := out.end(buffered); err != nil {
+	out.writeRecord(trailerField, &fsmpb.Trailer{Records: out.records, Digest: s.keySum})
+	if err := out.finish(buffered); err != nil {
 		return out.n, fmt.Errorf("write backup: %w", err)
 	}
 	return out.n, nil
@@ -79,16 +79,16 @@ func (p *Snapshot) WriteBackup(w io.Writer, clusterID string, takenUnixMS int64)
 // error that wraps ErrBadSnapshot means that the backup itself is at fault.
 func ReadBackup(r io.Reader, visit func(*fsmpb.KeyRecord) error) (*Backup, error) {
 	in := &frameReader{r: bufio.NewReaderSize(r, 256<<10), sum: sha256.New()}
-	b, err := in.backup(visit)
+	b, err := in.readBackup(visit)
 	if err != nil {
 		return nil, fmt.Errorf("read backup: %w", err)
 	}
 	return b, nil
 }
 
-// backup does the work of ReadBackup.
-func (r *frameReader) backup(visit func(*fsmpb.KeyRecord) error) (*Backup, error) {
-	b, err := r.backupHeader()
+// readBackup does the work of ReadBackup.
+func (r *frameReader) readBackup(visit func(*fsmpb.KeyRecord) error) (*Backup, error) {
+	b, err := r.readBackupHeader()
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (r *frameReader) backup(visit func(*fsmpb.KeyRecord) error) (*Backup, error
 	// Every key passes through the renamer: out.add takes a key, and emit receives it. The renamer changes only names
 	// from before 0.1.0 that begin or end with a space. It holds such a key back until its new name is next in order.
 	out := &renamer{emit: func(k *fsmpb.KeyRecord) error {
-		key := keyOf(k) // converts the protobuf message to a Key
+		key := keyFromProto(k) // converts the protobuf message to a Key
 		dataBytes += key.bytes()
 		b.Checksum += key.digest()
 		b.NewestToken = max(b.NewestToken, k.Watermark)
@@ -108,7 +108,7 @@ func (r *frameReader) backup(visit func(*fsmpb.KeyRecord) error) (*Backup, error
 		}
 		return visit(k)
 	}}
-	digest, ownerless, err := r.backupKeys(b.Header, out.add)
+	digest, ownerless, err := r.readBackupKeys(b.Header, out.add)
 	if err != nil {
 		return nil, err
 	}
@@ -125,33 +125,33 @@ func (r *frameReader) backup(visit func(*fsmpb.KeyRecord) error) (*Backup, error
 		b.Migration, b.Header.DataBytes = &Migration{Renamed: out.renamed}, dataBytes
 	}
 	// After the trailer, record must return nil, which means that no record is left. end then verifies the SHA-256.
-	if rec, err := r.record(); err != nil {
+	if rec, err := r.readRecord(); err != nil {
 		return nil, err
 	} else if rec != nil {
 		return nil, badSnapshot("records follow the trailer")
 	}
-	if err := r.end(); err != nil {
+	if err := r.verifyChecksum(); err != nil {
 		return nil, err
 	}
 	b.Bytes = r.bytes
 	return b, nil
 }
 
-// backupKeys reads and validates the keys, passes each to visit, and then reads the trailer. It returns the trailer's
+// readBackupKeys reads and validates the keys, passes each to visit, and then reads the trailer. It returns the trailer's
 // digest. ownerless reports whether the backup is from before 0.1.0: no key has an owner, and the digest was computed
 // as those versions did.
-func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.KeyRecord) error) (digest uint64, ownerless bool, err error) {
-	var last string                      // the name of the previous key
-	var keys, bytes, ownerlessSum uint64 // of the keys so far: their number, size, and sum of digests as before 0.1.0
+func (r *frameReader) readBackupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.KeyRecord) error) (digest uint64, ownerless bool, err error) {
+	var previousKey string                       // the name of the previous key
+	var keyCount, dataBytes, ownerlessSum uint64 // of the keys so far: their number, size, and sum of digests as before 0.1.0
 	ownerless = true
 	for {
-		rec, err := r.record()
+		rec, err := r.readRecord()
 		if err != nil {
 			return 0, false, err
 		}
 		if t := rec.GetTrailer(); t != nil {
 			// The counts in the trailer and the header must match what was read. The trailer also counts the header.
-			if t.Records != keys+1 || h.Keys != keys || h.DataBytes != bytes {
+			if t.Records != keyCount+1 || h.Keys != keyCount || h.DataBytes != dataBytes {
 				return 0, false, badSnapshot("it is not complete")
 			}
 			return t.Digest, ownerless && t.Digest == ownerlessSum, nil
@@ -160,29 +160,29 @@ func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.KeyRec
 		if k == nil {
 			return 0, false, badSnapshot("its end is missing, or it has a record that is no key")
 		}
-		key, name := keyOf(k), k.Key
+		key, name := keyFromProto(k), k.Key
 		// As long as no key has had an owner, the backup may be from before 0.1.0. So add up the old kind of digest,
 		// and validate the name that the key will have once its outer spaces are replaced.
 		if ownerless = ownerless && k.Lease == ""; ownerless {
 			ownerlessSum += key.ownerlessDigest()
 			name = replaceOuterSpaces(name)
 		}
-		if problem := badBackupKey(k, name, last, h.Index); problem != "" {
+		if problem := backupKeyProblem(k, name, previousKey, h.Index); problem != "" {
 			return 0, false, badSnapshot("it has %s", problem)
 		}
-		last, keys, bytes = k.Key, keys+1, bytes+key.bytes()
+		previousKey, keyCount, dataBytes = k.Key, keyCount+1, dataBytes+key.bytes()
 		if err := visit(k); err != nil {
 			return 0, false, err
 		}
 	}
 }
 
-// backupHeader reads the beginning of a backup, and returns a Backup in which only Header is set.
-func (r *frameReader) backupHeader() (*Backup, error) {
-	if err := r.magic(backupMagic); err != nil {
+// readBackupHeader reads the beginning of a backup, and returns a Backup in which only Header is set.
+func (r *frameReader) readBackupHeader() (*Backup, error) {
+	if err := r.readMagic(backupMagic); err != nil {
 		return nil, err
 	}
-	rec, err := r.record()
+	rec, err := r.readRecord()
 	if err != nil {
 		return nil, err
 	}

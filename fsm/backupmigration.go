@@ -29,7 +29,7 @@ type Rename struct{ From, To string }
 // ownerlessDigest returns the key's digest as versions before 0.1.0 computed it: a hash of the fields listed here,
 // which don't include the owner.
 func (k *Key) ownerlessDigest() uint64 {
-	return hashing().str("key", k.Key, k.ContentType).flag(k.Present).
+	return newHashInput().str("key", k.Key, k.ContentType).flag(k.Present).
 		u64(k.Version, k.Token, k.Watermark, xxhash.Sum64(k.Value)).sum()
 }
 

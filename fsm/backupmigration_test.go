@@ -99,8 +99,8 @@ func backupWithDigest(t *testing.T, digest func(*Key) uint64, lease string, name
 	records, trailer := []*fsmpb.Record{{Record: &fsmpb.Record_Backup{Backup: h}}}, &fsmpb.Trailer{Records: h.Keys + 1}
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		k := &fsmpb.KeyRecord{Key: name, Present: true, Value: []byte(name), Version: 2, Token: 1, Watermark: 1, Lease: lease}
-		h.DataBytes += keyOf(k).bytes()
-		trailer.Digest += digest(keyOf(k))
+		h.DataBytes += keyFromProto(k).bytes()
+		trailer.Digest += digest(keyFromProto(k))
 		records = append(records, &fsmpb.Record{Record: &fsmpb.Record_Key{Key: k}})
 	}
 	return sealedAs(t, backupMagic, append(records, &fsmpb.Record{Record: &fsmpb.Record_Trailer{Trailer: trailer}})...)

@@ -26,7 +26,7 @@ const DigestVersion = 1
 func (s *State) Digest() uint64 {
 	// The running sum has three parts: keySum adds up Key.digest, ownerSum adds up Key.ownerDigest, and sum adds up the
 	// hashes of all other records. base is the sum of all jumps.
-	h := hashing().u64(s.sum+s.keySum+s.ownerSum, s.base, s.index, s.clockMS, s.floor, s.lastToken).str(s.clusterID)
+	h := newHashInput().u64(s.digestSum+s.keySum+s.ownerSum, s.base, s.index, s.clockMS, s.floor, s.lastToken).str(s.clusterID)
 	// The following fields are hashed only if they are set. So as long as they are unset, an older version that lacks
 	// them computes the same digest.
 	if s.restoreFloor != 0 { // the index to which the newest jump led
@@ -39,8 +39,8 @@ func (s *State) Digest() uint64 {
 		h = h.str("format").u64(uint64(s.format))
 	}
 	if g := s.staging; g != nil {
-		// g.sum is the sum of the digests of the staged keys.
-		h = h.str("staging", g.id).u64(g.backupIndex, g.ttlMS, g.deadlineMS, uint64(g.keys.Len()), g.sum)
+		// g.keySum is the sum of the digests of the staged keys.
+		h = h.str("staging", g.id).u64(g.backupIndex, g.ttlMS, g.deadlineMS, uint64(g.keys.Len()), g.keySum)
 	}
 	return h.sum()
 }
@@ -49,8 +49,7 @@ func (s *State) Digest() uint64 {
 // their length, so that different records never give the same bytes.
 type hashInput []byte
 
-// hashing returns an empty hashInput.
-func hashing() hashInput { return make(hashInput, 0, 512) }
+func newHashInput() hashInput { return make(hashInput, 0, 512) }
 
 func (h hashInput) u64(vs ...uint64) hashInput {
 	for _, v := range vs {
@@ -86,7 +85,7 @@ func (h hashInput) sum() uint64 { return xxhash.Sum64(h) }
 // digest hashes the lease without its current holders, which are hashed separately.
 func (l *Lease) digest() uint64 {
 	// ended is the reason why the former holder ended, and goneMS the time at which the lease's record is removed.
-	h := hashing().str("lease", l.Name).u64(l.Slots, l.LastToken, l.GraceUntilMS, uint64(l.ended), l.goneMS).flag(l.former != nil)
+	h := newHashInput().str("lease", l.Name).u64(l.Slots, l.LastToken, l.GraceUntilMS, uint64(l.formerEndReason), l.removeAtMS).flag(l.former != nil)
 	if l.former != nil {
 		h = h.u64(l.former.digest())
 	}
@@ -96,18 +95,18 @@ func (l *Lease) digest() uint64 {
 // digest hashes a holder. Its request key is stored compressed, and nodes may compress differently, so the uncompressed
 // form (long) is hashed. The same goes for a waiter.
 func (h *Holder) digest() uint64 {
-	return hashing().str("holder", h.Lease, h.Holder, h.Principal, h.requestKey.long()).
+	return newHashInput().str("holder", h.Lease, h.Holder, h.Principal, h.requestKey.decompress()).
 		u64(h.Token, h.Take, h.TTLMS, h.DeadlineMS, h.GraceMS, h.Renewals, h.Previous).pairs(h.Metadata).sum()
 }
 
 func (w *Waiter) digest() uint64 {
 	c := w.Acquire
-	return hashing().str("waiter", c.Name, c.Holder, w.requestKey().long()).
+	return newHashInput().str("waiter", c.Name, c.Holder, w.requestKey().decompress()).
 		u64(w.Ticket, w.UntilMS, c.TtlMs, c.Slots, c.Take, c.GraceMs).pairs(c.Metadata).sum()
 }
 
 func (k *Key) digest() uint64 {
-	return hashing().str("key", k.Key, k.ContentType, k.Lease).flag(k.Present).
+	return newHashInput().str("key", k.Key, k.ContentType, k.Lease).flag(k.Present).
 		u64(k.Version, k.Token, k.Watermark, xxhash.Sum64(k.Value)).sum()
 }
 
@@ -120,12 +119,12 @@ func (k *Key) ownerDigest() uint64 {
 	if k.ownerToken == 0 {
 		return 0
 	}
-	return hashing().str("owner", k.Key).u64(k.ownerToken).sum()
+	return newHashInput().str("owner", k.Key).u64(k.ownerToken).sum()
 }
 
 // requestRecordHash hashes a remembered request for the state digest.
 func requestRecordHash(r *fsmpb.RequestRecord) uint64 {
-	h := hashing().str("request", r.Principal, r.Request.Path, r.Request.Key, string(r.Request.Digest)).
+	h := newHashInput().str("request", r.Principal, r.Request.Path, r.Request.Key, string(r.Request.Digest)).
 		u64(r.Request.UntilMs, r.Attempt, r.GoneMs).outcome(r.Outcome)
 	// If several writes of one entry share this record, Asked has a fingerprint of each. Otherwise it is empty.
 	h = append(h, r.Asked...)
@@ -171,5 +170,5 @@ func (h hashInput) outcome(o *fsmpb.Outcome) hashInput {
 
 // nodeDigest hashes the record of a member. Understands is the newest log format that the member supports.
 func nodeDigest(n *fsmpb.Node) uint64 {
-	return hashing().str("node", n.Name, n.Id, n.RaftAddr, n.HttpAddr, n.Version).flag(n.Voter).u64(uint64(n.Understands)).sum()
+	return newHashInput().str("node", n.Name, n.Id, n.RaftAddr, n.HttpAddr, n.Version).flag(n.Voter).u64(uint64(n.Understands)).sum()
 }

@@ -54,11 +54,11 @@ func TestP14_EqualDigests(t *testing.T) {
 func derived(s *State) string {
 	var leaving, tokens, deadlines []string
 	s.deadlines.Ascend("", func(name, _ string) bool { deadlines = append(deadlines, name); return true })
-	s.tokens.Ascend(0, func(token uint64, lease string) bool { tokens = append(tokens, fmt.Sprint(token, lease)); return true })
-	s.requestRemovals.Scan(func(r request) bool { leaving = append(leaving, string(r.key())); return true })
+	s.leaseByToken.Ascend(0, func(token uint64, lease string) bool { tokens = append(tokens, fmt.Sprint(token, lease)); return true })
+	s.requestRemovals.Scan(func(r packedRequest) bool { leaving = append(leaving, string(r.key())); return true })
 	return fmt.Sprintln(
 		leaving, deadlines, tokens, s.expiries.Items(), s.leaseRemovals.Items(), s.tombstones.Items(),
-		s.tickets.Keys(), s.tickets.Values(), s.queues.Keys(), s.queues.Values(), s.ready.Items(), s.held, s.outsideLanes, s.dataBytes, s.sum, s.keySum, s.floor, s.Totals(),
+		s.leaseByTicket.Keys(), s.leaseByTicket.Values(), s.queues.Keys(), s.queues.Values(), s.readyHeads.Items(), s.heldLeases, s.requestsOutsideLanes, s.dataBytes, s.digestSum, s.keySum, s.floor, s.Totals(),
 	)
 }
 
@@ -188,7 +188,7 @@ func digestOf(t *testing.T, records []*fsmpb.Record) uint64 {
 	t.Helper()
 	load := loader{s: New()}
 	for i, r := range records {
-		if err := load.record(r, i == 0); err != nil {
+		if err := load.loadRecord(r, i == 0); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -37,8 +37,8 @@ func (s *State) canShareRecord(c *fsmpb.Writes) bool {
 	}
 	unused := true
 	// The requests are sorted by their request keys, which begin with the idempotency key and are compressed by
-	// shorten. So only the first request key at or after c.Key needs to be checked.
-	s.requests.Ascend(shorten(c.Key), func(key shortKey, _ request) bool {
+	// compressKey. So only the first request key at or after c.Key needs to be checked.
+	s.requests.Ascend(compressKey(c.Key), func(key shortKey, _ packedRequest) bool {
 		unused = !strings.HasPrefix(string(key), c.Key)
 		return false
 	})
@@ -65,37 +65,37 @@ func withDerivedKeys(c *fsmpb.Writes) *fsmpb.Writes {
 // no such outcomes, it stores nothing.
 //
 // The record has two lists, in the order of the entry's writes. Outcome.Writes has each write's outcome, and Asked has
-// each write's fingerprint (see askedBy), of askedBytes bytes. A write that is not remembered here keeps its position
+// each write's fingerprint (see askedBy), of fingerprintBytes bytes. A write that is not remembered here keeps its position
 // in both, with an empty outcome and a fingerprint of zeros.
 func (s *State) rememberWrites(c *fsmpb.Writes, outcome *fsmpb.Outcome) {
 	r := &fsmpb.RequestRecord{Request: &fsmpb.Request{Key: c.Key, UntilMs: c.UntilMs}, Outcome: &fsmpb.Outcome{Index: s.index}}
 	r.GoneMs = s.expiringKeyGoneMS(r.Request) // when the record is forgotten: not before the entry's key expires
-	r.Asked, r.Outcome.Writes = make([]byte, len(c.Writes)*askedBytes), make([]*fsmpb.Outcome, 0, len(c.Writes))
-	any, empty := false, &fsmpb.Outcome{} // any: whether some write is remembered here
+	r.Asked, r.Outcome.Writes = make([]byte, len(c.Writes)*fingerprintBytes), make([]*fsmpb.Outcome, 0, len(c.Writes))
+	anyRemembered, empty := false, &fsmpb.Outcome{} // any: whether some write is remembered here
 	for i, w := range c.Writes {
 		o := empty
 		// Remember a write without an idempotency key, unless it was refused as invalid or forbidden.
 		if id := w.Request; id != nil && id.Key == "" && worthRemembering(outcome.Writes[i]) {
-			o, any = outcome.Writes[i], true
+			o, anyRemembered = outcome.Writes[i], true
 			o.Attempt = 1
-			copy(r.Asked[i*askedBytes:], askedBy(w.Principal, id))
+			copy(r.Asked[i*fingerprintBytes:], askedBy(w.Principal, id))
 		}
 		r.Outcome.Writes = append(r.Outcome.Writes, o)
 	}
-	if any {
+	if anyRemembered {
 		s.setRequest(requestKey("", r.Request), r) // the shared record is filed under no principal
 	}
 }
 
 const (
-	senderHashBytes = 8                   // the size of a fingerprint's first hash, that of the path and principal
-	askedBytes      = senderHashBytes + 8 // the size of a whole fingerprint
+	senderHashBytes  = 8                   // the size of a fingerprint's first hash, that of the path and principal
+	fingerprintBytes = senderHashBytes + 8 // the size of a whole fingerprint
 )
 
 // askedBy returns the fingerprint by which a shared record recognizes the retry of a write. It consists of two hashes:
 // one of the write's path and principal, and one of its request digest.
 func askedBy(principal string, id *fsmpb.Request) []byte {
-	fingerprint := make([]byte, 0, askedBytes)
+	fingerprint := make([]byte, 0, fingerprintBytes)
 	fingerprint = binary.LittleEndian.AppendUint64(fingerprint, xxhash.Sum64String(id.Path+"\x00"+principal))
 	return binary.LittleEndian.AppendUint64(fingerprint, xxhash.Sum64(id.Digest))
 }
@@ -114,27 +114,27 @@ func (s *State) requestInEntry(principal string, id *fsmpb.Request) *fsmpb.Reque
 	if !ok {
 		return nil
 	}
-	shared, fingerprint := packed.record(), askedBy(principal, id)
+	shared, fingerprint := packed.unpack(), askedBy(principal, id)
 	// The entry must have a write at position i, and the idempotency key must be exactly the one derived for that
 	// write.
 	if int(i) >= len(shared.Outcome.Writes) || id.Key != KeyInEntry(entryKey, int(i), shared.Request.UntilMs) {
 		return nil
 	}
-	stored := shared.Asked[i*askedBytes:][:askedBytes] // the fingerprint of the original write
+	original := shared.Asked[i*fingerprintBytes:][:fingerprintBytes] // the fingerprint of the original write
 	// If the first hashes differ, the path or principal does. The request is then a separate one, although it has the
 	// same idempotency key.
-	if !bytes.Equal(stored[:senderHashBytes], fingerprint[:senderHashBytes]) {
+	if !bytes.Equal(original[:senderHashBytes], fingerprint[:senderHashBytes]) {
 		return nil
 	}
 	r := &fsmpb.RequestRecord{
 		Principal: principal, Request: &fsmpb.Request{Key: id.Key, Path: id.Path, Digest: id.Digest, UntilMs: shared.Request.UntilMs},
 		Attempt: 1, Outcome: shared.Outcome.Writes[i], GoneMs: shared.GoneMs,
 	}
-	if !bytes.Equal(stored, fingerprint) {
+	if !bytes.Equal(original, fingerprint) {
 		// The second hashes differ, so the idempotency key is being reused for a different request. The caller detects
 		// that by comparing r.Request.Digest with id.Digest, and answers key_reused. The original request digest was
 		// not kept, so the fingerprint takes its place: any value other than id.Digest will do.
-		r.Request.Digest = stored
+		r.Request.Digest = original
 	}
 	return r
 }

@@ -14,22 +14,22 @@ import (
 // FloorLease examines at most 100 tokens, so that number can be too low. If it is 0, the lease is nil.
 func (s *State) FloorLease() (oldest *Lease, watermarks int) {
 	const maxTokens = 100
-	last, seen := uint64(0), 0 // the token visited last, and the number of tokens visited
+	previousToken, visited := uint64(0), 0 // the token visited previousToken, and the number of tokens visited
 	// Visit the tokens on record, oldest first. Those up to restoreFloor are from before the last jump, and are
 	// skipped. Once the lease is found, count the tombstones in each gap between two tokens on record.
-	s.tokens.Ascend(s.restoreFloor+1, func(token uint64, name string) bool {
+	s.leaseByToken.Ascend(s.restoreFloor+1, func(token uint64, name string) bool {
 		if oldest != nil {
-			watermarks += s.tombstonesBetween(last, token)
+			watermarks += s.tombstonesBetween(previousToken, token)
 		} else if l, _ := s.leases.Get(name); l.HasHolders() { // skip ended leases, which Advance will remove
 			oldest = l
 		}
-		last = token
-		seen++
-		return seen < maxTokens
+		previousToken = token
+		visited++
+		return visited < maxTokens
 	})
 	// If all tokens were visited, also count the tombstones above the newest one.
-	if oldest != nil && seen < maxTokens {
-		watermarks += s.tombstonesBetween(last, math.MaxUint64)
+	if oldest != nil && visited < maxTokens {
+		watermarks += s.tombstonesBetween(previousToken, math.MaxUint64)
 	}
 	if watermarks == 0 {
 		return nil, 0

@@ -9,7 +9,7 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// This file validates names and commands. badAcquire, badWrite and badOp return the name of the first invalid field,
+// This file validates names and commands. invalidAcquireField, invalidWriteField and invalidOpField return the name of the first invalid field,
 // or "" if all are valid.
 
 // These limits hold whatever a node's flags allow, so that the state machine is safe on its own (P15). httpapi enforces
@@ -68,7 +68,7 @@ func HasControl(s string) bool {
 
 func nameOK(name string) bool { return CheckName(name, MaxNameBytes) == nil }
 
-func badAcquire(c *fsmpb.Acquire) string {
+func invalidAcquireField(c *fsmpb.Acquire) string {
 	switch {
 	case !nameOK(c.Name):
 		return "name"
@@ -96,7 +96,7 @@ func badAcquire(c *fsmpb.Acquire) string {
 	return ""
 }
 
-func badWrite(c *fsmpb.Write) string {
+func invalidWriteField(c *fsmpb.Write) string {
 	switch {
 	case len(c.Tokens) == 0 || len(c.Tokens) > maxOps:
 		return "tokens"
@@ -122,19 +122,19 @@ func badWrite(c *fsmpb.Write) string {
 		if len(c.Ops) > 1 { // a single operation can't have a duplicate
 			seen[op.GetKey()] = true
 		}
-		if field := badOp(op, uint32(len(c.Tokens))); field != "" {
+		if field := invalidOpField(op, uint32(len(c.Tokens))); field != "" {
 			return field
 		}
 	}
 	return ""
 }
 
-// badOp validates one operation of a write that has tokenCount tokens.
+// invalidOpField validates one operation of a write that has tokenCount tokens.
 //
 // An operation refers to the write's tokens by their position. By is the token that acts on the key. A move either
 // gives the key to the lease of the token To, or sets Open, which leaves the key without an owner. A put may set Open
 // too, to create a key without an owner. Force lets a move act on a key that another lease than By's owns.
-func badOp(op *fsmpb.WriteOp, tokenCount uint32) string {
+func invalidOpField(op *fsmpb.WriteOp, tokenCount uint32) string {
 	move := op.Kind == fsmpb.WriteOp_KIND_MOVE
 	switch {
 	case op.Kind < fsmpb.WriteOp_KIND_PUT || op.Kind > fsmpb.WriteOp_KIND_MOVE: // not one of the known kinds

@@ -95,12 +95,12 @@ func TestP15_MalformedChangesNothing(t *testing.T) {
 	for _, c := range cases {
 		s := New()
 		mustApply(t, s, 0, acquireOf("n", "h", 1000))
-		before := s.sum
+		before := s.digestSum
 		o := mustApply(t, s, 5, c.c)
 		if o.Code != fsmpb.Code_CODE_INVALID_REQUEST || o.Field != c.field {
 			t.Errorf("%v: %v %q, want invalid %q", c.c.Op, o.Code, o.Field, c.field)
 		}
-		if s.sum != before || s.Counts().Requests != 0 {
+		if s.digestSum != before || s.Counts().Requests != 0 {
 			t.Errorf("%v changed a record", c.c.Op)
 		}
 	}

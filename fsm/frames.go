@@ -34,8 +34,8 @@ type frameWriter struct {
 	err     error
 }
 
-// raw writes b without framing, and adds it to the checksum.
-func (w *frameWriter) raw(b []byte) {
+// writeRaw writes b without framing, and adds it to the checksum.
+func (w *frameWriter) writeRaw(b []byte) {
 	if w.err != nil {
 		return
 	}
@@ -60,25 +60,25 @@ const (
 	backupField  // the header of a backup
 )
 
-// record writes one frame: an fsmpb.Record whose only field, the one with the given number, is the message m. It
+// writeRecord writes one frame: an fsmpb.Record whose only field, the one with the given number, is the message m. It
 // returns false if this or an earlier write has failed.
-func (w *frameWriter) record(field protowire.Number, m proto.Message) bool {
+func (w *frameWriter) writeRecord(field protowire.Number, m proto.Message) bool {
 	var err error
 	// Encode m into the reused buffer. If that fails, keep the error, unless there is an earlier one.
 	if w.message, err = (proto.MarshalOptions{}).MarshalAppend(w.message[:0], m); err != nil && w.err == nil {
 		w.err = err
 	}
-	return w.encoded(field, w.message)
+	return w.writeEncoded(field, w.message)
 }
 
-// keys writes one frame for each key. The parameter record fills a protobuf message from a key, and returns it.
-func (w *frameWriter) keys(field protowire.Number, keys *table.Table[Key], record func(*Key, *fsmpb.KeyRecord) *fsmpb.KeyRecord) {
+// writeKeys writes one frame for each key. The parameter record fills a protobuf message from a key, and returns it.
+func (w *frameWriter) writeKeys(field protowire.Number, keys *table.Table[Key], record func(*Key, *fsmpb.KeyRecord) *fsmpb.KeyRecord) {
 	var r fsmpb.KeyRecord // reused for all keys, to avoid garbage
-	keys.Scan(func(_ string, k *Key) bool { return w.record(field, record(k, &r)) })
+	keys.Scan(func(_ string, k *Key) bool { return w.writeRecord(field, record(k, &r)) })
 }
 
-// encoded is like record, for a message that is already encoded.
-func (w *frameWriter) encoded(field protowire.Number, message []byte) bool {
+// writeEncoded is like record, for a message that is already encoded.
+func (w *frameWriter) writeEncoded(field protowire.Number, message []byte) bool {
 	if w.err != nil {
 		return false
 	}
@@ -93,15 +93,15 @@ func (w *frameWriter) encoded(field protowire.Number, message []byte) bool {
 	w.buf = binary.AppendUvarint(w.buf[:0], uint64(frame))
 	w.buf = protowire.AppendTag(w.buf, field, protowire.BytesType)
 	w.buf = protowire.AppendBytes(w.buf, message)
-	w.raw(w.buf)
+	w.writeRaw(w.buf)
 	w.records++
 	return w.err == nil
 }
 
-// end writes the zero byte and the checksum, flushes buffered, and returns the first error of any write.
-func (w *frameWriter) end(buffered *bufio.Writer) error {
-	w.raw([]byte{0})
-	w.raw(w.sum.Sum(nil))
+// finish writes the zero byte and the checksum, flushes buffered, and returns the first error of any write.
+func (w *frameWriter) finish(buffered *bufio.Writer) error {
+	w.writeRaw([]byte{0})
+	w.writeRaw(w.sum.Sum(nil))
 	if w.err == nil {
 		w.err = buffered.Flush()
 	}
@@ -134,8 +134,8 @@ func readError(err error) error {
 	return err
 }
 
-// magic reads the magic string at the start of the input, and checks that it is want.
-func (r *frameReader) magic(want string) error {
+// readMagic reads the magic string at the start of the input, and checks that it is want.
+func (r *frameReader) readMagic(want string) error {
 	magic := make([]byte, len(want))
 	if _, err := io.ReadFull(r.r, magic); err != nil {
 		return readError(err)
@@ -151,8 +151,8 @@ func (r *frameReader) magic(want string) error {
 	return nil
 }
 
-// record reads the next record. It returns nil and no error at the zero byte that follows the last record.
-func (r *frameReader) record() (*fsmpb.Record, error) {
+// readRecord reads the next record. It returns nil and no error at the zero byte that follows the last record.
+func (r *frameReader) readRecord() (*fsmpb.Record, error) {
 	n, err := binary.ReadUvarint(r)
 	if err != nil && r.err == nil { // the bytes were read, but are not a valid uvarint
 		return nil, badSnapshot("the length of a record: %v", err)
@@ -166,7 +166,7 @@ func (r *frameReader) record() (*fsmpb.Record, error) {
 	if n > maxFrameBytes {
 		return nil, badSnapshot("a record of %d bytes", n)
 	}
-	body, err := r.body(int(n))
+	body, err := r.readBody(int(n))
 	if err != nil {
 		return nil, err
 	}
@@ -184,9 +184,9 @@ func (r *frameReader) record() (*fsmpb.Record, error) {
 	return rec, nil
 }
 
-// body reads the n bytes of a frame. It grows its buffer step by step, so that a damaged length can't make it allocate
+// readBody reads the n bytes of a frame. It grows its buffer step by step, so that a damaged length can't make it allocate
 // much more memory than the input has bytes.
-func (r *frameReader) body(n int) ([]byte, error) {
+func (r *frameReader) readBody(n int) ([]byte, error) {
 	const step = 1 << 20
 	b := r.buf[:0]
 	for len(b) < n {
@@ -212,8 +212,8 @@ func (r *frameReader) ReadByte() (byte, error) {
 	return b, err
 }
 
-// end reads and verifies the checksum, and checks that nothing follows it.
-func (r *frameReader) end() error {
+// verifyChecksum reads and verifies the checksum, and checks that nothing follows it.
+func (r *frameReader) verifyChecksum() error {
 	want := r.sum.Sum(nil)
 	got := make([]byte, len(want))
 	if _, err := io.ReadFull(r.r, got); err != nil {

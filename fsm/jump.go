@@ -19,12 +19,12 @@ const JumpEpochUnix = 1577836800
 
 const (
 	jumpPerSecond = 1 << 22 // far more entries than any cluster commits in a second
-	// jumpUnseen is assumed to exceed the number of entries that were committed after a backup was taken. If the target
+	// maxUnseenEntries is assumed to exceed the number of entries that were committed after a backup was taken. If the target
 	// by the wall clock is not above the backup's index, the jump goes at least this far beyond that index.
-	jumpUnseen = 1 << 32
+	maxUnseenEntries = 1 << 32
 	// maxJump limits the target of a jump. The 2^48 indexes between it and MaxToken last for 890 years at 10,000
 	// entries a second. maxAbove limits the target that an operator can ask for (Jump.Above). It is another 2^48 lower,
-	// which leaves room for 65,000 further jumps of jumpUnseen each.
+	// which leaves room for 65,000 further jumps of maxUnseenEntries each.
 	maxJump  = MaxToken - 1<<48
 	maxAbove = maxJump - 1<<48
 	// A jump that is longer than farJump and lands in the upper half of all tokens must be confirmed. Otherwise a
@@ -84,17 +84,17 @@ func (j Jump) To(index uint64) (uint64, error) {
 	if j.Above > maxAbove {
 		return 0, fmt.Errorf("%w: above %d, the greatest is %d", ErrJumpTooFar, j.Above, uint64(maxAbove))
 	}
-	// Refuse if the current index, or the backup's index plus jumpUnseen, would take the target above maxJump.
-	if index >= maxJump || j.BackupIndex > maxJump-jumpUnseen {
+	// Refuse if the current index, or the backup's index plus maxUnseenEntries, would take the target above maxJump.
+	if index >= maxJump || j.BackupIndex > maxJump-maxUnseenEntries {
 		return 0, fmt.Errorf("%w: from index %d, over the backup's %d", ErrJumpTooFar, index, j.BackupIndex)
 	}
-	byClock := j.SinceMS * jumpPerSecond / 1000 // the target by the wall clock
-	to := max(index+1, byClock, j.Above)
-	if j.BackupIndex >= byClock { // the clock is not set, or is not ahead of the backup
-		to = max(to, j.BackupIndex+jumpUnseen)
+	targetByClock := j.SinceMS * jumpPerSecond / 1000 // the target by the wall clock
+	to := max(index+1, targetByClock, j.Above)
+	if j.BackupIndex >= targetByClock { // the clock is not set, or is not ahead of the backup
+		to = max(to, j.BackupIndex+maxUnseenEntries)
 	}
 	if to > MaxToken/2 && to-index > farJump && !j.Confirmed {
-		if to == byClock {
+		if to == targetByClock {
 			return 0, fmt.Errorf("%w: the clock shows the year %d", ErrJumpUnconfirmed, yearOf(j.SinceMS))
 		}
 		return 0, fmt.Errorf("%w: from index %d to %d", ErrJumpUnconfirmed, index, to)
@@ -109,7 +109,7 @@ func yearOf(sinceMS uint64) uint64 { return 2020 + sinceMS/31_556_952_000 }
 // floor, so every earlier token is below every later one (P1), and is refused for every key (P5).
 //
 // All leases and waits end, but Jump rewrites none of them, so its cost does not depend on the number of leases.
-// Instead, other methods recognize their tokens and tickets with State.before, and Advance removes them later. An
+// Instead, other methods recognize their tokens and tickets with State.beforeJump, and Advance removes them later. An
 // earlier lease blocks its name until its holder's deadline plus the holder's grace, so that a resource that checks no
 // tokens does not get a second holder. A grace that is already running continues.
 //
@@ -123,14 +123,14 @@ func (s *State) Jump(j Jump) error {
 	s.base += to - s.index // base is the sum of all jumps
 	s.index, s.floor, s.restoreFloor = to, to, to
 	// held counts the leases with holders, and blocked counts those of them that are from before a jump: now all.
-	s.blocked = s.held
-	// s.ready lists the queue heads that could be granted their lease, and the jump has ended their waits. touch marks
-	// each of those leases (d.key), and updateReady then takes their heads off the list.
-	s.ready.Scan(func(d due) bool {
-		s.touch(d.key)
+	s.blockedLeases = s.heldLeases
+	// s.readyHeads lists the queue heads that could be granted their lease, and the jump has ended their waits. touch marks
+	// each of those leases (d.key), and updateReadyHeads then takes their heads off the list.
+	s.readyHeads.Scan(func(d due) bool {
+		s.scheduleHeadCheck(d.key)
 		return true
 	})
-	s.updateReady()
+	s.updateReadyHeads()
 	return nil
 }
 
@@ -138,12 +138,12 @@ func (s *State) Jump(j Jump) error {
 // up to it are from before that jump.
 func (s *State) RestoreFloor() uint64 { return s.restoreFloor }
 
-// before reports whether a token or ticket is from before the newest jump.
-func (s *State) before(number uint64) bool { return number != 0 && number <= s.restoreFloor }
+// beforeJump reports whether a token or ticket is from before the newest jump.
+func (s *State) beforeJump(number uint64) bool { return number != 0 && number <= s.restoreFloor }
 
 // holderSinceJump returns the holder of l with this token. It returns nil if there is none, or if a jump has ended it.
 func (s *State) holderSinceJump(l *Lease, token uint64) *Holder {
-	if s.before(token) {
+	if s.beforeJump(token) {
 		return nil
 	}
 	return l.holder(token)
@@ -153,11 +153,11 @@ func (s *State) holderSinceJump(l *Lease, token uint64) *Holder {
 // lease has holders from before a jump, the time in which they block its name counts as a grace. It lasts until each of
 // those holders has passed its deadline plus its own grace.
 //
-// Checking the token of the oldest holder (firstToken) is enough. While a lease has holders from before a jump, it is
+// Checking the token of the oldest holder (oldestHolderToken) is enough. While a lease has holders from before a jump, it is
 // not granted again, so it never has holders from both before and after.
 func (s *State) graceUntil(l *Lease) uint64 {
 	until := l.GraceUntilMS
-	if s.before(l.firstToken()) {
+	if s.beforeJump(l.oldestHolderToken()) {
 		for _, h := range l.Holders {
 			until = max(until, h.DeadlineMS+h.GraceMS)
 		}
@@ -165,10 +165,10 @@ func (s *State) graceUntil(l *Lease) uint64 {
 	return until
 }
 
-// asGrace returns the lease as readers should see it. If its holders are from before a jump, the result is a copy that
+// withBlockAsGrace returns the lease as readers should see it. If its holders are from before a jump, the result is a copy that
 // has a grace in place of those holders.
-func (s *State) asGrace(l *Lease) *Lease {
-	if !s.before(l.firstToken()) {
+func (s *State) withBlockAsGrace(l *Lease) *Lease {
+	if !s.beforeJump(l.oldestHolderToken()) {
 		return l
 	}
 	shown := *l
@@ -178,7 +178,7 @@ func (s *State) asGrace(l *Lease) *Lease {
 
 // whyWaitEnded returns the reason for a wait that the caller already knows to have ended: a jump, or else its timeout.
 func (s *State) whyWaitEnded(w *Waiter) fsmpb.Reason {
-	if s.before(w.Ticket) {
+	if s.beforeJump(w.Ticket) {
 		return fsmpb.Reason_REASON_RESTORED
 	}
 	return fsmpb.Reason_REASON_TIMEOUT
@@ -186,17 +186,17 @@ func (s *State) whyWaitEnded(w *Waiter) fsmpb.Reason {
 
 // hasWaitersBeforeJump reports whether any waiter is from before the newest jump.
 func (s *State) hasWaitersBeforeJump() bool {
-	ticket, _, ok := s.tickets.Min() // s.tickets maps each waiter's ticket to the name of its lease
-	return ok && s.before(ticket)
+	ticket, _, ok := s.leaseByTicket.Min() // s.leaseByTicket maps each waiter's ticket to the name of its lease
+	return ok && s.beforeJump(ticket)
 }
 
 // dropWaitersBeforeJump removes up to limit waiters from before the newest jump, in the order of their tickets. It
 // returns the unused part of limit.
 func (s *State) dropWaitersBeforeJump(limit int) (remaining int) {
 	for remaining = limit; remaining > 0 && s.hasWaitersBeforeJump(); remaining-- {
-		ticket, name, _ := s.tickets.Min()
+		ticket, name, _ := s.leaseByTicket.Min()
 		w, _ := s.waiters.Get(waiterAt(name, ticket))
-		s.leave(w, fsmpb.Reason_REASON_RESTORED) // removes the waiter, and answers its acquire as cancelled
+		s.endWait(w, fsmpb.Reason_REASON_RESTORED) // removes the waiter, and answers its acquire as cancelled
 	}
 	return remaining
 }

@@ -46,11 +46,11 @@ func sequenceOf(key string) uint64 {
 }
 
 // laneKey returns the request key under which a lane's record is filed, given the idempotency key of one of its
-// requests. An ordinary request key joins an idempotency key, a path and a principal, and shorten compresses it. Here
+// requests. An ordinary request key joins an idempotency key, a path and a principal, and compressKey compresses it. Here
 // the lane's name takes the place of the idempotency key, and "lane" that of the path. No request has that path, so the
 // two kinds can't collide.
 func laneKey(principal, key string) shortKey {
-	return shorten(key[:min(laneBytes, len(key))] + "\x00lane\x00" + principal)
+	return compressKey(key[:min(laneBytes, len(key))] + "\x00lane\x00" + principal)
 }
 
 // NamesLane reports whether any request in the command has an idempotency key that names a lane. Only then does
@@ -66,9 +66,9 @@ func NamesLane(c *fsmpb.Command) bool {
 
 // A lane is the result of looking up the lane that one request names.
 type lane struct {
-	sequence uint64   // the request's sequence number; 0 if it names no lane
-	key      shortKey // the request key of the lane's record
-	latest   request  // the lane's record; "" if the lane is not open
+	sequence uint64        // the request's sequence number; 0 if it names no lane
+	key      shortKey      // the request key of the lane's record
+	latest   packedRequest // the lane's record; "" if the lane is not open
 }
 
 func (s *State) laneOf(principal string, id *fsmpb.Request) (l lane) {
@@ -79,20 +79,20 @@ func (s *State) laneOf(principal string, id *fsmpb.Request) (l lane) {
 	return l
 }
 
-// record returns the lane's record, unpacked, if the lane's latest request is the one that id identifies. Otherwise it
+// recordOf returns the lane's record, unpacked, if the lane's latest request is the one that id identifies. Otherwise it
 // returns nil.
-func (l lane) record(id *fsmpb.Request) *fsmpb.RequestRecord {
+func (l lane) recordOf(id *fsmpb.Request) *fsmpb.RequestRecord {
 	if l.latest == "" || l.latest.sequence() != l.sequence {
 		return nil
 	}
-	if r := l.latest.record(); r.Request.Key == id.Key && r.Request.Path == id.Path {
+	if r := l.latest.unpack(); r.Request.Key == id.Key && r.Request.Path == id.Path {
 		return r
 	}
 	return nil
 }
 
-// passed reports whether the lane has already moved on to a later request.
-func (l lane) passed() bool { return l.latest != "" && l.latest.sequence() > l.sequence }
+// hasMovedOn reports whether the lane has already moved on to a later request.
+func (l lane) hasMovedOn() bool { return l.latest != "" && l.latest.sequence() > l.sequence }
 
 // canReplaceLatest reports whether the request may replace the lane's record. The lane must be open, the request must
 // have a greater sequence number than the recorded one, and the recorded request must not be waiting in a queue. A
@@ -102,7 +102,7 @@ func (l lane) passed() bool { return l.latest != "" && l.latest.sequence() > l.s
 // request while the last one waits.
 func (l lane) canReplaceLatest() bool {
 	return l.latest != "" && l.latest.sequence() < l.sequence &&
-		(l.latest.goneMS() != 0 || l.latest.record().Outcome.Code != fsmpb.Code_CODE_QUEUED)
+		(l.latest.goneMS() != 0 || l.latest.unpack().Outcome.Code != fsmpb.Code_CODE_QUEUED)
 }
 
 // enterLane returns the request key under which to store a new record. If the request can replace its lane's record, or
@@ -115,7 +115,7 @@ func (s *State) enterLane(r *fsmpb.RequestRecord) shortKey {
 		// request is refused instead of being applied again. If that request had no such time yet (0), use the usual
 		// retention (KeepRequestMS) from now, or the lane's earlier KeepUntilMs if that is later.
 		if r.KeepUntilMs = l.latest.goneMS(); r.KeepUntilMs == 0 {
-			r.KeepUntilMs = max(l.latest.record().KeepUntilMs, s.clockMS+KeepRequestMS)
+			r.KeepUntilMs = max(l.latest.unpack().KeepUntilMs, s.clockMS+KeepRequestMS)
 		}
 		r.Sequence = l.sequence
 		return l.key
@@ -138,5 +138,5 @@ func laneGoneMS(r *fsmpb.RequestRecord) uint64 {
 // request through even when the quota of remembered requests is used up.
 func (s *State) HasLane(principal string, id *fsmpb.Request) bool {
 	l := s.laneOf(principal, id)
-	return l.canReplaceLatest() || l.passed()
+	return l.canReplaceLatest() || l.hasMovedOn()
 }

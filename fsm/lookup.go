@@ -11,7 +11,7 @@ import (
 //
 // A parameter named id identifies a request: Key is its idempotency key, and Path its HTTP method and path.
 // State.requests has the remembered requests, sorted by request key. A request key joins the idempotency key, the path
-// and the principal in that order, with zero bytes between them. It is stored compressed (shorten), and the method long
+// and the principal in that order, with zero bytes between them. It is stored compressed (compressKey), and the method long
 // decompresses it. The remembered requests are stored packed, and the method record unpacks one.
 
 // Remembered returns the remembered outcome of the principal's request with id's idempotency key and path, or nil if
@@ -26,12 +26,12 @@ func (s *State) Remembered(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 // RememberedByPrefix returns the remembered outcomes of the principal's requests to id.Path whose idempotency keys
 // begin with id.Key. It examines at most limit records, including those of other principals and paths.
 func (s *State) RememberedByPrefix(principal string, id *fsmpb.Request, limit int) (outcomes []*fsmpb.Outcome) {
-	s.requests.Ascend(shorten(id.Key), func(key shortKey, r request) bool {
+	s.requests.Ascend(compressKey(id.Key), func(key shortKey, r packedRequest) bool {
 		limit--
-		if limit < 0 || !strings.HasPrefix(key.long(), id.Key) {
+		if limit < 0 || !strings.HasPrefix(key.decompress(), id.Key) {
 			return false
 		}
-		if record := r.record(); record.Principal == principal && record.Request.GetPath() == id.Path {
+		if record := r.unpack(); record.Principal == principal && record.Request.GetPath() == id.Path {
 			outcomes = append(outcomes, record.Outcome)
 		}
 		return true
@@ -50,12 +50,12 @@ func (s *State) RememberedFor(id *fsmpb.Request, limit int) (principals []string
 	// principals.
 	for _, prefix := range []shortKey{requestKey("", id), laneKey("", id.Key)} {
 		remaining := limit
-		s.requests.Ascend(prefix, func(key shortKey, r request) bool {
+		s.requests.Ascend(prefix, func(key shortKey, r packedRequest) bool {
 			if remaining == 0 || !strings.HasPrefix(string(key), string(prefix)) {
 				return false
 			}
 			remaining--
-			if record := r.record(); record.Request.GetKey() == id.Key && record.Request.GetPath() == id.Path {
+			if record := r.unpack(); record.Request.GetKey() == id.Key && record.Request.GetPath() == id.Path {
 				principals = append(principals, record.Principal)
 			}
 			return true
@@ -67,7 +67,7 @@ func (s *State) RememberedFor(id *fsmpb.Request, limit int) (principals []string
 // AcquireKey returns the client-chosen idempotency key of the holder's acquire, or "" if the acquire had none. If the
 // acquire was remembered in a lane, the result is only the name of the lane.
 func (h *Holder) AcquireKey() string {
-	key, _, _ := strings.Cut(h.requestKey.long(), "\x00")
+	key, _, _ := strings.Cut(h.requestKey.decompress(), "\x00")
 	return key
 }
 

@@ -37,17 +37,17 @@ func (s *State) removeNode(c *fsmpb.RemoveNode) *fsmpb.Outcome {
 	return &fsmpb.Outcome{}
 }
 
-// putNode stores a copy of a member's record, or removes the record if n is nil. It also updates s.sum, the sum of the
+// putNode stores a copy of a member's record, or removes the record if n is nil. It also updates s.digestSum, the sum of the
 // records' hashes from which the state digest is computed.
 func (s *State) putNode(name string, n *fsmpb.Node) {
 	if old, ok := s.nodes.Get(name); ok {
-		s.sum -= nodeDigest(old)
+		s.digestSum -= nodeDigest(old)
 	}
 	if n == nil {
 		s.nodes.Delete(name)
 		return
 	}
 	n = proto.CloneOf(n)
-	s.sum += nodeDigest(n)
+	s.digestSum += nodeDigest(n)
 	s.nodes.Set(name, n)
 }

@@ -150,12 +150,12 @@ func contents(s *State) string {
 	out := fmt.Sprintf("floor %d last %d\n", s.Floor(), s.LastToken())
 	leases, _ := s.Leases("", "", s.leases.Len())
 	for _, l := range leases {
-		r := l.record(new(fsmpb.LeaseRecord))
+		r := l.toProto(new(fsmpb.LeaseRecord))
 		r.GraceUntilMs = 0
 		out += fmt.Sprintln("lease", r)
 	}
 	s.AllWaiters(func(w *Waiter) bool {
-		out += fmt.Sprintln("waiter", w.record())
+		out += fmt.Sprintln("waiter", w.toProto())
 		return true
 	})
 	s.keys.Scan(func(_ string, k *Key) bool {

@@ -34,14 +34,14 @@ func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outco
 		return nil, invalid("as_of")
 	}
 	d := &fsmpb.Deletion{AsOf: cmp.Or(c.AsOf, s.index)}
-	seen, last := uint32(0), "" // how many records were examined, and the name of the last one
+	examined, lastName := uint32(0), "" // how many records were examined, and the name of the last one
 	// Start at the prefix, or at the first possible name after c.After, whichever sorts later.
 	s.keys.Ascend(max(c.Prefix, c.After+"\x00"), func(name string, k *Key) bool {
 		switch {
 		case !strings.HasPrefix(name, c.Prefix):
 			return false
-		case seen == c.Limit || d.Bytes >= deletionBytes:
-			d.Next = strings.Clone(last) // the next command passes this as its After
+		case examined == c.Limit || d.Bytes >= deletionBytes:
+			d.Next = strings.Clone(lastName) // the next command passes this as its After
 			return false
 		case k.Version > d.AsOf: // a version is the index at which the value was written
 			d.Kept++
@@ -50,7 +50,7 @@ func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outco
 			d.Keys++
 			d.Bytes += uint64(len(k.Value))
 		}
-		seen, last = seen+1, name
+		examined, lastName = examined+1, name
 		return true
 	})
 	return keys, &fsmpb.Outcome{Deletion: d}
@@ -68,9 +68,9 @@ func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
 		// A key is stored with its value in one packed string, of which k.Key and k.Lease may be substrings. Without a
 		// copy, the tombstone would keep the deleted value in memory.
 		name, lease := strings.Clone(k.Key), strings.Clone(k.Lease)
-		// Replace the key with a tombstone. keepOwner makes that stay while any token that the owner has now can write.
+		// Replace the key with a tombstone. keepTombstoneOwner makes that stay while any token that the owner has now can write.
 		deleted := &Key{Key: name, Lease: lease, Watermark: k.Watermark}
-		s.keepOwner(deleted)
+		s.keepTombstoneOwner(deleted)
 		s.replaceKey(name, k, deleted)
 		s.emit(Event{Kind: EventDeleted, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: lease})
 	}

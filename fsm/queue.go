@@ -8,14 +8,14 @@ import (
 )
 
 // This file keeps the queues of waiters, and applies the Cancel command. Only the head of a queue, the waiter with the
-// lowest ticket, can be granted the lease. State.ready lists the heads that can be granted now, so that Advance need
+// lowest ticket, can be granted the lease. State.readyHeads lists the heads that can be granted now, so that Advance need
 // not search for them.
 //
 // It uses these names from other files:
 //
-//   - State.sum is the sum of the records' hashes (digest), from which the state digest is computed.
+//   - State.digestSum is the sum of the records' hashes (digest), from which the state digest is computed.
 //   - A due is an item of pending work: {sort order, kind, lease name, ticket}. State.expiries has one for the timeout
-//     of each wait, and State.ready has one for each head that can be granted, sorted by its ticket.
+//     of each wait, and State.readyHeads has one for each head that can be granted, sorted by its ticket.
 //   - before reports whether a ticket or token is from before the newest jump, which has ended its wait or holder.
 //   - remember stores the outcome of a request for its retries. Its last argument is true if the request now holds a
 //     lease or waits for one. updateOutcome replaces a remembered outcome. Its last argument is the time at which the
@@ -36,8 +36,8 @@ func (w *Waiter) requestKey() shortKey { return requestKey(w.Acquire.Principal, 
 
 // A queue summarizes the waiters of one lease. The waiters themselves are in State.waiters.
 type queue struct {
-	length int
-	ready  uint64 // the ticket under which the head is listed in State.ready; 0 if it is not listed
+	length      int
+	readyTicket uint64 // the ticket under which the head is listed in State.readyHeads; 0 if it is not listed
 }
 
 func newWaiterTree() table.Tree[*Waiter] {
@@ -74,7 +74,7 @@ func (s *State) QueueLength(name string) int {
 }
 
 // GrantableCount returns how many leases have a waiter that an Advance can grant now.
-func (s *State) GrantableCount() int { return s.ready.Len() }
+func (s *State) GrantableCount() int { return s.readyHeads.Len() }
 
 // waiterAt returns a placeholder with which to search State.waiters for a lease name and ticket.
 func waiterAt(name string, ticket uint64) *Waiter {
@@ -87,60 +87,60 @@ func (s *State) setWaiter(w *Waiter) {
 	name := w.Acquire.Name
 	old, existed := s.waiters.Set(w)
 	if existed {
-		s.sum -= old.hash
+		s.digestSum -= old.hash
 		s.expiries.Delete(due{old.UntilMS, dueWait, name, old.Ticket})
 	} else {
-		s.tickets.Set(w.Ticket, name) // the index from tickets to lease names
+		s.leaseByTicket.Set(w.Ticket, name) // the index from tickets to lease names
 		q, _ := s.queues.Get(name)
 		q.length++
 		s.queues.Set(name, q)
 	}
 	w.hash = w.digest()
-	s.sum += w.hash
+	s.digestSum += w.hash
 	s.expiries.Set(due{w.UntilMS, dueWait, name, w.Ticket})
-	s.touch(name)
+	s.scheduleHeadCheck(name)
 }
 
 // removeWaiter removes a waiter from its queue and from all indexes.
 func (s *State) removeWaiter(w *Waiter) {
 	name := w.Acquire.Name
 	s.waiters.Delete(w)
-	s.tickets.Delete(w.Ticket)
-	s.sum -= w.hash
+	s.leaseByTicket.Delete(w.Ticket)
+	s.digestSum -= w.hash
 	s.expiries.Delete(due{w.UntilMS, dueWait, name, w.Ticket})
 	q, _ := s.queues.Get(name)
 	q.length--
 	s.queues.Set(name, q)
-	s.touch(name)
+	s.scheduleHeadCheck(name)
 }
 
-// touch records that a lease or its queue has changed, so that updateReady checks again whether the head of the queue
+// scheduleHeadCheck records that a lease or its queue has changed, so that updateReadyHeads checks again whether the head of the queue
 // can be granted.
-func (s *State) touch(name string) {
+func (s *State) scheduleHeadCheck(name string) {
 	if _, ok := s.queues.Get(name); ok {
-		s.touched = append(s.touched, name)
+		s.headsToCheck = append(s.headsToCheck, name)
 	}
 }
 
-// updateReady brings State.ready up to date for the leases that were touched, and drops their queues if those are
+// updateReadyHeads brings State.readyHeads up to date for the leases that were touched, and drops their queues if those are
 // empty. It changes only derived data, so it does not affect the state digest.
-func (s *State) updateReady() {
-	for _, name := range s.touched {
+func (s *State) updateReadyHeads() {
+	for _, name := range s.headsToCheck {
 		q, ok := s.queues.Get(name)
 		if !ok {
 			continue
 		}
-		wasReady := q.ready // the ticket that was listed so far, or 0
-		q.ready = 0
+		oldReadyTicket := q.readyTicket // the ticket that was listed so far, or 0
+		q.readyTicket = 0
 		// The head is ready if no jump has ended its wait, and the lease has room for it.
-		if w := s.head(name); w != nil && !s.before(w.Ticket) && s.fits(name, w.Acquire) {
-			q.ready = w.Ticket
+		if w := s.head(name); w != nil && !s.beforeJump(w.Ticket) && s.hasRoomFor(name, w.Acquire) {
+			q.readyTicket = w.Ticket
 		}
-		if wasReady != q.ready && wasReady != 0 {
-			s.ready.Delete(due{wasReady, dueGrant, name, 0})
+		if oldReadyTicket != q.readyTicket && oldReadyTicket != 0 {
+			s.readyHeads.Delete(due{oldReadyTicket, dueGrant, name, 0})
 		}
-		if wasReady != q.ready && q.ready != 0 {
-			s.ready.Set(due{q.ready, dueGrant, name, 0})
+		if oldReadyTicket != q.readyTicket && q.readyTicket != 0 {
+			s.readyHeads.Set(due{q.readyTicket, dueGrant, name, 0})
 		}
 		if q.length == 0 {
 			s.queues.Delete(name)
@@ -148,7 +148,7 @@ func (s *State) updateReady() {
 			s.queues.Set(name, q)
 		}
 	}
-	s.touched = s.touched[:0]
+	s.headsToCheck = s.headsToCheck[:0]
 }
 
 // head returns the waiter of a lease that has the lowest ticket, or nil if the lease has no waiters.
@@ -165,15 +165,15 @@ func (s *State) head(name string) (w *Waiter) {
 	return w
 }
 
-// fits reports whether the lease could be granted to the request if nobody waited ahead of it. No grace may be running,
+// hasRoomFor reports whether the lease could be granted to the request if nobody waited ahead of it. No grace may be running,
 // and the name must not be blocked. If the lease has holders, the request must state the same number of slots as the
 // lease, and enough of those must be free.
-func (s *State) fits(name string, c *fsmpb.Acquire) bool {
+func (s *State) hasRoomFor(name string, c *fsmpb.Acquire) bool {
 	l, ok := s.leases.Get(name)
 	switch {
 	case !ok:
 		return true
-	case l.GraceUntilMS != 0 || s.before(l.firstToken()): // a grace is running, or the holders are from before a jump
+	case l.GraceUntilMS != 0 || s.beforeJump(l.oldestHolderToken()): // a grace is running, or the holders are from before a jump
 		return false
 	case !l.HasHolders():
 		return true
@@ -183,7 +183,7 @@ func (s *State) fits(name string, c *fsmpb.Acquire) bool {
 
 // CanGrant reports whether the request would be granted without waiting.
 func (s *State) CanGrant(c *fsmpb.Acquire) bool {
-	return s.QueueLength(c.Name) == 0 && s.fits(c.Name, c)
+	return s.QueueLength(c.Name) == 0 && s.hasRoomFor(c.Name, c)
 }
 
 // slotsOf returns how many slots the request wants the lease to have, and takeOf how many of them it takes. Both
@@ -195,7 +195,7 @@ func takeOf(c *fsmpb.Acquire) uint64  { return max(c.Take, 1) }
 func (s *State) enqueue(c *fsmpb.Acquire) *fsmpb.Outcome {
 	w := &Waiter{Ticket: s.index, UntilMS: s.clockMS + c.WaitMs, Acquire: c}
 	s.setWaiter(w)
-	s.queueEvent(EventQueued, w, fsmpb.Reason_REASON_NONE, nil)
+	s.emitQueueEvent(EventQueued, w, fsmpb.Reason_REASON_NONE, nil)
 	o := &fsmpb.Outcome{Code: fsmpb.Code_CODE_QUEUED, Name: c.Name, Ticket: w.Ticket}
 	s.remember(c.Principal, c.Request, o, true)
 	return o
@@ -214,27 +214,27 @@ func (s *State) resumeWait(c *fsmpb.Acquire, o *fsmpb.Outcome) *fsmpb.Outcome {
 	next.UntilMS = s.clockMS + c.WaitMs
 	s.setWaiter(&next)
 	if c.WaitMs == 0 {
-		return s.leave(&next, fsmpb.Reason_REASON_TIMEOUT)
+		return s.endWait(&next, fsmpb.Reason_REASON_TIMEOUT)
 	}
 	return o
 }
 
-// dropEndedWaits removes waiters from the front of a queue as long as they have timed out or are from before a jump. It
+// dropEndedHeads removes waiters from the front of a queue as long as they have timed out or are from before a jump. It
 // must be called before the head is considered for a grant.
-func (s *State) dropEndedWaits(name string) {
+func (s *State) dropEndedHeads(name string) {
 	for {
 		w := s.head(name)
 		// Stop if the queue is empty, or if its head still waits: it has not timed out, and no jump has ended its wait.
-		if w == nil || w.UntilMS > s.clockMS && !s.before(w.Ticket) {
+		if w == nil || w.UntilMS > s.clockMS && !s.beforeJump(w.Ticket) {
 			return
 		}
-		s.leave(w, s.whyWaitEnded(w))
+		s.endWait(w, s.whyWaitEnded(w))
 	}
 }
 
-// leave removes a waiter from its queue without a grant. It remembers and returns the final outcome of the acquire,
+// endWait removes a waiter from its queue without a grant. It remembers and returns the final outcome of the acquire,
 // which is lease_held after a timeout, and cancelled otherwise.
-func (s *State) leave(w *Waiter, why fsmpb.Reason) *fsmpb.Outcome {
+func (s *State) endWait(w *Waiter, why fsmpb.Reason) *fsmpb.Outcome {
 	s.removeWaiter(w)
 	o := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: w.Acquire.Name}
 	switch why {
@@ -244,13 +244,13 @@ func (s *State) leave(w *Waiter, why fsmpb.Reason) *fsmpb.Outcome {
 		o.Reason = why
 	}
 	s.updateOutcome(w.Acquire.Principal, w.Acquire.Request, o, s.clockMS+KeepRequestMS)
-	s.queueEvent(EventDequeued, w, why, o)
+	s.emitQueueEvent(EventDequeued, w, why, o)
 	return o
 }
 
-// queueEvent emits the event for a waiter that joins or leaves a queue. o is the final outcome of a waiter that leaves,
+// emitQueueEvent emits the event for a waiter that joins or leaves a queue. o is the final outcome of a waiter that leaves,
 // and nil for one that joins.
-func (s *State) queueEvent(kind EventKind, w *Waiter, why fsmpb.Reason, o *fsmpb.Outcome) {
+func (s *State) emitQueueEvent(kind EventKind, w *Waiter, why fsmpb.Reason, o *fsmpb.Outcome) {
 	c := w.Acquire
 	e := Event{
 		Kind: kind, Name: c.Name, Holder: c.Holder, Ticket: w.Ticket, Reason: why,
@@ -266,9 +266,9 @@ func (s *State) queueEvent(kind EventKind, w *Waiter, why fsmpb.Reason, o *fsmpb
 // grantHead grants the lease to the head of its queue, if the lease has room for it. It grants to no further waiter,
 // because an entry makes at most one grant (P2, P12).
 func (s *State) grantHead(name string) {
-	s.dropEndedWaits(name)
+	s.dropEndedHeads(name)
 	w := s.head(name)
-	if w == nil || !s.fits(name, w.Acquire) {
+	if w == nil || !s.hasRoomFor(name, w.Acquire) {
 		return
 	}
 	s.removeWaiter(w)
@@ -286,8 +286,8 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 	case !hasIdempotencyKey(c.Request):
 		return invalid("request")
 	}
-	s.expireDue(c.Name)       // removes the lease's expired holders
-	defer s.grantHead(c.Name) // an expiry or this cancel may make room for a waiter
+	s.expireHoldersAndGrace(c.Name) // removes the lease's expired holders
+	defer s.grantHead(c.Name)       // an expiry or this cancel may make room for a waiter
 	o := &fsmpb.Outcome{Name: c.Name}
 	r := s.findRequest(c.Principal, c.Request) // the remembered acquire, or nil
 	switch {
@@ -295,7 +295,7 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 		return o // the leader's cancel, of an acquire that has been forgotten: nothing to undo
 	// The acquire is not remembered. Also, its idempotency key is outside its time of validity, or its lane has moved
 	// on to a later request.
-	case r == nil && (!s.idempotencyKeyUsable(c.Request) || s.laneOf(c.Principal, c.Request).passed()):
+	case r == nil && (!s.idempotencyKeyUsable(c.Request) || s.laneOf(c.Principal, c.Request).hasMovedOn()):
 		return keyExpired() // the acquire may have been applied and forgotten, so its grant can't be found
 	case r == nil:
 		// The cancel has arrived before its acquire. Remember the acquire as cancelled, so that it is refused when it
@@ -312,7 +312,7 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 		o.Cancelled = true
 	case fsmpb.Code_CODE_QUEUED:
 		if w, ok := s.waiters.Get(waiterAt(c.Name, r.Outcome.Ticket)); ok {
-			s.leave(w, fsmpb.Reason_REASON_CANCELLED)
+			s.endWait(w, fsmpb.Reason_REASON_CANCELLED)
 			o.Cancelled = true
 		}
 	case fsmpb.Code_CODE_OK:
@@ -325,7 +325,7 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 		granted := r.Outcome.Token == r.Outcome.Index
 		// If the request was a grant whose token is still on record, release that token. releaseHolder returns false if
 		// the holder had already expired, and the acquire then does not count as cancelled.
-		if h := s.canWrite(l, r.Outcome.Token); h != nil && granted && s.releaseHolder(l, h) {
+		if h := s.releasableHolder(l, r.Outcome.Token); h != nil && granted && s.releaseHolder(l, h) {
 			cancelled := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: c.Name, Token: h.Token}
 			s.updateOutcome(c.Principal, c.Request, cancelled, s.clockMS+KeepRequestMS)
 			o.Cancelled = true

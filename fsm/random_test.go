@@ -268,13 +268,13 @@ func compareWithModel(t rapid.TB, s *State, m *model.Machine) {
 // requestsOf are all that are remembered, be it with others of the same entry.
 func requestsOf(s *State) map[string]bool {
 	all := map[string]bool{}
-	s.requests.Scan(func(_ shortKey, kept request) bool {
-		r := kept.record()
+	s.requests.Scan(func(_ shortKey, kept packedRequest) bool {
+		r := kept.unpack()
 		if r.Asked == nil {
 			all[r.Request.Key+string(askedBy(r.Principal, r.Request)[:senderHashBytes])] = true
 		}
-		for i := range len(r.Asked) / askedBytes {
-			if whose := r.Asked[i*askedBytes:][:senderHashBytes]; !bytes.Equal(whose, make([]byte, senderHashBytes)) {
+		for i := range len(r.Asked) / fingerprintBytes {
+			if whose := r.Asked[i*fingerprintBytes:][:senderHashBytes]; !bytes.Equal(whose, make([]byte, senderHashBytes)) {
 				all[KeyInEntry(r.Request.Key, i, r.Request.UntilMs)+string(whose)] = true
 			}
 		}
@@ -326,7 +326,7 @@ func compareQueues(t rapid.TB, s *State, m *model.Machine) {
 	for _, w := range m.Ready() {
 		ready = append(ready, due{at: w.Ticket, kind: dueGrant, key: w.Acquire.Name})
 	}
-	if got := s.ready.Items(); !slices.Equal(got, ready) || s.GrantableCount() != len(ready) {
+	if got := s.readyHeads.Items(); !slices.Equal(got, ready) || s.GrantableCount() != len(ready) {
 		t.Fatalf("heads that can be granted: %v, want %v", got, ready)
 	}
 	at, any := s.NextExpiryMS()
@@ -337,11 +337,11 @@ func compareQueues(t rapid.TB, s *State, m *model.Machine) {
 
 func sameLease(want *model.Lease, got *Lease) bool {
 	same := got.Name == want.Name && got.Slots == want.Slots && got.LastToken == want.LastToken && got.GraceUntilMS == want.GraceUntilMS &&
-		got.ended == want.Ended && slices.EqualFunc(want.Holders, got.Holders, sameHolder)
+		got.formerEndReason == want.Ended && slices.EqualFunc(want.Holders, got.Holders, sameHolder)
 	if want.Gone == nil {
 		return same && got.former == nil
 	}
-	return same && sameHolder(want.Gone, got.former) && got.goneMS == want.EndedMS+KeepEndedMS
+	return same && sameHolder(want.Gone, got.former) && got.removeAtMS == want.EndedMS+KeepEndedMS
 }
 
 func sameHolder(want *model.Holder, got *Holder) bool {

@@ -25,9 +25,9 @@ type Lease struct {
 	// GraceUntilMS is the cluster time until which nobody is granted the lease. It is 0 if there is no grace.
 	GraceUntilMS uint64
 
-	former *Holder      // the holder that was removed last; reset to nil when a lease without holders is granted
-	ended  fsmpb.Reason // why former ended
-	goneMS uint64       // the cluster time at which this record is removed, if it has no holders
+	former          *Holder // the holder that was removed last; reset to nil when a lease without holders is granted
+	formerEndReason fsmpb.Reason
+	removeAtMS      uint64 // the cluster time at which this record is removed, if it has no holders
 }
 
 // A Holder is one acquisition of a lease, or of some of its slots. It is never changed once it is in a State: a renewal
@@ -86,8 +86,8 @@ func (l *Lease) Used() (n uint64) {
 	return n
 }
 
-// firstToken returns the token of the oldest holder, even if that has expired, or 0 if there are no holders.
-func (l *Lease) firstToken() uint64 {
+// oldestHolderToken returns the token of the oldest holder, even if that has expired, or 0 if there are no holders.
+func (l *Lease) oldestHolderToken() uint64 {
 	if l.HasHolders() {
 		return l.Holders[0].Token
 	}
@@ -138,22 +138,22 @@ func (l *Lease) onRecord(token, clockMS uint64) *Holder {
 		return nil // still in Holders, but it expired more than ten minutes ago
 	case h != nil:
 		return h
-	case l.formerOnRecord() && l.former.Token == token && clockMS < l.goneMS: // goneMS is ten minutes after former ended
+	case l.formerOnRecord() && l.former.Token == token && clockMS < l.removeAtMS: // removeAtMS is ten minutes after former ended
 		return l.former
 	}
 	return nil
 }
 
-// formerOnRecord reports whether the former holder's token stays on record until goneMS: the lease is exclusive, the
+// formerOnRecord reports whether the former holder's token stays on record until removeAtMS: the lease is exclusive, the
 // holder has expired without being released, and nobody has acquired the lease since.
 func (l *Lease) formerOnRecord() bool {
-	return l.Slots == 1 && !l.HasHolders() && l.former != nil && l.ended == fsmpb.Reason_REASON_EXPIRED
+	return l.Slots == 1 && !l.HasHolders() && l.former != nil && l.formerEndReason == fsmpb.Reason_REASON_EXPIRED
 }
 
 // previousToken returns the token that a new grant reports as the lease's previous one. That is LastToken, unless the
 // lease has no holders and the time to remove its record has come. Then it is 0, as if the record had been removed.
 func (l *Lease) previousToken(clockMS uint64) uint64 {
-	if l.HasHolders() || clockMS < l.goneMS {
+	if l.HasHolders() || clockMS < l.removeAtMS {
 		return l.LastToken
 	}
 	return 0
@@ -175,15 +175,15 @@ func (l Lease) withReplacedHolder(h *Holder) *Lease {
 }
 
 // withoutHolder returns a copy of the lease in which h is no longer among the holders, but is the former holder. why is
-// the reason why h ended, and goneMS is when to remove the lease's record if it has no holders.
-func (l Lease) withoutHolder(h *Holder, why fsmpb.Reason, goneMS uint64) *Lease {
+// the reason why h ended, and removeAtMS is when to remove the lease's record if it has no holders.
+func (l Lease) withoutHolder(h *Holder, why fsmpb.Reason, removeAtMS uint64) *Lease {
 	kept := make([]*Holder, 0, len(l.Holders))
 	for _, other := range l.Holders {
 		if other.Token != h.Token {
 			kept = append(kept, other)
 		}
 	}
-	l.Holders, l.former, l.ended, l.goneMS = kept, h, why, goneMS
+	l.Holders, l.former, l.formerEndReason, l.removeAtMS = kept, h, why, removeAtMS
 	return &l
 }
 

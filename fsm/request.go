@@ -26,7 +26,7 @@ import (
 // State.requestRemovals sorts the records by goneMS. KeepRequestMS, ten minutes, is how long a request with a
 // client-chosen key is remembered.
 
-// A request is a remembered request in its packed form. There can be millions, and few are ever read again, so each is
+// A packedRequest is a remembered request in its packed form. There can be millions, and few are ever read again, so each is
 // a single string:
 //
 //	8 bytes    goneMS
@@ -41,7 +41,7 @@ import (
 // The record of a lane differs in two ways. It keeps the principal, path and idempotency key, because a lane's request
 // key does not have them all. And it begins with the field sequence, the request's number in its lane, so that this
 // number can be read without decoding the other fields.
-type request string
+type packedRequest string
 
 const requestHeader = 8 + 8 + 4 // the bytes before the request key
 
@@ -56,7 +56,7 @@ type requestEncoder struct {
 }
 
 // encode packs the record r, which is filed under key.
-func (e *requestEncoder) encode(key shortKey, r *fsmpb.RequestRecord) request {
+func (e *requestEncoder) encode(key shortKey, r *fsmpb.RequestRecord) packedRequest {
 	e.rest = fsmpb.RequestRecord{Attempt: r.Attempt, Outcome: r.Outcome, Asked: r.Asked, KeepUntilMs: r.KeepUntilMs}
 	// Store the principal, path and idempotency key only if they can't be recovered from the request key: if this is
 	// the record of a lane (it has a Sequence), or if the request key can't be split into its parts.
@@ -76,27 +76,27 @@ func (e *requestEncoder) encode(key shortKey, r *fsmpb.RequestRecord) request {
 	if err != nil {
 		panic(err) // can't happen: the record's strings were decoded from the log
 	}
-	return request(b)
+	return packedRequest(b)
 }
 
 // goneMS returns the cluster time at which the request is forgotten. It is 0 for an acquire that is remembered for as
 // long as it waits or holds its lease.
-func (r request) goneMS() uint64 { return binary.LittleEndian.Uint64([]byte(r[:8])) }
-func (r request) hash() uint64   { return binary.LittleEndian.Uint64([]byte(r[8:16])) }
+func (r packedRequest) goneMS() uint64 { return binary.LittleEndian.Uint64([]byte(r[:8])) }
+func (r packedRequest) hash() uint64   { return binary.LittleEndian.Uint64([]byte(r[8:16])) }
 
 // parts returns the request key and the encoded fields that follow it.
-func (r request) parts() (key shortKey, rest string) {
+func (r packedRequest) parts() (key shortKey, rest string) {
 	end := requestHeader + int(binary.LittleEndian.Uint32([]byte(r[16:requestHeader])))
 	return shortKey(r[requestHeader:end]), string(r[end:])
 }
 
-func (r request) key() shortKey {
+func (r packedRequest) key() shortKey {
 	key, _ := r.parts()
 	return key
 }
 
 // sequence returns the request's sequence number in its lane, or 0 if this is not the record of a lane.
-func (r request) sequence() uint64 {
+func (r packedRequest) sequence() uint64 {
 	_, rest := r.parts()
 	if rest[0] != sequenceTag {
 		return 0
@@ -105,21 +105,21 @@ func (r request) sequence() uint64 {
 	return n
 }
 
-// record unpacks the request.
-func (r request) record() *fsmpb.RequestRecord {
+// unpack unpacks the request.
+func (r packedRequest) unpack() *fsmpb.RequestRecord {
 	all := new(fsmpb.RequestRecord)
-	if err := proto.Unmarshal(r.encoded(nil), all); err != nil {
+	if err := proto.Unmarshal(r.appendEncoded(nil), all); err != nil {
 		panic(err) // can't happen: encode has produced these bytes
 	}
 	return all
 }
 
-// encoded appends the complete fsmpb.RequestRecord to b, in protobuf encoding. It writes the fields that encode has
+// appendEncoded appends the complete fsmpb.RequestRecord to b, in protobuf encoding. It writes the fields that encode has
 // omitted, and then the stored ones. So the field request can occur twice: first with the idempotency key and path, and
 // then with its other parts. Protobuf merges the two when it decodes them.
-func (r request) encoded(b []byte) []byte {
+func (r packedRequest) appendEncoded(b []byte) []byte {
 	short, rest := r.parts()
-	key, pathAndPrincipal, _ := strings.Cut(short.long(), "\x00")
+	key, pathAndPrincipal, _ := strings.Cut(short.decompress(), "\x00")
 	path, principal, _ := strings.Cut(pathAndPrincipal, "\x00")
 	// The condition is the opposite of the one in encode. The numbers are field numbers from fsm.proto. In Request, 1
 	// is key and 2 is path. In RequestRecord, 1 is principal, 2 is request, and 5 is gone_ms.
@@ -162,7 +162,7 @@ func (s *State) checkRetry(principal string, id *fsmpb.Request) (o *fsmpb.Outcom
 	}
 	r := s.findRequest(principal, id)
 	r.Attempt++
-	s.setRequest(recordKey(r), r)
+	s.setRequest(requestKeyOfRecord(r), r)
 	return o, r.Attempt
 }
 
@@ -188,7 +188,7 @@ func (s *State) Decided(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 	r := s.findRequestWithLane(l, principal, id)
 	// There is no record, but there may have been one: the idempotency key has expired, or the request's lane has moved
 	// on to a later request.
-	if r == nil && (id.UntilMs != 0 && id.UntilMs <= s.clockMS || l.passed()) {
+	if r == nil && (id.UntilMs != 0 && id.UntilMs <= s.clockMS || l.hasMovedOn()) {
 		return keyExpired()
 	}
 	if r == nil {
@@ -264,7 +264,7 @@ func (s *State) updateOutcome(principal string, id *fsmpb.Request, o *fsmpb.Outc
 	if r.Request.UntilMs != 0 {
 		r.GoneMs = s.expiringKeyGoneMS(r.Request)
 	}
-	key := recordKey(r)
+	key := requestKeyOfRecord(r)
 	s.setRequest(key, r)
 	return key
 }
@@ -277,7 +277,7 @@ func (s *State) startRetention(key shortKey, token, goneMS uint64) {
 	if !ok || packed.goneMS() != 0 {
 		return
 	}
-	if r := packed.record(); r.Outcome.Code == fsmpb.Code_CODE_OK && r.Outcome.Token == token {
+	if r := packed.unpack(); r.Outcome.Code == fsmpb.Code_CODE_OK && r.Outcome.Token == token {
 		r.GoneMs = goneMS
 		s.setRequest(key, r)
 	}
@@ -291,22 +291,22 @@ func (s *State) findRequest(principal string, id *fsmpb.Request) *fsmpb.RequestR
 // findRequestWithLane is findRequest for a caller that has already looked up the request's lane. It tries the lane's
 // record, then a record of the request's own, and then the shared record of an entry's writes.
 func (s *State) findRequestWithLane(l lane, principal string, id *fsmpb.Request) *fsmpb.RequestRecord {
-	if r := l.record(id); r != nil {
+	if r := l.recordOf(id); r != nil {
 		return r
 	}
-	// A shortcut: this request names a lane, and no request that names a lane has a record of its own (outsideLanes
+	// A shortcut: this request names a lane, and no request that names a lane has a record of its own (requestsOutsideLanes
 	// counts those). So the other lookups would find nothing.
-	if l.sequence != 0 && s.outsideLanes == 0 {
+	if l.sequence != 0 && s.requestsOutsideLanes == 0 {
 		return nil
 	}
 	if r, ok := s.requests.Get(requestKey(principal, id)); ok {
-		return r.record()
+		return r.unpack()
 	}
 	return s.requestInEntry(principal, id)
 }
 
-// recordKey returns the request key under which a record is filed. For the record of a lane, that is the lane's key.
-func recordKey(r *fsmpb.RequestRecord) shortKey {
+// requestKeyOfRecord returns the request key under which a record is filed. For the record of a lane, that is the lane's key.
+func requestKeyOfRecord(r *fsmpb.RequestRecord) shortKey {
 	if r.Sequence != 0 {
 		return laneKey(r.Principal, r.Request.Key)
 	}
@@ -320,11 +320,11 @@ func (s *State) setRequest(key shortKey, record *fsmpb.RequestRecord) {
 		record.GoneMs = laneGoneMS(record)
 	}
 	r := s.encoder.encode(key, record)
-	s.sum += r.hash() // the state digest is computed from this sum of the records' hashes
+	s.digestSum += r.hash() // the state digest is computed from this sum of the records' hashes
 	if old, ok := s.requests.Set(r.key(), r); !ok {
 		s.countRequest(key, 1)
 	} else {
-		s.sum -= old.hash()
+		s.digestSum -= old.hash()
 		if old.goneMS() == r.goneMS() {
 			// requestRemovals is used only for the time and the request key. Neither has changed, so the old record can
 			// stay there.
@@ -340,10 +340,10 @@ func (s *State) setRequest(key shortKey, record *fsmpb.RequestRecord) {
 }
 
 // removeRequest forgets a request that was found in requestRemovals.
-func (s *State) removeRequest(listed request) {
+func (s *State) removeRequest(listed packedRequest) {
 	r, _ := s.requests.Delete(listed.key())
 	s.requestRemovals.Delete(listed)
-	s.sum -= r.hash()
+	s.digestSum -= r.hash()
 	s.countRequest(r.key(), -1)
 }
 
@@ -353,7 +353,7 @@ func (s *State) countRequest(key shortKey, delta int) {
 	// laneMark occurs in each idempotency key that names a lane, but not in the request key of a lane's record. So this
 	// is a request that may name a lane, but has a record of its own.
 	if strings.Contains(string(key), laneMark) {
-		s.outsideLanes += delta
+		s.requestsOutsideLanes += delta
 	}
 }
 

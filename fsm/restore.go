@@ -23,7 +23,7 @@ type staging struct {
 	// At the commit, these fields replace their counterparts in State.
 	keys       *table.Table[Key]
 	tombstones table.Tree[due] // the tombstones among the keys, sorted by watermark
-	sum        uint64          // the sum of the keys' hashes (digest), which is the backup's checksum; becomes State.keySum
+	keySum     uint64          // the sum of the keys' hashes (digest), which is the backup's checksum; becomes State.keySum
 	dataBytes  uint64          // the size of the keys, as the data quota counts it
 	owners     owners          // how many values each lease owns
 }
@@ -77,13 +77,13 @@ func (s *State) restoreChunk(c *fsmpb.RestoreChunk) *fsmpb.Outcome {
 func (g *staging) add(records []*fsmpb.KeyRecord) (field string) {
 	last := g.keys.Last()
 	for _, r := range records {
-		if badBackupKey(r, r.GetKey(), last, g.backupIndex) != "" {
+		if backupKeyProblem(r, r.GetKey(), last, g.backupIndex) != "" {
 			return "keys"
 		}
 		last = r.Key
 	}
 	for _, r := range records {
-		g.put(keyOf(r)) // keyOf converts the protobuf message to a Key
+		g.put(keyFromProto(r)) // keyFromProto converts the protobuf message to a Key
 	}
 	return ""
 }
@@ -92,20 +92,20 @@ func (g *staging) add(records []*fsmpb.KeyRecord) (field string) {
 func (g *staging) put(k *Key) {
 	g.keys.Set(k.Key, k)
 	g.owners.replace(nil, k) // nil: k replaces no earlier record
-	g.sum += k.digest()
+	g.keySum += k.digest()
 	g.dataBytes += k.bytes()
 	if !k.Present { // the key has no value, so it is a tombstone
 		g.tombstones.Set(due{at: k.Watermark, kind: dueTombstone, key: k.Key})
 	}
 }
 
-// badBackupKey describes what is wrong with a key record of a backup, or returns "" if the record is valid. name is the
+// backupKeyProblem describes what is wrong with a key record of a backup, or returns "" if the record is valid. name is the
 // name to validate. It is r.Key, except that a key from before 0.1.0 may be about to get a new name. previousKey is the
 // key before this one in the backup.
 //
 // No token, version or watermark may exceed backupIndex. The restore raises the floor above backupIndex, and relies on
 // all these numbers being below the new floor (P5).
-func badBackupKey(r *fsmpb.KeyRecord, name, previousKey string, backupIndex uint64) string {
+func backupKeyProblem(r *fsmpb.KeyRecord, name, previousKey string, backupIndex uint64) string {
 	switch {
 	case !nameOK(name) || r.Lease != "" && !nameOK(r.Lease): // r.Lease is the key's owner, if it has one
 		return "a key without a proper name, or of a lease without one"
@@ -142,13 +142,13 @@ func (s *State) restoreCommit(c *fsmpb.RestoreCommit) *fsmpb.Outcome {
 		return invalid("base")
 	case c.BackupIndex != g.backupIndex:
 		return invalid("backup_index")
-	case c.Checksum != g.sum:
+	case c.Checksum != g.keySum:
 		return invalid("checksum")
 	}
 	if err := s.Jump(JumpOf(c)); err != nil {
 		return invalid("above") // Above is the operator's lower bound for the new index; any refused jump is blamed on it
 	}
-	s.keys, s.tombstones, s.keySum, s.dataBytes = g.keys, g.tombstones, g.sum, g.dataBytes
+	s.keys, s.tombstones, s.keySum, s.dataBytes = g.keys, g.tombstones, g.keySum, g.dataBytes
 	s.owners = g.owners
 	s.ownerSum = 0 // this part of the state digest covers Key.ownerToken, which backups don't store
 	s.staging = nil
@@ -196,13 +196,13 @@ func (g *staging) write(out *frameWriter) {
 	if g == nil {
 		return
 	}
-	out.record(stagingField, &fsmpb.StagingRecord{
+	out.writeRecord(stagingField, &fsmpb.StagingRecord{
 		Id: g.id, BackupIndex: g.backupIndex, TtlMs: g.ttlMS, DeadlineMs: g.deadlineMS,
 	})
-	out.keys(stagedField, g.keys, (*Key).record) // one record for each key; Key.record converts it to its message
+	out.writeKeys(stagedField, g.keys, (*Key).toProto) // one record for each key; Key.record converts it to its message
 }
 
-// stagingOf returns the staging that a record of a Raft snapshot describes, still without its keys.
-func stagingOf(r *fsmpb.StagingRecord) *staging {
+// stagingFromProto returns the staging that a record of a Raft snapshot describes, still without its keys.
+func stagingFromProto(r *fsmpb.StagingRecord) *staging {
 	return newStaging(r.Id, r.BackupIndex, r.TtlMs, r.DeadlineMs)
 }

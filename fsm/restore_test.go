@@ -200,7 +200,7 @@ func TestP14_BackupsOfAnotherStructure(t *testing.T) {
 	k := &fsmpb.KeyRecord{Key: "k", Watermark: 1}
 	key := &fsmpb.Record{Record: &fsmpb.Record_Key{Key: k}}
 	trailer := func(n uint64) *fsmpb.Record {
-		return &fsmpb.Record{Record: &fsmpb.Record_Trailer{Trailer: &fsmpb.Trailer{Records: n, Digest: keyOf(k).digest()}}}
+		return &fsmpb.Record{Record: &fsmpb.Record_Trailer{Trailer: &fsmpb.Trailer{Records: n, Digest: keyFromProto(k).digest()}}}
 	}
 	seal := func(records ...*fsmpb.Record) []byte { return sealedAs(t, backupMagic, records...) }
 	if _, err := ReadBackup(bytes.NewReader(seal(same, key, trailer(2))), nil); err != nil {

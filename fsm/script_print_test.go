@@ -161,7 +161,7 @@ func printLease(s *State, name string) []string {
 		p.word(name + ": live")
 		one = l.Holders[0]
 	} else {
-		p.word(name + ": " + reasonName(l.ended))
+		p.word(name + ": " + reasonName(l.formerEndReason))
 	}
 	if l.Slots == 1 {
 		p.holder(s, one, l.HasHolders())
@@ -171,7 +171,7 @@ func printLease(s *State, name string) []string {
 		p.num("last", l.LastToken)
 	}
 	if !l.HasHolders() {
-		p.ms("gone-at", l.goneMS)
+		p.ms("gone-at", l.removeAtMS)
 	}
 	p.ms("grace", remainingMS(l.GraceUntilMS, s.ClockMS()))
 	p.num("queue", uint64(s.QueueLength(name)))
@@ -254,8 +254,8 @@ func printState(s *State) string {
 }
 
 func printRequests(s *State) (lines []string) {
-	s.requests.Scan(func(_ shortKey, kept request) bool {
-		p, r := &printer{}, kept.record()
+	s.requests.Scan(func(_ shortKey, kept packedRequest) bool {
+		p, r := &printer{}, kept.unpack()
 		key := r.Request.Key
 		if sequence := sequenceOf(key); sequence != 0 {
 			key = fmt.Sprintf("%c#%d", key[0], sequence)

@@ -15,7 +15,7 @@ import (
 // each other, in memory that the processor has cached. The result is compressed, because it can stay in memory for as
 // long as a lease is held.
 func requestKey(principal string, r *fsmpb.Request) shortKey {
-	return shorten(r.Key + "\x00" + r.Path + "\x00" + principal)
+	return compressKey(r.Key + "\x00" + r.Path + "\x00" + principal)
 }
 
 // ServerKeyMark occurs in every expiring idempotency key, whether a node or our client has generated it. It stands
@@ -33,9 +33,9 @@ func commonParts() [6]string {
 	return [...]string{ServerKeyMark, "POST /v1/leases/", "/acquire\x00", "/release\x00", "PUT /v1/kv/", "DELETE /v1/kv/"}
 }
 
-// shorten compresses a request key. It goes through commonParts in order, and replaces the first occurrence of each
+// compressKey compresses a request key. It goes through commonParts in order, and replaces the first occurrence of each
 // part in the rest of the key, that is, after the previous replacement.
-func shorten(long string) shortKey {
+func compressKey(long string) shortKey {
 	// A shortcut: every common part has a "/" or a ".", so a key with neither has nothing to replace.
 	if !strings.Contains(long, "/") && !strings.Contains(long, ".") {
 		return shortKey(long)
@@ -49,8 +49,8 @@ func shorten(long string) shortKey {
 	return shortKey(append(short, long...))
 }
 
-// long undoes shorten.
-func (short shortKey) long() string {
+// decompress undoes compressKey.
+func (short shortKey) decompress() string {
 	long, parts := make([]byte, 0, 256), commonParts()
 	for i := range len(short) {
 		if c := short[i]; 0 < c && int(c) <= len(parts) {
@@ -77,7 +77,7 @@ func (short shortKey) principal() string {
 //
 // One Advance removes only a limited number of the requests that are due, and all nodes must remove the same ones.
 // Nodes may compress differently, so the order must not depend on the compressed form.
-func forgottenBefore(a, b request) bool {
+func forgottenBefore(a, b packedRequest) bool {
 	if x, y := a.goneMS(), b.goneMS(); x != y {
 		return x < y
 	}
@@ -92,5 +92,5 @@ func forgottenBefore(a, b request) bool {
 			break
 		}
 	}
-	return first.long() < second.long()
+	return first.decompress() < second.decompress()
 }

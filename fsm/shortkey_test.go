@@ -31,11 +31,11 @@ func someLongKeys() []string {
 // P14: what leaves first does not depend on how keys are kept.
 func TestP14_ShortKeys(t *testing.T) {
 	keys := someLongKeys()
-	kept := func(key string) request {
-		return new(requestEncoder).encode(shorten(key), &fsmpb.RequestRecord{Request: &fsmpb.Request{}, Outcome: &fsmpb.Outcome{}})
+	kept := func(key string) packedRequest {
+		return new(requestEncoder).encode(compressKey(key), &fsmpb.RequestRecord{Request: &fsmpb.Request{}, Outcome: &fsmpb.Outcome{}})
 	}
 	for i, a := range keys {
-		if got := shorten(a).long(); got != a {
+		if got := compressKey(a).decompress(); got != a {
 			t.Errorf("%q became %q", a, got)
 		}
 		for j, b := range keys {
@@ -45,7 +45,7 @@ func TestP14_ShortKeys(t *testing.T) {
 			}
 		}
 	}
-	if short := shorten(wire.NewExpiringKey(100_000) + "\x00POST /v1/leases/job/1/acquire\x00"); len(short) > 48 {
+	if short := compressKey(wire.NewExpiringKey(100_000) + "\x00POST /v1/leases/job/1/acquire\x00"); len(short) > 48 {
 		t.Errorf("the key of an acquire takes %d bytes", len(short))
 	}
 }

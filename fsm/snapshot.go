@@ -14,7 +14,7 @@ import (
 // with their lengths and the checksum, and a frameReader reads them (frames.go).
 //
 // At the end of the file are the conversions between the state's types and their protobuf messages. The methods named
-// record convert to a message, and leaseOf, holderOf and keyOf convert back.
+// record convert to a message, and leaseFromProto, holderFromProto and keyFromProto convert back.
 
 // A Raft snapshot consists of a magic string, frames, and a checksum:
 //
@@ -47,8 +47,8 @@ func (s *State) Snapshot() *Snapshot {
 	c.leases, c.keys = s.leases.Copy(new(leaseParts).read), s.keys.Copy(new(Key).read)
 	c.waiters, c.requests, c.nodes = s.waiters.Copy(), s.requests.Copy(), s.nodes.Copy()
 	// Drop the indexes and the working memory. A snapshot does not store them, and the state will go on changing them.
-	c.tokens, c.deadlines, c.expiries, c.leaseRemovals, c.requestRemovals, c.tombstones = tokens{}, deadlines{}, nil, nil, nil, nil
-	c.tickets, c.queues, c.ready, c.uses, c.events, c.touched = nil, nil, nil, nil, nil, nil
+	c.leaseByToken, c.deadlines, c.expiries, c.leaseRemovals, c.requestRemovals, c.tombstones = tokens{}, deadlines{}, nil, nil, nil, nil
+	c.leaseByTicket, c.queues, c.readyHeads, c.uses, c.events, c.headsToCheck = nil, nil, nil, nil, nil, nil
 	c.staging = s.staging.copy()
 	return &Snapshot{&c}
 }
@@ -60,36 +60,36 @@ func (p *Snapshot) Index() uint64 { return p.s.index }
 func (p *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	buffered := bufio.NewWriterSize(w, 256<<10)
 	out := &frameWriter{w: buffered, sum: sha256.New()}
-	out.raw([]byte(snapshotMagic))
+	out.writeRaw([]byte(snapshotMagic))
 	s := p.s
 	// The first argument of out.record says which kind of record it writes. It returns false after an error, which
 	// stops a Scan, and out.end then reports the error.
-	out.record(headerField, s.header())
+	out.writeRecord(headerField, s.header())
 	s.nodes.Scan(func(_ string, n *fsmpb.Node) bool {
-		return out.record(nodeField, n)
+		return out.writeRecord(nodeField, n)
 	})
 	var lease fsmpb.LeaseRecord // reused, because millions of new messages would keep the garbage collector busy
 	var holder fsmpb.HolderRecord
 	s.leases.Scan(func(_ string, l *Lease) bool {
-		ok := out.record(leaseField, l.record(&lease))
+		ok := out.writeRecord(leaseField, l.toProto(&lease))
 		for _, h := range l.Holders {
-			ok = ok && out.record(holderField, h.record(&holder))
+			ok = ok && out.writeRecord(holderField, h.toProto(&holder))
 		}
 		return ok
 	})
 	s.waiters.Scan(func(w *Waiter) bool {
-		return out.record(waiterField, w.record())
+		return out.writeRecord(waiterField, w.toProto())
 	})
-	out.keys(keyField, s.keys, (*Key).snapshotRecord)
-	s.requests.Scan(func(_ shortKey, r request) bool {
+	out.writeKeys(keyField, s.keys, (*Key).toSnapshotProto)
+	s.requests.Scan(func(_ shortKey, r packedRequest) bool {
 		// Remembered requests are stored as protobuf already, so they are written without decoding them. out.message is
 		// a reused buffer.
-		out.message = r.encoded(out.message[:0])
-		return out.encoded(requestField, out.message)
+		out.message = r.appendEncoded(out.message[:0])
+		return out.writeEncoded(requestField, out.message)
 	})
 	s.staging.write(out) // writes nothing unless a restore is in progress
-	out.record(trailerField, &fsmpb.Trailer{Records: out.records, Digest: s.Digest(), DigestVersion: DigestVersion})
-	if err := out.end(buffered); err != nil {
+	out.writeRecord(trailerField, &fsmpb.Trailer{Records: out.records, Digest: s.Digest(), DigestVersion: DigestVersion})
+	if err := out.finish(buffered); err != nil {
 		return out.n, fmt.Errorf("write snapshot: %w", err)
 	}
 	return out.n, nil
@@ -99,7 +99,7 @@ func (p *Snapshot) WriteTo(w io.Writer) (int64, error) {
 // changed, missing or added, it returns an error that wraps ErrBadSnapshot.
 func ReadSnapshot(r io.Reader) (*State, error) {
 	in := &frameReader{r: bufio.NewReaderSize(r, 256<<10), sum: sha256.New()}
-	s, err := in.state()
+	s, err := in.readState()
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
@@ -111,14 +111,14 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 func ReadSnapshotHeader(r io.Reader) (*fsmpb.Header, error) {
 	in := &frameReader{r: bufio.NewReader(r), sum: sha256.New()}
 	load := loader{s: New()}
-	err := in.magic(snapshotMagic)
+	err := in.readMagic(snapshotMagic)
 	if err == nil {
 		var rec *fsmpb.Record
 		// Read the first record, which is nil if there are no records, and load it as the header.
-		if rec, err = in.record(); err == nil && rec == nil {
+		if rec, err = in.readRecord(); err == nil && rec == nil {
 			err = badSnapshot("it is empty")
 		} else if err == nil {
-			err = load.record(rec, true) // true: this is the first record
+			err = load.loadRecord(rec, true) // true: this is the first record
 		}
 	}
 	if err != nil {
@@ -127,9 +127,9 @@ func ReadSnapshotHeader(r io.Reader) (*fsmpb.Header, error) {
 	return load.s.header(), nil
 }
 
-// state reads a whole Raft snapshot, and returns the verified state.
-func (r *frameReader) state() (*State, error) {
-	if err := r.magic(snapshotMagic); err != nil {
+// readState reads a whole Raft snapshot, and returns the verified state.
+func (r *frameReader) readState() (*State, error) {
+	if err := r.readMagic(snapshotMagic); err != nil {
 		return nil, err
 	}
 	s := New()
@@ -137,7 +137,7 @@ func (r *frameReader) state() (*State, error) {
 	var trailer *fsmpb.Trailer
 	load := loader{s: s}
 	for {
-		rec, err := r.record()
+		rec, err := r.readRecord()
 		if err != nil {
 			return nil, err
 		}
@@ -151,12 +151,12 @@ func (r *frameReader) state() (*State, error) {
 			trailer = t.Trailer
 			continue
 		}
-		if err := load.record(rec, records == 0); err != nil {
+		if err := load.loadRecord(rec, records == 0); err != nil {
 			return nil, err
 		}
 		records++
 	}
-	if err := r.end(); err != nil {
+	if err := r.verifyChecksum(); err != nil {
 		return nil, err
 	}
 	// There must be a trailer, its count must match the records before it, and there must be at least the header.
@@ -166,7 +166,7 @@ func (r *frameReader) state() (*State, error) {
 	if err := load.finishLease(); err != nil {
 		return nil, err
 	}
-	s.updateReady() // rebuilds the list of queue heads that can be granted their lease
+	s.updateReadyHeads() // rebuilds the list of queue heads that can be granted their lease
 	// Compare the state digests, unless the writer computed its digest in another way (DigestVersion). Even then, r.end
 	// has verified the checksum of the bytes.
 	if trailer.DigestVersion == DigestVersion && trailer.Digest != s.Digest() {
@@ -196,12 +196,12 @@ func (p *loader) finishLease() error {
 	return nil
 }
 
-// holder adds a holder to the pending lease.
-func (p *loader) holder(r *fsmpb.HolderRecord) error {
+// loadHolder adds a holder to the pending lease.
+func (p *loader) loadHolder(r *fsmpb.HolderRecord) error {
 	if p.lease == nil {
 		return badSnapshot("a holder without a lease")
 	}
-	h := holderOf(p.lease.Name, r)
+	h := holderFromProto(p.lease.Name, r)
 	// The holders must come in ascending order of their tokens.
 	if n := len(p.lease.Holders); n > 0 && p.lease.Holders[n-1].Token >= h.Token {
 		return badSnapshot("the holders of a lease out of order")
@@ -210,12 +210,12 @@ func (p *loader) holder(r *fsmpb.HolderRecord) error {
 	return nil
 }
 
-// record loads one record into the state. first says whether it is the snapshot's first record, which must be the only
+// loadRecord loads one record into the state. first says whether it is the snapshot's first record, which must be the only
 // header.
-func (p *loader) record(rec *fsmpb.Record, first bool) error {
+func (p *loader) loadRecord(rec *fsmpb.Record, first bool) error {
 	s := p.s
 	if h, ok := rec.Record.(*fsmpb.Record_Holder); ok {
-		return p.holder(h.Holder)
+		return p.loadHolder(h.Holder)
 	}
 	if err := p.finishLease(); err != nil {
 		return err
@@ -230,7 +230,7 @@ func (p *loader) record(rec *fsmpb.Record, first bool) error {
 	case *fsmpb.Record_Node:
 		s.putNode(r.Node.Name, r.Node)
 	case *fsmpb.Record_Lease:
-		p.lease = leaseOf(r.Lease)
+		p.lease = leaseFromProto(r.Lease)
 	case *fsmpb.Record_Waiter:
 		w := &Waiter{Ticket: r.Waiter.Ticket, UntilMS: r.Waiter.UntilMs, Acquire: r.Waiter.Acquire}
 		if w.Acquire == nil || w.Acquire.Request == nil {
@@ -238,24 +238,24 @@ func (p *loader) record(rec *fsmpb.Record, first bool) error {
 		}
 		s.setWaiter(w)
 	case *fsmpb.Record_Key:
-		k := keyOf(r.Key)
-		k.ownerToken = r.Key.OwnerToken // keyOf omits it, because it also reads backups, which don't have it
+		k := keyFromProto(r.Key)
+		k.ownerToken = r.Key.OwnerToken // keyFromProto omits it, because it also reads backups, which don't have it
 		s.setKey(k.Key, k)
 	case *fsmpb.Record_Request:
 		if r.Request.Request == nil || r.Request.Outcome == nil {
 			return badSnapshot("a request without a key or an outcome")
 		}
-		s.setRequest(recordKey(r.Request), r.Request) // recordKey returns the request key under which it is filed
+		s.setRequest(requestKeyOfRecord(r.Request), r.Request) // requestKeyOfRecord returns the request key under which it is filed
 	case *fsmpb.Record_Staging:
 		if s.staging != nil {
 			return badSnapshot("two staged backups")
 		}
-		s.staging = stagingOf(r.Staging)
+		s.staging = stagingFromProto(r.Staging)
 	case *fsmpb.Record_Staged: // a key of the staging
 		if s.staging == nil {
 			return badSnapshot("a staged key without a staging")
 		}
-		s.staging.put(keyOf(r.Staged))
+		s.staging.put(keyFromProto(r.Staged))
 	default:
 		return badSnapshot("a record of an unknown kind")
 	}
@@ -297,60 +297,60 @@ func (s *State) header() *fsmpb.Header {
 	}
 }
 
-// record fills r with the lease, and returns r. It omits the current holders, which get records of their own.
-func (l *Lease) record(r *fsmpb.LeaseRecord) *fsmpb.LeaseRecord {
-	r.Name, r.Slots, r.Ended, r.GoneMs, r.LastToken, r.GraceUntilMs = l.Name, l.Slots, l.ended, l.goneMS, l.LastToken, l.GraceUntilMS
+// toProto fills r with the lease, and returns r. It omits the current holders, which get records of their own.
+func (l *Lease) toProto(r *fsmpb.LeaseRecord) *fsmpb.LeaseRecord {
+	r.Name, r.Slots, r.Ended, r.GoneMs, r.LastToken, r.GraceUntilMs = l.Name, l.Slots, l.formerEndReason, l.removeAtMS, l.LastToken, l.GraceUntilMS
 	r.Former = nil
 	if l.former != nil {
-		r.Former = l.former.record(new(fsmpb.HolderRecord))
+		r.Former = l.former.toProto(new(fsmpb.HolderRecord))
 	}
 	return r
 }
 
-func leaseOf(r *fsmpb.LeaseRecord) *Lease {
+func leaseFromProto(r *fsmpb.LeaseRecord) *Lease {
 	l := &Lease{
 		Name: r.Name, Slots: r.Slots, LastToken: r.LastToken, GraceUntilMS: r.GraceUntilMs,
-		ended: r.Ended, goneMS: r.GoneMs,
+		formerEndReason: r.Ended, removeAtMS: r.GoneMs,
 	}
 	if r.Former != nil {
-		l.former = holderOf(l.Name, r.Former)
+		l.former = holderFromProto(l.Name, r.Former)
 	}
 	return l
 }
 
-func (h *Holder) record(r *fsmpb.HolderRecord) *fsmpb.HolderRecord {
+func (h *Holder) toProto(r *fsmpb.HolderRecord) *fsmpb.HolderRecord {
 	r.Holder, r.Principal, r.Token, r.Take, r.PreviousToken = h.Holder, h.Principal, h.Token, h.Take, h.Previous
 	r.TtlMs, r.DeadlineMs, r.GraceMs, r.Renewals = h.TTLMS, h.DeadlineMS, h.GraceMS, h.Renewals
-	r.Metadata, r.RequestKey = h.Metadata, h.requestKey.long() // long decompresses the request key; shorten undoes that
+	r.Metadata, r.RequestKey = h.Metadata, h.requestKey.decompress() // long decompresses the request key; compressKey undoes that
 	return r
 }
 
-func holderOf(lease string, r *fsmpb.HolderRecord) *Holder {
+func holderFromProto(lease string, r *fsmpb.HolderRecord) *Holder {
 	return &Holder{TTLMS: r.TtlMs, DeadlineMS: r.DeadlineMs, GraceMS: r.GraceMs, Renewals: r.Renewals, Grant: &Grant{
 		Lease: lease, Holder: r.Holder, Principal: r.Principal, Token: r.Token, Take: r.Take,
-		Previous: r.PreviousToken, Metadata: r.Metadata, requestKey: shorten(r.RequestKey),
+		Previous: r.PreviousToken, Metadata: r.Metadata, requestKey: compressKey(r.RequestKey),
 	}}
 }
 
-func (w *Waiter) record() *fsmpb.WaiterRecord {
+func (w *Waiter) toProto() *fsmpb.WaiterRecord {
 	return &fsmpb.WaiterRecord{Ticket: w.Ticket, UntilMs: w.UntilMS, Acquire: w.Acquire}
 }
 
-// record fills r with the key as a backup stores it, and returns r.
-func (k *Key) record(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
+// toProto fills r with the key as a backup stores it, and returns r.
+func (k *Key) toProto(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
 	r.Key, r.Present, r.Value, r.ContentType = k.Key, k.Present, k.Value, k.ContentType
 	r.Version, r.Token, r.Watermark, r.Lease = k.Version, k.Token, k.Watermark, k.Lease
 	return r
 }
 
-// snapshotRecord is like record, but adds ownerToken: a token of a deleted key's owner, which keeps the tombstone from
+// toSnapshotProto is like record, but adds ownerToken: a token of a deleted key's owner, which keeps the tombstone from
 // being removed while that token can write. Only Raft snapshots store it, because a restore ends all tokens.
-func (k *Key) snapshotRecord(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
+func (k *Key) toSnapshotProto(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
 	r.OwnerToken = k.ownerToken
-	return k.record(r)
+	return k.toProto(r)
 }
 
-func keyOf(r *fsmpb.KeyRecord) *Key {
+func keyFromProto(r *fsmpb.KeyRecord) *Key {
 	return &Key{
 		Key: r.Key, Present: r.Present, Value: r.Value, ContentType: r.ContentType,
 		Version: r.Version, Token: r.Token, Watermark: r.Watermark, Lease: r.Lease,

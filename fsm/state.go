@@ -68,39 +68,39 @@ type State struct {
 
 	leases   *table.Table[Lease]
 	keys     *table.Table[Key]
-	waiters  table.Tree[*Waiter]            // ordered by lease name, then by ticket
-	requests table.Map[shortKey, request]   // the remembered requests, packed, by compressed request key
-	nodes    table.Map[string, *fsmpb.Node] // the members, by name
-	staging  *staging                       // nil unless a backup is being restored
+	waiters  table.Tree[*Waiter]                // ordered by lease name, then by ticket
+	requests table.Map[shortKey, packedRequest] // the remembered requests, packed, by compressed request key
+	nodes    table.Map[string, *fsmpb.Node]     // the members, by name
+	staging  *staging                           // nil unless a backup is being restored
 
 	// These indexes and counters are derived from the fields above. They are rebuilt when a snapshot is read.
-	tokens          tokens                      // the lease name of each token on record
-	deadlines       deadlines                   // when each holder expires
-	expiries        table.Tree[due]             // when each grace and each wait ends
-	leaseRemovals   table.Tree[due]             // when the record of each ended lease is removed
-	requestRemovals table.Tree[request]         // the remembered requests that have a time to be forgotten, earliest first
-	tombstones      table.Tree[due]             // ordered by the floor at which they can be removed
-	tickets         table.Map[uint64, string]   // the lease name of each waiter's ticket
-	queues          table.Map[string, queue]    // the length of each queue, by lease name; only leases that have waiters
-	ready           table.Tree[due]             // the queue heads that can be granted now, ordered by ticket
-	held            int                         // how many leases have holders
-	blocked         int                         // how many of those leases have holders from before a jump
-	outsideLanes    int                         // how many requests seem to name a lane, but are not stored in its record
-	uses            map[string]Use              // how many leases and requests each principal has
-	principals      table.Map[string, struct{}] // the map keys of uses, for iterating in a fixed order
-	owners          owners                      // how many values each lease owns
-	dataBytes       uint64                      // the size of all key records, as the data quota counts it
+	leaseByToken         tokens                      // the lease name of each token on record
+	deadlines            deadlines                   // when each holder expires
+	expiries             table.Tree[due]             // when each grace and each wait ends
+	leaseRemovals        table.Tree[due]             // when the record of each ended lease is removed
+	requestRemovals      table.Tree[packedRequest]   // the remembered requests that have a time to be forgotten, earliest first
+	tombstones           table.Tree[due]             // ordered by the floor at which they can be removed
+	leaseByTicket        table.Map[uint64, string]   // the lease name of each waiter's ticket
+	queues               table.Map[string, queue]    // the length of each queue, by lease name; only leases that have waiters
+	readyHeads           table.Tree[due]             // the queue heads that can be granted now, ordered by ticket
+	heldLeases           int                         // how many leases have holders
+	blockedLeases        int                         // how many of those leases have holders from before a jump
+	requestsOutsideLanes int                         // how many requests seem to name a lane, but are not stored in its record
+	uses                 map[string]Use              // how many leases and requests each principal has
+	principals           table.Map[string, struct{}] // the map keys of uses, for iterating in a fixed order
+	owners               owners                      // how many values each lease owns
+	dataBytes            uint64                      // the size of all key records, as the data quota counts it
 
 	// The state digest is computed from these three running sums of hashes. A record's method digest returns its hash.
-	sum      uint64 // of all records but keys
-	keySum   uint64 // of the keys, as a backup stores them; it is also the backup's checksum
-	ownerSum uint64 // of the one field of keys that a backup leaves out (Key.ownerDigest)
+	digestSum uint64 // of all records but keys
+	keySum    uint64 // of the keys, as a backup stores them; it is also the backup's checksum
+	ownerSum  uint64 // of the one field of keys that a backup leaves out (Key.ownerDigest)
 
 	// These fields are working memory for the entry that is being applied.
-	events    []Event         // the events that Apply will return
-	touched   []string        // leases that have changed (see touch), so that their place in ready must be checked again
-	openLanes bool            // the command's OpenLanes: whether its requests may start new lanes
-	encoder   *requestEncoder // reused buffers for packing remembered requests
+	events       []Event         // the events that Apply will return
+	headsToCheck []string        // leases that have changed (see touch), so that their place in ready must be checked again
+	openLanes    bool            // the command's OpenLanes: whether its requests may start new lanes
+	encoder      *requestEncoder // reused buffers for packing remembered requests
 }
 
 // New returns the empty state, before the first entry.
@@ -109,17 +109,17 @@ func New() *State {
 		leases:          newLeases(),
 		keys:            newKeys(),
 		waiters:         newWaiterTree(),
-		requests:        table.NewMap[shortKey, request](),
+		requests:        table.NewMap[shortKey, packedRequest](),
 		nodes:           table.NewMap[string, *fsmpb.Node](),
-		tokens:          tokens{table.NewRows()},
+		leaseByToken:    tokens{table.NewRows()},
 		deadlines:       deadlines{table.NewRows()},
 		expiries:        newDueTree(),
 		leaseRemovals:   newDueTree(),
 		requestRemovals: table.NewTree(forgottenBefore),
 		tombstones:      newDueTree(),
-		tickets:         table.NewMap[uint64, string](),
+		leaseByTicket:   table.NewMap[uint64, string](),
 		queues:          table.NewMap[string, queue](),
-		ready:           newDueTree(),
+		readyHeads:      newDueTree(),
 		uses:            map[string]Use{},
 		principals:      table.NewMap[string, struct{}](),
 		owners:          owners{},
@@ -192,8 +192,8 @@ func (s *State) BackupSavedUnixMS() uint64 { return s.backupSavedMS }
 func (s *State) Counts() Counts {
 	return Counts{
 		Leases:    s.leases.Len(),
-		Held:      s.held,
-		Blocked:   s.blocked,
+		Held:      s.heldLeases,
+		Blocked:   s.blockedLeases,
 		Waiters:   s.waiters.Len(),
 		Keys:      s.keys.Len() - s.tombstones.Len(),
 		Records:   s.keys.Len(),
@@ -208,7 +208,7 @@ func (s *State) Counts() Counts {
 func (s *State) Lease(name string) (*Lease, bool) {
 	l, ok := s.leases.Get(name)
 	if ok {
-		l = s.asGrace(l) // replaces holders from before a jump with that grace
+		l = s.withBlockAsGrace(l) // replaces holders from before a jump with that grace
 	}
 	return l, ok
 }
@@ -220,13 +220,13 @@ func (s *State) LastHolder(name string) *Holder {
 	if !ok {
 		return nil
 	}
-	return s.writer(l.LastToken).holder // writer finds a holder only if its token is on record
+	return s.writerOf(l.LastToken).holder // writer finds a holder only if its token is on record
 }
 
 // LeaseOf returns the name of the lease that a token on record belongs to, or "" for an unknown token. It may still
 // know a token that can no longer write, until an entry removes it.
 func (s *State) LeaseOf(token uint64) string {
-	name, _ := s.tokens.Get(token)
+	name, _ := s.leaseByToken.Get(token)
 	return name
 }
 
@@ -234,7 +234,7 @@ func (s *State) LeaseOf(token uint64) string {
 // "" if LeaseOf does not know the token.
 func (s *State) HolderOf(token uint64) string {
 	if l, ok := s.leases.Get(s.LeaseOf(token)); ok {
-		return l.holderOf(token)
+		return l.holderLabel(token)
 	}
 	return ""
 }
@@ -247,7 +247,7 @@ func (s *State) Key(key string) (*Key, bool) { return s.keys.Get(key) }
 func (s *State) Leases(prefix, after string, limit int) (page []*Lease, more bool) {
 	page, more = scan(s.leases, prefix, after, limit, func(*Lease) bool { return true })
 	for i, l := range page {
-		page[i] = s.asGrace(l)
+		page[i] = s.withBlockAsGrace(l)
 	}
 	return page, more
 }
@@ -304,7 +304,7 @@ func (s *State) setLease(name string, l *Lease) {
 		// has expired and its token stays on record, indexLease adds the token again.
 		s.indexLease(l)
 	}
-	s.touch(name) // adds the lease to s.touched, if it has a queue
+	s.scheduleHeadCheck(name) // adds the lease to s.headsToCheck, if it has a queue
 }
 
 // replaceHolder stores a renewed holder. Renewals are the most common change, so they skip most of the work of
@@ -317,48 +317,48 @@ func (s *State) replaceHolder(l *Lease, old, renewed *Holder) {
 
 // reindexRenewal updates the state digest and the deadlines for a renewed holder.
 func (s *State) reindexRenewal(old, renewed *Holder) {
-	s.sum += renewed.digest() - old.digest()
+	s.digestSum += renewed.digest() - old.digest()
 	s.deadlines.Delete(old)
 	s.deadlines.Set(renewed)
 }
 
 // indexLease adds a lease to the indexes, the counters and the state digest. reindexHolders does so for its holders.
 func (s *State) indexLease(l *Lease) {
-	s.sum += l.digest()
+	s.digestSum += l.digest()
 	s.addUse(l.principal(), 1, 0) // one more lease, and no more requests
 	if l.GraceUntilMS != 0 {
 		s.expiries.Set(due{at: l.GraceUntilMS, kind: dueGrace, key: l.Name})
 	}
 	if l.HasHolders() {
-		s.held++
-		if s.before(l.firstToken()) { // its oldest holder is from before the newest jump
-			s.blocked++
+		s.heldLeases++
+		if s.beforeJump(l.oldestHolderToken()) { // its oldest holder is from before the newest jump
+			s.blockedLeases++
 		}
 	} else {
-		s.leaseRemovals.Set(due{at: l.goneMS, kind: dueLease, key: l.Name}) // goneMS is when to remove it
+		s.leaseRemovals.Set(due{at: l.removeAtMS, kind: dueLease, key: l.Name}) // goneMS is when to remove it
 	}
 	if l.formerOnRecord() { // the former holder has expired, but its token can still write
-		s.tokens.Set(l.former.Token, l.Name)
+		s.leaseByToken.Set(l.former.Token, l.Name)
 	}
 }
 
 // unindexLease undoes indexLease.
 func (s *State) unindexLease(l *Lease) {
-	s.sum -= l.digest()
+	s.digestSum -= l.digest()
 	s.addUse(l.principal(), -1, 0)
 	if l.GraceUntilMS != 0 {
 		s.expiries.Delete(due{at: l.GraceUntilMS, kind: dueGrace, key: l.Name})
 	}
 	if l.HasHolders() {
-		s.held--
-		if s.before(l.firstToken()) {
-			s.blocked--
+		s.heldLeases--
+		if s.beforeJump(l.oldestHolderToken()) {
+			s.blockedLeases--
 		}
 	} else {
-		s.leaseRemovals.Delete(due{at: l.goneMS, kind: dueLease, key: l.Name})
+		s.leaseRemovals.Delete(due{at: l.removeAtMS, kind: dueLease, key: l.Name})
 	}
 	if l.formerOnRecord() {
-		s.tokens.Delete(l.former.Token)
+		s.leaseByToken.Delete(l.former.Token)
 	}
 }
 
@@ -369,14 +369,14 @@ func (s *State) reindexHolders(before, after []*Holder) {
 		switch {
 		case len(after) > 0 && (len(before) == 0 || after[0].Token < before[0].Token): // added
 			h := after[0]
-			s.sum += h.digest()
-			s.tokens.Set(h.Token, h.Lease)
+			s.digestSum += h.digest()
+			s.leaseByToken.Set(h.Token, h.Lease)
 			s.deadlines.Set(h)
 			after = after[1:]
 		case len(after) == 0 || before[0].Token < after[0].Token: // removed
 			h := before[0]
-			s.sum -= h.digest()
-			s.tokens.Delete(h.Token)
+			s.digestSum -= h.digest()
+			s.leaseByToken.Delete(h.Token)
 			s.deadlines.Delete(h)
 			before = before[1:]
 		default: // in both lists
@@ -424,7 +424,7 @@ func (s *State) replaceKey(key string, old, k *Key) {
 func (s *State) raiseFloor() {
 	floor := s.lastToken
 	// Look only at the first token. Skip those from before the newest jump, which are still indexed but not on record.
-	s.tokens.Ascend(s.restoreFloor+1, func(oldest uint64, _ string) bool {
+	s.leaseByToken.Ascend(s.restoreFloor+1, func(oldest uint64, _ string) bool {
 		floor = oldest - 1
 		return false
 	})

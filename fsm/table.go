@@ -37,7 +37,7 @@ func packLease(p *table.Packed, l *Lease) {
 		return
 	}
 	p.Flag(l.HasHolders())
-	p.Numbers(l.LastToken, l.GraceUntilMS, uint64(l.ended), l.goneMS)
+	p.Numbers(l.LastToken, l.GraceUntilMS, uint64(l.formerEndReason), l.removeAtMS)
 	p.Numbers(h.TTLMS, h.DeadlineMS, h.GraceMS, h.Renewals, h.Token, h.Take, h.Previous)
 	p.Texts(h.Holder, h.Principal, string(h.requestKey))
 	for _, pair := range h.Metadata {
@@ -57,7 +57,7 @@ type leaseParts struct {
 func (parts *leaseParts) read(name, row string) *Lease {
 	f, l, h, g := table.Fields(row), &parts.lease, &parts.holder, &parts.grant
 	hasHolder := f.Flag()
-	*l = Lease{Name: name, Slots: 1, LastToken: f.Number(), GraceUntilMS: f.Number(), ended: fsmpb.Reason(f.Number()), goneMS: f.Number()}
+	*l = Lease{Name: name, Slots: 1, LastToken: f.Number(), GraceUntilMS: f.Number(), formerEndReason: fsmpb.Reason(f.Number()), removeAtMS: f.Number()}
 	*h = Holder{Grant: g, TTLMS: f.Number(), DeadlineMS: f.Number(), GraceMS: f.Number(), Renewals: f.Number()}
 	*g = Grant{
 		Lease: name, Token: f.Number(), Take: f.Number(), Previous: f.Number(),
@@ -147,7 +147,7 @@ func (t *deadlines) Min() (first due, ok bool) {
 	if name == "" {
 		return first, false
 	}
-	end := len(name) - 8 // where the lease name ends and the token begins
-	at, token := binary.BigEndian.Uint64([]byte(name[:8])), binary.BigEndian.Uint64([]byte(name[end:]))
-	return due{at, dueHolder, strings.Clone(name[8:end]), token}, true
+	tokenStart := len(name) - 8 // where the lease name ends and the token begins
+	at, token := binary.BigEndian.Uint64([]byte(name[:8])), binary.BigEndian.Uint64([]byte(name[tokenStart:]))
+	return due{at, dueHolder, strings.Clone(name[8:tokenStart]), token}, true
 }

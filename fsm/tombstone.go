@@ -9,12 +9,12 @@ package fsm
 // The owner can have such a token in two cases. An admin's deletion by prefix leaves the watermark as it was. And a
 // write under a shared lease sets the watermark only to the lease's oldest live token.
 
-// keepOwner makes a tombstone stay until none of the tokens that its owner has now is on record. Tokens that the owner
+// keepTombstoneOwner makes a tombstone stay until none of the tokens that its owner has now is on record. Tokens that the owner
 // gets later don't count, or a busy lease would keep its tombstones for ever.
 //
-// keepOwner changes k, so it must be called before k is stored. It does nothing if k has a value (Present). It also
+// keepTombstoneOwner changes k, so it must be called before k is stored. It does nothing if k has a value (Present). It also
 // does nothing until the cluster has recorded log format 4 (SinceUseFormat), which introduced ownerToken.
-func (s *State) keepOwner(k *Key) {
+func (s *State) keepTombstoneOwner(k *Key) {
 	if !k.Present && s.format >= SinceUseFormat {
 		k.ownerToken = s.newerOwnerToken(k)
 	}
@@ -32,7 +32,7 @@ func (s *State) newerOwnerToken(k *Key) uint64 {
 	if l.HasHolders() {
 		token = l.Holders[len(l.Holders)-1].Token
 	}
-	if token <= k.Watermark || s.writer(token).holder == nil { // writer finds no holder for a token that is not on record
+	if token <= k.Watermark || s.writerOf(token).holder == nil { // writer finds no holder for a token that is not on record
 		return 0
 	}
 	return token
@@ -40,7 +40,7 @@ func (s *State) newerOwnerToken(k *Key) uint64 {
 
 // LosesOwner reports whether deleting k by prefix could remove its tombstone too early, so that the key loses its owner
 // while the owner can still write. That is possible only until the cluster has recorded log format 4, which enables
-// keepOwner.
+// keepTombstoneOwner.
 func (s *State) LosesOwner(k *Key) bool {
 	return s.format < SinceUseFormat && s.newerOwnerToken(k) != 0
 }

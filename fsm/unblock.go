@@ -24,7 +24,7 @@ func (s *State) BlockedMS(name string) uint64 {
 
 func (s *State) blockedMS(l *Lease) uint64 {
 	// Only a lease that was last granted before the newest jump blocks its name.
-	if !s.before(l.LastToken) {
+	if !s.beforeJump(l.LastToken) {
 		return 0
 	}
 	// For such a lease, graceUntil is the time by which all its holders' deadlines and graces have passed.
@@ -94,18 +94,18 @@ func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
 	if earlier != nil && !earlier.Unblocking.GetMore() { // a finished request, or such a refusal
 		return earlier
 	}
-	total := &fsmpb.Unblocking{RestoreFloor: c.RestoreFloor} // what all commands of the request have done so far
+	soFar := &fsmpb.Unblocking{RestoreFloor: c.RestoreFloor} // what all commands of the request have done so far
 	if earlier != nil {
-		total = proto.CloneOf(earlier.Unblocking)
+		soFar = proto.CloneOf(earlier.Unblocking)
 	}
-	total.More = c.More
-	for _, b := range s.unblockNames(c.Names, total.RestoreFloor) {
-		total.Count++
-		if len(total.Names) < MaxUnblock { // all names are counted, but only the first ones are listed
-			total.Names = append(total.Names, &fsmpb.FreedName{Name: b.Name, Holder: b.Holder, BlockedMs: b.LeftMS})
+	soFar.More = c.More
+	for _, b := range s.unblockNames(c.Names, soFar.RestoreFloor) {
+		soFar.Count++
+		if len(soFar.Names) < MaxUnblock { // all names are counted, but only the first ones are listed
+			soFar.Names = append(soFar.Names, &fsmpb.FreedName{Name: b.Name, Holder: b.Holder, BlockedMs: b.LeftMS})
 		}
 	}
-	o := &fsmpb.Outcome{Unblocking: total}
+	o := &fsmpb.Outcome{Unblocking: soFar}
 	if earlier == nil {
 		s.remember(c.Principal, c.Request, o, false) // false: the request neither holds a lease nor waits for one
 	} else {

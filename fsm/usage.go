@@ -27,18 +27,18 @@ func ownerHash(lease string) uint16 {
 
 // replace updates the counts when k replaces the record old. Either may be nil.
 func (o owners) replace(old, k *Key) {
-	had, has := old != nil && old.Present, k != nil && k.Present // whether old and k have a value
-	if had && has && old.Lease == k.Lease {
+	hadValue, hasValue := old != nil && old.Present, k != nil && k.Present // whether old and k have a value
+	if hadValue && hasValue && old.Lease == k.Lease {
 		return
 	}
-	if had {
+	if hadValue {
 		h := ownerHash(old.Lease)
 		o[h]--
 		if o[h] == 0 {
 			delete(o, h)
 		}
 	}
-	if has {
+	if hasValue {
 		o[ownerHash(k.Lease)]++
 	}
 }
@@ -87,22 +87,22 @@ func (s *State) StagedBytes() uint64 {
 // tombstone's item in an index, and for a key that is kept as a Go struct.
 func KeyMemoryBytes(k *fsmpb.KeyRecord) uint64 {
 	row := len(k.Key) + len(k.Lease) + len(k.ContentType) + 32
-	outside := 0 // the memory that the key takes in addition to its row
+	outsideRow := 0 // the memory that the key takes in addition to its row
 	switch {
 	case !k.Present: // a tombstone
-		outside = len(k.Key) + 112 // its item in the index of tombstones
+		outsideRow = len(k.Key) + 112 // its item in the index of tombstones
 	case len(k.Value) > maxPackedValue:
 		// The value is too long for a row, so the key is kept as a Go struct. cap includes the allocator's rounding.
-		outside = len(k.Key) + cap(k.Value) + 176
+		outsideRow = len(k.Key) + cap(k.Value) + 176
 	default:
 		row += len(k.Value)
 	}
-	return uint64(row + row/4 + outside) // the blocks that hold the rows, and their tree, add a quarter
+	return uint64(row + row/4 + outsideRow) // the blocks that hold the rows, and their tree, add a quarter
 }
 
 // PeekBackup reads only the header of a backup. No checksum is verified.
 func PeekBackup(r io.Reader) (*fsmpb.BackupHeader, error) {
-	b, err := (&frameReader{r: bufio.NewReader(r), sum: sha256.New()}).backupHeader()
+	b, err := (&frameReader{r: bufio.NewReader(r), sum: sha256.New()}).readBackupHeader()
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,7 @@ func TestKeyMemoryBytesCoversTheHeap(t *testing.T) {
 				k.Present, k.Value, k.Version, k.Token = true, slices.Clone(value), 1<<50, 1<<50
 			}
 			estimate += KeyMemoryBytes(k)
-			g.put(keyOf(k))
+			g.put(keyFromProto(k))
 		}
 		if got := heap() - before; got > estimate+estimate/16 || got < estimate/2 {
 			t.Errorf("values of %d bytes take %d bytes, and the estimate is %d", size, got, estimate)

@@ -142,10 +142,10 @@ func storyFiles(t *testing.T) map[string][]byte {
 func recordsOf(t *testing.T, snapshot []byte) (records []*fsmpb.Record) {
 	t.Helper()
 	in := &frameReader{r: bufio.NewReader(bytes.NewReader(snapshot)), sum: sha256.New()}
-	err := in.magic(snapshotMagic)
+	err := in.readMagic(snapshotMagic)
 	for err == nil {
 		var rec *fsmpb.Record
-		if rec, err = in.record(); rec == nil {
+		if rec, err = in.readRecord(); rec == nil {
 			break
 		}
 		records = append(records, rec)

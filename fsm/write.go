@@ -10,7 +10,7 @@ import (
 // An operation refers to tokens by their position in the write: By is the token that acts on the key, and To is a token
 // of the lease that a move gives the key to.
 //
-// The functions pass two slices around. ws[i] is the writer (holder and lease) of c.Tokens[i]. keys[i] is the current
+// The functions pass two slices around. writers[i] is the writer (holder and lease) of c.Tokens[i]. keys[i] is the current
 // record of the key of c.Ops[i], or nil if that key has no record.
 //
 // An operation is a put, delete, fence, move or check. A check only compares a key's version, and a fence only raises
@@ -19,31 +19,31 @@ import (
 // write checks a guarded write, and then applies all of its operations or none. Both happen in one entry, so no new
 // holder can come between the checks and the changes (P4, P16).
 func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
-	if field := badWrite(c); field != "" { // the name of the first invalid field
+	if field := invalidWriteField(c); field != "" { // the name of the first invalid field
 		return invalid(field)
 	}
 	// checkRetry returns nil for a new request. Otherwise it returns the remembered outcome, or a refusal.
 	if o, _ := s.checkRetry(c.Principal, c.Request); o != nil {
 		return o
 	}
-	ws := make([]writer, len(c.Tokens))
+	writers := make([]writer, len(c.Tokens))
 	for i, t := range c.Tokens {
-		ws[i] = s.writer(t.Token)
+		writers[i] = s.writerOf(t.Token)
 	}
 	keys := make([]*Key, len(c.Ops))
 	for i, op := range c.Ops {
 		keys[i], _ = s.keys.Get(op.Key)
 	}
-	o := s.refusal(c, ws, keys)
+	o := s.firstRefusal(c, writers, keys)
 	if o == nil {
-		o = s.accept(c, ws, keys)
+		o = s.accept(c, writers, keys)
 	} else if s.countRefusal(o) { // only a refusal that a token has caused gets an event
 		key := c.Ops[o.OpIndex].Key
 		e := Event{
 			Kind: EventRefused, Name: key, Principal: c.Principal, Token: o.Token,
 			Watermark: s.watermark(key), Reason: o.Reason, Lease: s.owner(key),
 		}
-		if h := s.writer(o.Token).holder; h != nil {
+		if h := s.writerOf(o.Token).holder; h != nil {
 			e.Holder = h.Holder
 		}
 		s.emit(e)
@@ -75,23 +75,22 @@ func (s *State) writes(c *fsmpb.Writes) *fsmpb.Outcome {
 	return all
 }
 
-// refusal returns the outcome of the first check that the write fails, or nil if it passes all. The order of the checks
+// firstRefusal returns the outcome of the first check that the write fails, or nil if it passes all. The order of the checks
 // is part of the contract: see "Guarded writes" in docs/internals/architecture.md.
-func (s *State) refusal(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome {
-	// held says that the leases must be live. Guard mode held demands that, and so does any move.
-	held := c.Guard == fsmpb.Guard_GUARD_HELD
+func (s *State) firstRefusal(c *fsmpb.Write, writers []writer, keys []*Key) *fsmpb.Outcome {
+	mustBeLive := c.Guard == fsmpb.Guard_GUARD_HELD
 	for _, op := range c.Ops {
-		held = held || op.Kind == fsmpb.WriteOp_KIND_MOVE
+		mustBeLive = mustBeLive || op.Kind == fsmpb.WriteOp_KIND_MOVE
 	}
 	// 1. Each token must be valid in itself.
 	for i := range c.Tokens {
-		if o := s.badToken(c, i, ws[i], held); o != nil {
+		if o := s.tokenRefusal(c, i, writers[i], mustBeLive); o != nil {
 			return o
 		}
 	}
 	// 2. Each key must be new, open, or owned by the acting lease. A check and a forced move are exempt.
 	for i, op := range c.Ops {
-		if changes(op) && !op.Force && !mayChange(keys[i], ws[op.By].lease) {
+		if mutates(op) && !op.Force && !mayChange(keys[i], writers[op.By].lease) {
 			o := s.refuse(c, i, op.By, fsmpb.Code_CODE_WRONG_LEASE, fsmpb.Reason_REASON_WRONG_LEASE)
 			o.Name = s.owner(op.Key)
 			return o
@@ -100,19 +99,19 @@ func (s *State) refusal(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome
 	// 3. No token may be below its key's watermark.
 	for i, op := range c.Ops {
 		k := keys[i]
-		for _, token := range tokenPositions(op) { // token is a position in c.Tokens, and not the token itself
+		for _, tokenPos := range tokenPositions(op) { // token is a position in c.Tokens, and not the token itself
 			// open says whether the key counts as open for this token. It does if it has no owner, except for the token
 			// that receives the key in a move (To): that token is treated as if its lease owned the key already. mark
 			// returns the number to compare, which is usually the token.
-			open := k != nil && k.Lease == "" && (op.To == nil || token != *op.To)
-			if k != nil && ws[token].mark(open) < k.Watermark {
-				return s.refuse(c, i, token, fsmpb.Code_CODE_STALE_TOKEN, fsmpb.Reason_REASON_BELOW_WATERMARK)
+			open := k != nil && k.Lease == "" && (op.To == nil || tokenPos != *op.To)
+			if k != nil && writers[tokenPos].newWatermark(open) < k.Watermark {
+				return s.refuse(c, i, tokenPos, fsmpb.Code_CODE_STALE_TOKEN, fsmpb.Reason_REASON_BELOW_WATERMARK)
 			}
 		}
 	}
-	// 4. If held is set, each token must be live.
+	// 4. If mustBeLive is set, each token must be live.
 	for i, t := range c.Tokens {
-		if h := ws[i].lease.holder(t.Token); held && (h == nil || h.ExpiresInMS(s.clockMS) == 0) {
+		if h := writers[i].lease.holder(t.Token); mustBeLive && (h == nil || h.ExpiresInMS(s.clockMS) == 0) {
 			return s.refuseToken(c, i, fsmpb.Code_CODE_STALE_TOKEN, fsmpb.Reason_REASON_NOT_HELD)
 		}
 	}
@@ -133,9 +132,9 @@ func (s *State) refusal(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome
 	return nil
 }
 
-// badToken makes the checks of the write's i-th token that don't depend on any key. It returns the refusal, or nil if
+// tokenRefusal makes the checks of the write's i-th token that don't depend on any key. It returns the refusal, or nil if
 // the token passes.
-func (s *State) badToken(c *fsmpb.Write, i int, w writer, held bool) *fsmpb.Outcome {
+func (s *State) tokenRefusal(c *fsmpb.Write, i int, w writer, mustBeLive bool) *fsmpb.Outcome {
 	t := c.Tokens[i]
 	switch {
 	case t.Token >= s.index: // a token is the index of an earlier entry
@@ -148,7 +147,7 @@ func (s *State) badToken(c *fsmpb.Write, i int, w writer, held bool) *fsmpb.Outc
 		o := s.refuseToken(c, i, fsmpb.Code_CODE_WRONG_LEASE, fsmpb.Reason_REASON_WRONG_LEASE)
 		o.Name, o.Key, o.Watermark = w.lease.Name, "", 0 // this refusal is not about a key
 		return o
-	case w.lease.Slots > 1 && !held: // a shared lease needs guard mode held
+	case w.lease.Slots > 1 && !mustBeLive: // a shared lease needs guard mode held
 		return invalid("guard")
 	}
 	return nil
@@ -171,7 +170,7 @@ func (s *State) notOnRecord(c *fsmpb.Write, i int) *fsmpb.Outcome {
 	o.Ended = s.leaseLost(lease, t.Token).Reason // the reason that a renewal with this token would be given
 	if o.Ended == fsmpb.Reason_REASON_SUPERSEDED {
 		l, _ := s.leases.Get(lease)
-		o.Name, o.Holder, o.LastToken = lease, l.holderOf(l.LastToken), l.LastToken
+		o.Name, o.Holder, o.LastToken = lease, l.holderLabel(l.LastToken), l.LastToken
 	}
 	return o
 }
@@ -199,14 +198,14 @@ func TokenAt(c *fsmpb.Write, position uint32) uint64 {
 	return c.Tokens[position].Token
 }
 
-// changes reports whether an operation can change its key. The only one that can't is a check, which compares a version
+// mutates reports whether an operation can change its key. The only one that can't is a check, which compares a version
 // and therefore needs no right to the key.
-func changes(op *fsmpb.WriteOp) bool { return op.Kind != fsmpb.WriteOp_KIND_CHECK }
+func mutates(op *fsmpb.WriteOp) bool { return op.Kind != fsmpb.WriteOp_KIND_CHECK }
 
 // tokenPositions returns the positions in Write.Tokens of the tokens that an operation uses.
 func tokenPositions(op *fsmpb.WriteOp) []uint32 {
 	switch {
-	case !changes(op):
+	case !mutates(op):
 		return nil
 	case op.To != nil:
 		return []uint32{op.By, *op.To}
@@ -227,33 +226,33 @@ func (s *State) owner(key string) string {
 
 // A writer is the holder and the lease that a token belongs to. holder is nil if the token is not on record.
 type writer struct {
-	lease  *Lease
-	holder *Holder
-	oldest uint64 // the lease's oldest live token; 0 if none is live
+	lease           *Lease
+	holder          *Holder
+	oldestLiveToken uint64 // of the lease; 0 if none is live
 }
 
-// mark returns the number that a write compares with the key's watermark, and then stores as the new watermark. open
+// newWatermark returns the number that a write compares with the key's watermark, and then stores as the new watermark. open
 // says whether the key is open.
 //
 // The number is usually the writer's token. But under a shared lease, a write by a newer holder would then lock the
 // older holders out. So on the keys that a shared lease owns, all its holders use the lease's oldest live token. On an
 // open key they use their own tokens, because other leases write that key too, and the oldest token means nothing to
 // those.
-func (w writer) mark(open bool) uint64 {
-	if w.lease.Slots > 1 && w.oldest != 0 && !open {
-		return w.oldest
+func (w writer) newWatermark(open bool) uint64 {
+	if w.lease.Slots > 1 && w.oldestLiveToken != 0 && !open {
+		return w.oldestLiveToken
 	}
 	return w.holder.Token
 }
 
-// writer looks up the holder and the lease of a token.
-func (s *State) writer(token uint64) (w writer) {
-	name, ok := s.tokens.Get(token) // the name of the token's lease
+// writerOf looks up the holder and the lease of a token.
+func (s *State) writerOf(token uint64) (w writer) {
+	leaseName, ok := s.leaseByToken.Get(token) // the name of the token's lease
 	if !ok || token <= s.floor {
 		return w
 	}
-	w.lease, _ = s.leases.Get(name)
-	w.holder, w.oldest = w.lease.onRecord(token, s.clockMS), w.lease.oldestLiveToken(s.clockMS)
+	w.lease, _ = s.leases.Get(leaseName)
+	w.holder, w.oldestLiveToken = w.lease.onRecord(token, s.clockMS), w.lease.oldestLiveToken(s.clockMS)
 	return w
 }
 
@@ -266,20 +265,20 @@ func (s *State) watermark(key string) uint64 {
 
 // accept applies the operations of a write that has passed every check. Those checks have compared the writers' marks
 // with the old watermarks, so no watermark falls (P5).
-func (s *State) accept(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome {
+func (s *State) accept(c *fsmpb.Write, writers []writer, keys []*Key) *fsmpb.Outcome {
 	o := &fsmpb.Outcome{Version: s.index, Ops: make([]*fsmpb.OpOutcome, len(c.Ops))}
 	for i, op := range c.Ops {
-		k, done := keys[i], &fsmpb.OpOutcome{Kind: op.Kind, Key: op.Key} // done is the result of this operation
-		o.Ops[i] = done
-		if next := s.keyAfter(op, ws, k); next != nil {
-			done.Deleted = op.Kind == fsmpb.WriteOp_KIND_DELETE && k.Present
-			s.keepOwner(next) // makes a tombstone stay while any token that its owner has now can write
+		k, result := keys[i], &fsmpb.OpOutcome{Kind: op.Kind, Key: op.Key} // result is the result of this operation
+		o.Ops[i] = result
+		if next := s.keyAfter(op, writers, k); next != nil {
+			result.Deleted = op.Kind == fsmpb.WriteOp_KIND_DELETE && k.Present
+			s.keepTombstoneOwner(next) // makes a tombstone stay while any token that its owner has now can write
 			s.replaceKey(op.Key, k, next)
-			s.keyEvent(op.Kind, ws[op.By], next, k)
+			s.emitKeyEvent(op.Kind, writers[op.By], next, k)
 			k = next
 		}
 		if k != nil {
-			done.Version, done.Watermark = k.Version, k.Watermark
+			result.Version, result.Watermark = k.Version, k.Watermark
 		}
 	}
 	return o
@@ -287,11 +286,11 @@ func (s *State) accept(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome 
 
 // keyAfter returns the record that an operation leaves in place of old, or nil if the operation changes nothing. Only a
 // put creates a record. If other operations did, a lease could become the owner of another's key by accident.
-func (s *State) keyAfter(op *fsmpb.WriteOp, ws []writer, old *Key) *Key {
-	w := ws[op.By]
+func (s *State) keyAfter(op *fsmpb.WriteOp, writers []writer, old *Key) *Key {
+	w := writers[op.By]
 	switch {
 	// A check changes nothing. Neither does any operation but a put on a key that has no record.
-	case !changes(op) || old == nil && op.Kind != fsmpb.WriteOp_KIND_PUT:
+	case !mutates(op) || old == nil && op.Kind != fsmpb.WriteOp_KIND_PUT:
 		return nil
 	case old == nil: // a put creates the key, which the acting lease owns unless the put asks for an open key
 		old = &Key{Key: op.Key, Lease: w.lease.Name}
@@ -301,7 +300,7 @@ func (s *State) keyAfter(op *fsmpb.WriteOp, ws []writer, old *Key) *Key {
 	}
 	// next starts as a tombstone with the old owner and the new watermark. That is the result of a delete, and the
 	// other operations add to it.
-	next := &Key{Key: op.Key, Lease: old.Lease, Watermark: w.mark(old.Lease == "")}
+	next := &Key{Key: op.Key, Lease: old.Lease, Watermark: w.newWatermark(old.Lease == "")}
 	switch op.Kind {
 	case fsmpb.WriteOp_KIND_PUT:
 		next.Present, next.Value, next.ContentType = true, op.Value, op.ContentType
@@ -314,7 +313,7 @@ func (s *State) keyAfter(op *fsmpb.WriteOp, ws []writer, old *Key) *Key {
 	switch {
 	case op.Kind != fsmpb.WriteOp_KIND_MOVE: // only a move changes the owner
 	case op.To != nil:
-		next.Lease, next.Watermark = ws[*op.To].lease.Name, ws[*op.To].mark(false) // false: the key is not open
+		next.Lease, next.Watermark = writers[*op.To].lease.Name, writers[*op.To].newWatermark(false) // false: the key is not open
 	default: // the move opens the key
 		// The watermark becomes the newest token of the acting lease, so no holder of that lease has had a greater one.
 		next.Lease, next.Watermark = "", w.lease.LastToken
@@ -322,8 +321,8 @@ func (s *State) keyAfter(op *fsmpb.WriteOp, ws []writer, old *Key) *Key {
 	return next
 }
 
-// keyEvent emits the event for an operation that has replaced the record old, which may be nil, with next.
-func (s *State) keyEvent(kind fsmpb.WriteOp_Kind, w writer, next, old *Key) {
+// emitKeyEvent emits the event for an operation that has replaced the record old, which may be nil, with next.
+func (s *State) emitKeyEvent(kind fsmpb.WriteOp_Kind, w writer, next, old *Key) {
 	e := Event{
 		Name: next.Key, Holder: w.holder.Holder, Token: w.holder.Token,
 		Watermark: next.Watermark, Version: next.Version, Lease: next.Lease,

@@ -41,11 +41,11 @@ func (t *Rows) block(name string) (first, block string) {
 // seek searches a block for a name. If it finds the name, block[begin:end] holds the name and its row. Otherwise begin
 // and end are both the offset at which they would be inserted.
 func seek(block, name string) (begin, end int, row string, found bool) {
-	for f := Fields(block); f != ""; {
-		begin = len(block) - len(f) // f is the unread rest of the block, so this is the offset of the next name
-		switch n, row := f.Text(), f.Text(); {
+	for unread := Fields(block); unread != ""; {
+		begin = len(block) - len(unread) // f is the unread rest of the block, so this is the offset of the next name
+		switch n, row := unread.Text(), unread.Text(); {
 		case n == name:
-			return begin, len(block) - len(f), row, true
+			return begin, len(block) - len(unread), row, true
 		case n > name:
 			return begin, begin, "", false
 		}
@@ -75,31 +75,31 @@ func (t *Rows) Set(name, row string) (old string, existed bool) {
 		// the block from the tree here, and let replace insert it under a new string.
 		t.blocks.Delete(first)
 	}
-	cut := 0 // the offset at which the block is split; 0 if it is not
+	splitAt := 0 // the offset at which the block is split; 0 if it is not
 	if len(t.buf) > blockBytes && begin == len(block) {
 		// The row is the last of its block, and starts a new block. So names that arrive in order leave full blocks
 		// behind, and not half-full ones.
-		cut = begin
+		splitAt = begin
 	} else if len(t.buf) > blockBytes {
-		cut = splitOffset(string(t.buf))
+		splitAt = splitOffset(string(t.buf))
 	}
-	t.replace(first, t.buf[:cut], t.buf[cut:])
+	t.replace(first, t.buf[:splitAt], t.buf[splitAt:])
 	return old, existed
 }
 
 // splitOffset returns the offset at which to split a block between two rows: near its middle, or else before its last
 // row. It returns 0 if the block has only one row.
-func splitOffset(block string) (cut int) {
-	// Move cut forward row by row: at least once, and then while more than half of the block lies after it.
-	for f := Fields(block); cut == 0 || len(f) > len(block)/2; {
-		f.Text() // skip a name
-		f.Text() // and its row
-		if f == "" {
+func splitOffset(block string) (splitAt int) {
+	// Move splitAt forward row by row: at least once, and then while more than half of the block lies after it.
+	for unread := Fields(block); splitAt == 0 || len(unread) > len(block)/2; {
+		unread.Text() // skip a name
+		unread.Text() // and its row
+		if unread == "" {
 			break
 		}
-		cut = len(block) - len(f)
+		splitAt = len(block) - len(unread)
 	}
-	return cut
+	return splitAt
 }
 
 // Delete removes a row, and returns it if it existed.
@@ -116,17 +116,17 @@ func (t *Rows) Delete(name string) (old string, existed bool) {
 
 // replace replaces the block that is filed under the name first with the given blocks. It skips empty ones.
 func (t *Rows) replace(first string, blocks ...Packed) {
-	overwritten := false // whether a new block is filed under first, and so has replaced the old block
+	oldOverwritten := false // whether a new block is filed under first, and so has replaced the old block
 	for _, b := range blocks {
 		if len(b) > 0 {
 			block := string(b)
-			f := Fields(block)
-			name := f.Text()
+			unread := Fields(block)
+			name := unread.Text()
 			t.blocks.Set(name, block)
-			overwritten = overwritten || name == first
+			oldOverwritten = oldOverwritten || name == first
 		}
 	}
-	if !overwritten {
+	if !oldOverwritten {
 		t.blocks.Delete(first)
 	}
 }
@@ -136,8 +136,8 @@ func (t *Rows) replace(first string, blocks ...Packed) {
 func (t *Rows) Ascend(from string, visit func(name, row string) bool) {
 	first, _ := t.block(from)
 	t.blocks.Ascend(first, func(_, block string) bool {
-		for f := Fields(block); f != ""; {
-			if name, row := f.Text(), f.Text(); name >= from && !visit(name, row) {
+		for unread := Fields(block); unread != ""; {
+			if name, row := unread.Text(), unread.Text(); name >= from && !visit(name, row) {
 				return false
 			}
 		}
@@ -156,8 +156,8 @@ func (t *Rows) Len() int { return t.count }
 // Last returns the greatest name, or "" if there are no rows.
 func (t *Rows) Last() (name string) {
 	_, block, _ := t.blocks.Max()
-	for f := Fields(block); f != ""; f.Text() { // the body reads a name, and the loop's f.Text() skips its row
-		name = f.Text()
+	for unread := Fields(block); unread != ""; unread.Text() { // the body reads a name, and the loop's unread.Text() skips its row
+		name = unread.Text()
 	}
 	return name
 }
