@@ -25,32 +25,31 @@ var ErrBypassed = errors.New("its token is older than that of the command before
 // command's token. The checksum shows that Outbox.Add wrote the row, and so that the guard accepted the token. It is in
 // the key because the tables of released versions have no column for it. It detects mistakes, not forgery.
 const (
-	keyRandom   = 20 // characters, of five bits each
-	keyChecksum = 6
+	keyRandomLen   = 20 // characters, of five bits each
+	keyChecksumLen = 6
 )
 
-func newKey(t guard.Token) string { return withChecksum(rand.Text()[:keyRandom], t) }
+func newKey(t guard.Token) string { return withChecksum(rand.Text()[:keyRandomLen], t) }
 
 func withChecksum(random string, t guard.Token) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %s", random, t.Number, t.Lease))
-	return random + base32.StdEncoding.EncodeToString(sum[:])[:keyChecksum]
+	return random + base32.StdEncoding.EncodeToString(sum[:])[:keyChecksumLen]
 }
 
 func hasChecksum(c Command) bool {
-	return len(c.Key) > keyRandom && c.Key == withChecksum(c.Key[:keyRandom], c.Token)
+	return len(c.Key) > keyRandomLen && c.Key == withChecksum(c.Key[:keyRandomLen], c.Token)
 }
 
-// checkGuarded returns ErrBypassed for a command that the guard would have refused. sent is the token of the
-// resource's last sent command.
-func (o Outbox) checkGuarded(ctx context.Context, c Command, sent guard.Token) error {
+// checkNotBypassed returns ErrBypassed for a command that the guard would have refused.
+func (o Outbox) checkNotBypassed(ctx context.Context, c Command, lastSent guard.Token) error {
 	// The command is fine if its token is of another lease or has not decreased, or if Add has written it.
-	if c.Token.Lease != sent.Lease || c.Token.Number >= sent.Number || hasChecksum(c) {
+	if c.Token.Lease != lastSent.Lease || c.Token.Number >= lastSent.Number || hasChecksum(c) {
 		return nil
 	}
 	// The token has decreased, and the key has no checksum: the row was inserted by plain SQL, or by Add in version
 	// 0.2.0 or older. That is legitimate only if the watermark has been lowered or deleted.
 	watermark, err := o.watermark(ctx, c.Resource)
-	if err == nil && (watermark.Lease != sent.Lease || watermark.Number < sent.Number) {
+	if err == nil && (watermark.Lease != lastSent.Lease || watermark.Number < lastSent.Number) {
 		return nil // it was lowered or deleted
 	}
 	bypassed := fmt.Errorf("%w. If you have lowered the watermark instead, delete the resource's row in fencepost_outbox_sent", ErrBypassed)

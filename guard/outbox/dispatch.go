@@ -47,8 +47,8 @@ func (d *Dispatcher) Run(ctx context.Context, t guard.Token) error {
 		return err
 	}
 	r := &run{
-		Dispatcher: d, token: t, log: cmp.Or(d.Logger, slog.Default()), ended: make(chan outcome), retries: make(map[string]retry),
-		inLine: make(map[string]bool), timeout: cmp.Or(max(d.Timeout, 0), 30*time.Second),
+		Dispatcher: d, token: t, log: cmp.Or(d.Logger, slog.Default()), outcomes: make(chan outcome), retries: make(map[string]retry),
+		queuedOrRunning: make(map[string]bool), timeout: cmp.Or(max(d.Timeout, 0), 30*time.Second),
 	}
 	if err := r.checkPermissions(ctx); err != nil {
 		return err
@@ -60,20 +60,20 @@ func (d *Dispatcher) Run(ctx context.Context, t guard.Token) error {
 // goroutine sends the resource's oldest command, removes it from the table, and reports an outcome to the loop.
 type run struct {
 	*Dispatcher
-	token   guard.Token
-	timeout time.Duration
-	log     *slog.Logger
-	ended   chan outcome // each turn sends its outcome here
+	token    guard.Token
+	timeout  time.Duration
+	log      *slog.Logger
+	outcomes chan outcome // each turn sends its outcome here
 
-	warnOfNames sync.Once // for the warning that the user may not look up a resource's other names
+	warnOfNamesOnce sync.Once // for the warning that the user may not look up a resource's other names
 
 	// Used by loop only. Resources take turns, with one command each, so busy ones starve nobody.
-	queue   []string
-	inLine  map[string]bool // the resources that are in queue, or whose turn is running
-	sending int             // how many turns are running
-	retries map[string]retry
-	scan    scan // walks through the table, a part in each poll; one whole walk is a pass
-	more    bool // the last poll found work, and has not reached the end of the table
+	queue           []string
+	queuedOrRunning map[string]bool
+	runningTurns    int
+	retries         map[string]retry
+	scan            scan // walks through the table, a part in each poll; one whole walk is a pass
+	hasBacklog      bool // the last poll found work, and has not reached the end of the table
 }
 
 // A retry is the backoff state of a resource whose last turn has failed.
@@ -106,82 +106,82 @@ func (r *run) loop(ctx context.Context, poll time.Duration) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		cancel()
-		for range r.sending {
-			<-r.ended
+		for range r.runningTurns {
+			<-r.outcomes
 		}
 	}()
-	if err := r.enqueue(ctx); err != nil {
+	if err := r.scanAndEnqueue(ctx); err != nil {
 		return cmp.Or(context.Cause(ctx), fmt.Errorf("read the outbox: %w", err))
 	}
 	t := time.NewTicker(poll)
 	defer t.Stop()
 	for {
-		for ; len(r.queue) > 0 && r.sending < maxConcurrentSends; r.sending++ {
+		for ; len(r.queue) > 0 && r.runningTurns < maxConcurrentSends; r.runningTurns++ {
 			resource := r.queue[0]
 			r.queue = r.queue[1:]
 			delivered := r.retries[resource].delivered
-			go func() { r.ended <- r.turn(ctx, resource, delivered) }()
+			go func() { r.outcomes <- r.turn(ctx, resource, delivered) }()
 		}
-		if r.more && r.sending < maxConcurrentSends { // a backlog is sent at full speed, whatever Poll is
+		if r.hasBacklog && r.runningTurns < maxConcurrentSends { // a backlog is sent at full speed, whatever Poll is
 			t.Reset(time.Nanosecond) // poll again immediately
-			r.more = false
+			r.hasBacklog = false
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-t.C:
-			if err := r.enqueue(ctx); err != nil && ctx.Err() == nil {
+			if err := r.scanAndEnqueue(ctx); err != nil && ctx.Err() == nil {
 				r.log.Warn("the outbox can't be read", "error", err)
 			}
 			t.Reset(poll) // from now, or a slow query would leave no time to send
-		case o := <-r.ended:
-			r.sending--
+		case o := <-r.outcomes:
+			r.runningTurns--
 			if o.fatal {
 				return o.err
 			}
-			r.settle(ctx, o)
+			r.handleOutcome(ctx, o)
 		}
 	}
 }
 
-// enqueue scans the next part of the table, and queues the resources that have commands and are due.
-func (r *run) enqueue(ctx context.Context) error {
-	r.more = false
+// scanAndEnqueue scans the next part of the table, and queues the resources that have commands and are due.
+func (r *run) scanAndEnqueue(ctx context.Context) error {
+	r.hasBacklog = false
 	pass := r.scan.pass
 	waiting, err := r.scan.next(ctx, r.Outbox)
 	if err != nil {
 		return err
 	}
 	for _, resource := range waiting {
-		next, failed := r.retries[resource] // failed: the resource's last turn has failed
-		if failed {
-			next.pass = pass
-			r.retries[resource] = next
+		backoff, hasFailed := r.retries[resource]
+		if hasFailed {
+			backoff.pass = pass
+			r.retries[resource] = backoff
 		}
 		if r.isDue(resource) {
-			r.lineUp(resource)
-			r.more = r.scan.pass == pass // true unless this poll has completed the pass
+			r.enqueueResource(resource)
+			r.hasBacklog = r.scan.pass == pass // true unless this poll has completed the pass
 		}
 	}
 	if r.scan.pass != pass { // a pass is complete: forget the retries of resources that no longer have commands
-		maps.DeleteFunc(r.retries, func(_ string, next retry) bool { return next.pass < pass })
+		maps.DeleteFunc(r.retries, func(_ string, backoff retry) bool { return backoff.pass < pass })
 	}
 	return nil
 }
 
-// isDue reports whether a resource is neither in line nor waiting for a retry.
+// isDue reports whether a resource is not queued, has no running turn, and is not waiting for a retry.
 func (r *run) isDue(resource string) bool {
-	return !r.inLine[resource] && !time.Now().Before(r.retries[resource].at)
+	return !r.queuedOrRunning[resource] && !time.Now().Before(r.retries[resource].at)
 }
 
-func (r *run) lineUp(resource string) {
-	r.inLine[resource] = true
+func (r *run) enqueueResource(resource string) {
+	r.queuedOrRunning[resource] = true
 	r.queue = append(r.queue, resource)
 }
 
-// settle handles the outcome of a turn. After a failure, it schedules a retry with backoff. Otherwise it queues the
-// resource again, or the other name whose command must go first, unless there was nothing to send.
-func (r *run) settle(ctx context.Context, o outcome) {
+// handleOutcome handles the outcome of a turn. After a failure, it schedules a retry with backoff. Otherwise it queues
+// the resource again, or the other name whose command must go first, unless there was nothing to send.
+func (r *run) handleOutcome(ctx context.Context, o outcome) {
 	if o.err == nil {
 		delete(r.retries, o.resource)
 	} else if ctx.Err() == nil {
@@ -189,17 +189,17 @@ func (r *run) settle(ctx context.Context, o outcome) {
 		r.retries[o.resource] = retry{at: time.Now().Add(pause), pause: pause, pass: r.scan.pass, delivered: o.delivered}
 		r.log.Warn("a command blocks its resource", "resource", o.resource, "again_in", pause, "error", o.err)
 	}
-	delete(r.inLine, o.resource)
+	delete(r.queuedOrRunning, o.resource)
 	next := cmp.Or(o.ahead, o.resource)
 	if o.err == nil && !o.empty && r.isDue(next) {
-		r.lineUp(next)
+		r.enqueueResource(next)
 	}
 }
 
 // turn sends the oldest command of a resource, and removes it from the table. delivered identifies a command that an
 // earlier turn sent but could not remove: turn does not send that one again, and only retries the removal.
 func (r *run) turn(ctx context.Context, resource string, delivered commandID) outcome {
-	c, sent, err := r.first(ctx, resource)
+	c, lastSent, err := r.oldestCommand(ctx, resource)
 	if errors.Is(err, sql.ErrNoRows) {
 		return outcome{resource: resource, empty: true}
 	}
@@ -216,8 +216,7 @@ func (r *run) turn(ctx context.Context, resource string, delivered commandID) ou
 		if ahead != "" {
 			return outcome{resource: resource, ahead: ahead}
 		}
-		// Don't send a command whose token shows that it was added without calling the guard.
-		err = r.checkGuarded(ctx, c, sent)
+		err = r.checkNotBypassed(ctx, c, lastSent)
 		if err == nil {
 			err = r.send(ctx, c)
 		}
@@ -225,12 +224,11 @@ func (r *run) turn(ctx context.Context, resource string, delivered commandID) ou
 			return r.fail(ctx, c, err)
 		}
 	}
-	// record runs the removal in a transaction that is guarded by the dispatcher's token, with retries.
-	err = r.record(ctx, func(ctx context.Context, tx *sql.Tx) error { return r.remove(ctx, tx, c) })
+	err = r.runGuarded(ctx, func(ctx context.Context, tx *sql.Tx) error { return r.remove(ctx, tx, c) })
 	if err == nil {
 		return outcome{resource: resource}
 	}
-	if refused(err) {
+	if isTokenRefusal(err) {
 		return outcome{resource: resource, fatal: true, err: err}
 	}
 	// The command was sent, but is still in the table. Store that problem, unless Run is stopping.
@@ -239,14 +237,14 @@ func (r *run) turn(ctx context.Context, resource string, delivered commandID) ou
 		o = r.fail(ctx, c, fmt.Errorf("it was sent, but removing it from fencepost_outbox failed: %w", err))
 	}
 	o.delivered = id
-	o.fatal = o.fatal || denied(err) // denied: the database user lacks a privilege
+	o.fatal = o.fatal || lacksPrivilege(err)
 	return o
 }
 
 // fail stores problem in the command's row, and returns the outcome of the failed turn.
 func (r *run) fail(ctx context.Context, c Command, problem error) outcome {
-	err := r.record(ctx, func(ctx context.Context, tx *sql.Tx) error { return r.storeProblem(ctx, tx, c, problem) })
-	if refused(err) {
+	err := r.runGuarded(ctx, func(ctx context.Context, tx *sql.Tx) error { return r.storeProblem(ctx, tx, c, problem) })
+	if isTokenRefusal(err) {
 		return outcome{resource: c.Resource, fatal: true, err: err}
 	}
 	if err != nil {
@@ -255,8 +253,8 @@ func (r *run) fail(ctx context.Context, c Command, problem error) outcome {
 	return outcome{resource: c.Resource, err: fmt.Errorf("command %d of %s: %w", c.Sequence, c.Resource, problem)}
 }
 
-// refused reports whether the guard has refused a token.
-func refused(err error) bool {
+// isTokenRefusal reports whether the guard has refused a token.
+func isTokenRefusal(err error) bool {
 	return errors.Is(err, guard.ErrStale) || errors.Is(err, guard.ErrWrongLease)
 }
 
@@ -265,7 +263,7 @@ func (r *run) send(ctx context.Context, c Command) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	defer func() {
-		if p := recover(); p != nil { // only this resource has to wait
+		if p := recover(); p != nil {
 			r.log.Error("sending a command panicked", "resource", c.Resource, "panic", p, "stack", string(debug.Stack()))
 			err = fmt.Errorf("panic: %v", p)
 		}
@@ -273,12 +271,13 @@ func (r *run) send(ctx context.Context, c Command) (err error) {
 	return r.Send(ctx, c)
 }
 
-// first returns the oldest command of a resource, and the token of its last sent command (zero if there is none).
-func (r *run) first(ctx context.Context, resource string) (c Command, sent guard.Token, err error) {
+// oldestCommand returns the oldest command of a resource, and the token of its last sent command (zero if there is
+// none).
+func (r *run) oldestCommand(ctx context.Context, resource string) (c Command, lastSent guard.Token, err error) {
 	c.Resource = resource
 	err = r.DB.SQL.QueryRowContext(ctx, r.withPlaceholders(`SELECT o.sequence, o.id, o.lease, o.token, o.body, o.attempts, COALESCE(s.lease, ''), COALESCE(s.token, 0)
 		FROM fencepost_outbox o LEFT JOIN fencepost_outbox_sent s ON s.resource = o.resource
 		WHERE o.resource = ? ORDER BY o.sequence LIMIT 1`), resource).
-		Scan(&c.Sequence, &c.Key, &c.Token.Lease, &c.Token.Number, &c.Body, &c.Attempts, &sent.Lease, &sent.Number)
-	return c, sent, err
+		Scan(&c.Sequence, &c.Key, &c.Token.Lease, &c.Token.Number, &c.Body, &c.Attempts, &lastSent.Lease, &lastSent.Number)
+	return c, lastSent, err
 }

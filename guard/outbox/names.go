@@ -20,9 +20,9 @@ import (
 
 var errNamesDenied = errors.New("this user may not read the names of resources")
 
-// resolve returns the name under which the guard keeps the resource's watermark. If the database user lacks the
+// mainName returns the name under which the guard keeps the resource's watermark. If the database user lacks the
 // privilege to look that up, it returns name unchanged.
-func (o Outbox) resolve(ctx context.Context, db querier, name string) (string, error) {
+func (o Outbox) mainName(ctx context.Context, db querier, name string) (string, error) {
 	var found []string
 	var err error
 	switch o.DB.Dialect {
@@ -116,16 +116,16 @@ func postgresNames(ctx context.Context, db querier, query string, args ...any) (
 	const privileges = `SELECT pg_catalog.has_function_privilege(pg_catalog.to_regproc('fencepost.resolve')::oid, 'EXECUTE')
 		AND pg_catalog.has_table_privilege(pg_catalog.to_regclass('fencepost.tables')::oid, 'SELECT'),
 		pg_catalog.has_table_privilege(pg_catalog.to_regclass('fencepost.names')::oid, 'SELECT')`
-	var current, former sql.NullBool // whether the user may read current and former names; NULL if the guard lacks them
-	if err := db.QueryRowContext(ctx, privileges).Scan(&current, &former); err != nil {
+	var mayReadCurrent, mayReadFormer sql.NullBool // NULL if the guard lacks those names
+	if err := db.QueryRowContext(ctx, privileges).Scan(&mayReadCurrent, &mayReadFormer); err != nil {
 		return nil, err
 	}
 	switch {
-	case !current.Valid: // the schema of 0.1.0
+	case !mayReadCurrent.Valid: // the schema of 0.1.0
 		return nil, nil
-	case !current.Bool, former.Valid && !former.Bool: // a privilege is missing for the current names, or for the former ones
+	case !mayReadCurrent.Bool, mayReadFormer.Valid && !mayReadFormer.Bool:
 		return nil, fmt.Errorf("%w: grant it EXECUTE on fencepost.resolve, and SELECT on fencepost.tables and fencepost.names", errNamesDenied)
-	case !former.Valid: // the schema of 0.2.0
+	case !mayReadFormer.Valid: // the schema of 0.2.0
 		query = strings.Replace(query, postgresFormerNames, "", 1)
 	}
 	return queryStrings(ctx, db, query, args...)
@@ -148,7 +148,7 @@ func innoDBNames(ctx context.Context, db querier, query string, args ...any) ([]
 	switch {
 	case fencing.SQLState(err) == fencing.NoSuchTable: // the schemas of 0.1.0 and 0.2.0
 		return nil, nil
-	case denied(err): // the database user lacks a privilege
+	case lacksPrivilege(err):
 		return nil, fmt.Errorf("%w: grant it SELECT on fencepost_aliases", errNamesDenied)
 	}
 	return names, err

@@ -14,29 +14,29 @@ import (
 // keeps the commands in order across those queues. The dispatcher merges them by token, and then by sequence number.
 // The token comes first, because versions up to 0.3.0 number each name's commands separately.
 
-// next returns the sequence number for a new command under name. There is a counter for name, and one for the
-// resource's main name, under which the guard keeps its watermark. next raises both to the new number, so that it
-// exceeds those of earlier commands under either name. The counters' rows stay locked until tx ends, so the numbers are
-// in commit order.
-func (o Outbox) next(ctx context.Context, tx *sql.Tx, name string) (uint64, error) {
-	resource, err := o.resolve(ctx, tx, name) // the main name
+// nextSequence returns the sequence number for a new command under name. There is a counter for name, and one for the
+// resource's main name, under which the guard keeps its watermark. nextSequence raises both to the new number, so that
+// it exceeds those of earlier commands under either name. The counters' rows stay locked until tx ends, so the numbers
+// are in commit order.
+func (o Outbox) nextSequence(ctx context.Context, tx *sql.Tx, name string) (uint64, error) {
+	mainName, err := o.mainName(ctx, tx, name)
 	if err != nil {
 		return 0, err
 	}
-	shared, err := o.increment(ctx, tx, resource)
-	if err != nil || resource == name {
-		return shared, err
+	mainCount, err := o.increment(ctx, tx, mainName)
+	if err != nil || mainName == name {
+		return mainCount, err
 	}
-	own, err := o.increment(ctx, tx, name)
-	if err != nil || own == shared {
-		return own, err
+	ownCount, err := o.increment(ctx, tx, name)
+	if err != nil || ownCount == mainCount {
+		return ownCount, err
 	}
 	// The two counters differ. Take the greater number, and raise the counter that is behind to it.
 	behind := name
-	if shared < own {
-		behind = resource
+	if mainCount < ownCount {
+		behind = mainName
 	}
-	sequence := max(own, shared)
+	sequence := max(ownCount, mainCount)
 	_, err = tx.ExecContext(ctx, o.upsert("fencepost_outbox_resources (resource, added) VALUES (?, 0)", "added = ?"), behind, sequence)
 	return sequence, err
 }
@@ -44,10 +44,10 @@ func (o Outbox) next(ctx context.Context, tx *sql.Tx, name string) (uint64, erro
 // increment raises the counter of a name, and returns it.
 // The counter is the column "added". upsert builds a statement that inserts the row, or updates it if it exists.
 func (o Outbox) increment(ctx context.Context, tx *sql.Tx, name string) (added uint64, err error) {
-	count := o.upsert("fencepost_outbox_resources (resource, added) VALUES (?, 1)", "added = fencepost_outbox_resources.added + 1")
+	upsert := o.upsert("fencepost_outbox_resources (resource, added) VALUES (?, 1)", "added = fencepost_outbox_resources.added + 1")
 	if o.DB.Dialect == guard.Postgres { // under SERIALIZABLE, a SELECT would conflict with other resources
-		err = tx.QueryRowContext(ctx, count+" RETURNING added", name).Scan(&added)
-	} else if _, err = tx.ExecContext(ctx, count, name); err == nil {
+		err = tx.QueryRowContext(ctx, upsert+" RETURNING added", name).Scan(&added)
+	} else if _, err = tx.ExecContext(ctx, upsert, name); err == nil {
 		err = tx.QueryRowContext(ctx, "SELECT added FROM fencepost_outbox_resources WHERE resource = ?", name).Scan(&added)
 	}
 	return added, err
@@ -57,8 +57,8 @@ func (o Outbox) increment(ctx context.Context, tx *sql.Tx, name string) (added u
 // It runs after c was read, so it sees every command that was committed before c.
 func (r *run) nameAhead(ctx context.Context, c Command) (string, error) {
 	names, err := r.otherNames(ctx, c.Resource)
-	if errors.Is(err, errNamesDenied) { // the database user may not look up the names
-		r.warnOfNames.Do(func() {
+	if errors.Is(err, errNamesDenied) {
+		r.warnOfNamesOnce.Do(func() {
 			r.log.Warn("commands under different names of one resource may be sent out of order", "error", err)
 		})
 		return "", nil

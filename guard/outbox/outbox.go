@@ -70,7 +70,7 @@ func (o Outbox) Add(ctx context.Context, tx *sql.Tx, resource string, t guard.To
 	if err := o.DB.Guard(ctx, tx, resource, t); err != nil {
 		return err
 	}
-	sequence, err := o.next(ctx, tx, resource)
+	sequence, err := o.nextSequence(ctx, tx, resource)
 	if err != nil {
 		return fmt.Errorf("number a command for %s: %w", resource, err)
 	}

@@ -22,16 +22,17 @@ const (
 
 var errNotDeleted = errors.New("DELETE left the row in place: check the table's row security policies and triggers")
 
-// record runs change in a transaction that is guarded by the dispatcher's token. It retries for up to recordTimeout,
-// even after ctx is done: if a sent command stayed in the table, the next dispatcher would send it again.
-func (r *run) record(ctx context.Context, change func(context.Context, *sql.Tx) error) error {
+// runGuarded runs change in a transaction that is guarded by the dispatcher's token. It retries for up to
+// recordTimeout, even after ctx is done: if a sent command stayed in the table, the next dispatcher would send it
+// again.
+func (r *run) runGuarded(ctx context.Context, change func(context.Context, *sql.Tx) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
 	var last error
 	for {
 		err := r.DB.Do(ctx, Self, r.token, func(tx *sql.Tx) error { return change(ctx, tx) })
 		// A retry can't cure a refused token, a missing privilege, or a row that DELETE leaves in place.
-		if err == nil || refused(err) || denied(err) || errors.Is(err, errNotDeleted) {
+		if err == nil || isTokenRefusal(err) || lacksPrivilege(err) || errors.Is(err, errNotDeleted) {
 			return err
 		}
 		if last == nil || ctx.Err() == nil { // the timeout must not hide the database's error
@@ -84,7 +85,7 @@ func (r *run) checkPermissions(ctx context.Context) error {
 	err := r.DB.Do(ctx, Self, r.token, func(tx *sql.Tx) error {
 		return cmp.Or(r.remove(ctx, tx, Command{Resource: Self, Token: r.token}), rollBack)
 	})
-	if denied(err) {
+	if lacksPrivilege(err) {
 		return fmt.Errorf("the dispatcher can't remove the commands that it sends: grant it SELECT, UPDATE and DELETE on fencepost_outbox, "+
 			"and SELECT, INSERT and UPDATE on fencepost_outbox_sent: %w", err)
 	}
@@ -94,8 +95,8 @@ func (r *run) checkPermissions(ctx context.Context) error {
 // mysqlDenied matches go-sql-driver/mysql's errors for denied access to a database, table, column or procedure.
 var mysqlDenied = regexp.MustCompile(`Error (1044|1142|1143|1370)\b`)
 
-// denied reports whether the database's user lacks a privilege.
-func denied(err error) bool {
+// lacksPrivilege reports whether the database's user lacks a privilege.
+func lacksPrivilege(err error) bool {
 	var state interface{ SQLState() string }
 	if errors.As(err, &state) {
 		return state.SQLState() == "42501" // PostgreSQL's insufficient_privilege
