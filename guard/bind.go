@@ -51,10 +51,10 @@ func (d DB) Bind(ctx context.Context, lease Lease, resources ...string) (*sql.DB
 	// If d.SQL is itself a bound handle, borrow directly from the pool beneath it. The new scope then applies the outer
 	// scope's guard as well as its own.
 	outer, nested := d.SQL.Driver().(boundDriver)
-	connections := newLender(d.SQL) // lends the pool's connections, and remembers which ones the job has used
+	connLender := newLender(d.SQL)
 	if nested {
-		connections = outer.lender
-		d.SQL = connections.pool
+		connLender = outer.lender
+		d.SQL = connLender.pool
 	}
 	if err := d.checkBindable(ctx); err != nil {
 		return nil, err
@@ -63,8 +63,8 @@ func (d DB) Bind(ctx context.Context, lease Lease, resources ...string) (*sql.DB
 		Lease:     lease,
 		Resources: resources,
 		Dialect:   string(d.Dialect),
-		Outer:     outer.scope,             // nil unless nested
-		Discard:   connections.discardLent, // closes the connections that the job has used
+		Outer:     outer.scope, // nil unless nested
+		Discard:   connLender.discardLent,
 		Begin: func(ctx context.Context) (fencing.DriverTx, error) {
 			tx, err := d.SQL.BeginTx(ctx, d.fenceOptions()) // READ COMMITTED in PostgreSQL
 			return poolTx{tx}, err
@@ -76,7 +76,7 @@ func (d DB) Bind(ctx context.Context, lease Lease, resources ...string) (*sql.DB
 	if err != nil {
 		return nil, err
 	}
-	handle := sql.OpenDB(boundDriver{lender: connections, scope: scope})
+	handle := sql.OpenDB(boundDriver{lender: connLender, scope: scope})
 	handle.SetMaxIdleConns(0) // an idle connection goes back to d.SQL
 	return handle, nil
 }
@@ -128,12 +128,12 @@ func (b boundDriver) Driver() driver.Driver { return b }
 
 func (b boundDriver) Open(string) (driver.Conn, error) { return b.Connect(context.Background()) }
 
-// Connect borrows a connection from the program's pool. Once the scope has ended (Admit fails), an explicit call of
-// DB.Conn gets that error. For a statement, Connect returns an endedConn instead, which refuses the statement only
-// after the scope has seen its SQL. If that SQL was to undo a session setting or lock, the scope discards the job's
+// Connect borrows a connection from the program's pool. Once the scope has ended, an explicit call of DB.Conn gets an
+// error that says why. For a statement, Connect returns an endedConn instead, which refuses the statement only after
+// the scope has seen its SQL. If that SQL was to undo a session setting or lock, the scope discards the job's
 // connections.
 func (b boundDriver) Connect(ctx context.Context) (driver.Conn, error) {
-	if err := b.scope.Admit(); err != nil {
+	if err := b.scope.RefuseIfEnded(); err != nil {
 		if calledByDBConn() {
 			return nil, err
 		}

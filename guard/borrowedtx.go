@@ -14,9 +14,9 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// rollbackTime limits the rollback at the end of a scope. After that time, the driver's call is interrupted, and the
+// rollbackTimeout limits the rollback at the end of a scope. After that time, the driver's call is interrupted, and the
 // connection is closed.
-const rollbackTime = 5 * time.Second
+const rollbackTimeout = 5 * time.Second
 
 var errRowsOpen = errors.New("the fenced connection is still reading a query's rows: close them before the next statement")
 
@@ -27,10 +27,10 @@ var errRowsOpen = errors.New("the fenced connection is still reading a query's r
 // It uses the driver's transaction directly. A sql.Tx would start a goroutine for itself and one for each query, on top
 // of those of the handle, which slows short statements noticeably.
 type borrowedTx struct {
-	conn   *sql.Conn
-	scope  context.Context    // done when the scope ends
-	cancel context.CancelFunc // interrupts the driver's BEGIN, COMMIT or ROLLBACK
-	detach func() bool        // cancels the rollback at the scope's end; returns false if it is too late for that
+	conn             *sql.Conn
+	scopeCtx         context.Context    // done when the scope ends
+	interrupt        context.CancelFunc // cancels the driver's BEGIN, COMMIT or ROLLBACK
+	stopAutoRollback func() bool        // cancels the rollback at the scope's end; false if it is too late
 
 	// mu guards tx and rows. It is held while a statement is sent, so that no statement can follow the rollback at the
 	// scope's end, and run outside the transaction.
@@ -39,22 +39,22 @@ type borrowedTx struct {
 	rows *sql.Rows // the open rows of the last query, or nil
 }
 
-// beginBorrowed begins a transaction on conn. ctx limits only the BEGIN. When scope is done, the transaction is
+// beginBorrowed begins a transaction on conn. ctx limits only the BEGIN. When scopeCtx is done, the transaction is
 // rolled back.
-func beginBorrowed(ctx, scope context.Context, conn *sql.Conn, options driver.TxOptions) (*borrowedTx, error) {
+func beginBorrowed(ctx, scopeCtx context.Context, conn *sql.Conn, options driver.TxOptions) (*borrowedTx, error) {
 	// Drivers keep the context of BEGIN for COMMIT and ROLLBACK. So the transaction gets a context of its own, which is
 	// cancelled only to interrupt a driver call, or after the transaction has finished.
-	txCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	t := &borrowedTx{conn: conn, scope: scope, cancel: cancel}
+	txCtx, interrupt := context.WithCancel(context.WithoutCancel(ctx))
+	t := &borrowedTx{conn: conn, scopeCtx: scopeCtx, interrupt: interrupt}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.detach = context.AfterFunc(scope, func() {
-		limit := time.AfterFunc(rollbackTime, cancel)
+	t.stopAutoRollback = context.AfterFunc(scopeCtx, func() {
+		limit := time.AfterFunc(rollbackTimeout, interrupt)
 		defer limit.Stop()
 		t.rollBack(txCtx)
 	})
 	// The end of the scope also interrupts the BEGIN.
-	stop := context.AfterFunc(scope, cancel)
+	stop := context.AfterFunc(scopeCtx, interrupt)
 	defer stop()
 	err := t.callDriver(ctx, func(conn any) (err error) {
 		t.tx, err = beginDriver(txCtx, conn.(driver.Conn), options)
@@ -82,7 +82,7 @@ func beginDriver(ctx context.Context, conn driver.Conn, options driver.TxOptions
 // callDriver runs call, which is the driver's BEGIN, COMMIT or ROLLBACK. If ctx is done meanwhile, it interrupts the
 // call by cancelling the transaction's own context, and discards the connection.
 func (t *borrowedTx) callDriver(ctx context.Context, call func(conn any) error) error {
-	stop := context.AfterFunc(ctx, t.cancel)
+	stop := context.AfterFunc(ctx, t.interrupt)
 	err := t.conn.Raw(call)
 	if stop() { // ctx was not done during the call
 		return err
@@ -96,13 +96,13 @@ func (t *borrowedTx) callDriver(ctx context.Context, call func(conn any) error) 
 
 // release stops watching the scope, and frees the transaction's own context.
 func (t *borrowedTx) release() {
-	t.detach()
-	t.cancel()
+	t.stopAutoRollback()
+	t.interrupt()
 }
 
-// inTransaction runs call, which sends a statement on t's connection, unless t has been committed or rolled back. If
+// runIfTxOpen runs call, which sends a statement on t's connection, unless t has been committed or rolled back. If
 // call returns *sql.Rows, the caller must close them with closeRows.
-func inTransaction[T any](ctx context.Context, t *borrowedTx, call func() (T, error)) (T, error) {
+func runIfTxOpen[T any](ctx context.Context, t *borrowedTx, call func() (T, error)) (T, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var none T
@@ -147,13 +147,13 @@ func (t *borrowedTx) closeRows() error {
 }
 
 func (t *borrowedTx) Exec(ctx context.Context, query string, args ...any) error {
-	_, err := inTransaction(ctx, t, func() (sql.Result, error) { return t.conn.ExecContext(ctx, query, args...) })
+	_, err := runIfTxOpen(ctx, t, func() (sql.Result, error) { return t.conn.ExecContext(ctx, query, args...) })
 	return err
 }
 
 // Number runs a query for the scope, and returns the first value of its first row, or 0 if there is no row.
 func (t *borrowedTx) Number(ctx context.Context, query string, args ...any) (int64, error) {
-	return inTransaction(ctx, t, func() (int64, error) { return firstNumber(t.conn.QueryContext(ctx, query, args...)) })
+	return runIfTxOpen(ctx, t, func() (int64, error) { return firstNumber(t.conn.QueryContext(ctx, query, args...)) })
 }
 
 // firstNumber returns the first value of a query's first row, or 0 if there is no row.
@@ -185,9 +185,9 @@ func (t *borrowedTx) Commit(ctx context.Context) error {
 		return err
 	}
 	// Once the commit has begun, the scope's end must not interrupt it: that would only make its outcome unknown.
-	if !t.detach() { // the scope has ended already
+	if !t.stopAutoRollback() { // the scope has ended already
 		t.rollBack(ctx)
-		return context.Cause(t.scope)
+		return context.Cause(t.scopeCtx)
 	}
 	err := t.end(ctx, driver.Tx.Commit)
 	if errors.Is(err, driver.ErrBadConn) {

@@ -16,16 +16,16 @@ import (
 // Such a transaction (boundTx) has two parts: borrowed is the real database transaction, and guarded checks the lease
 // around each statement. A clean-up is a statement with which the job undoes a session setting or lock.
 type boundConn struct {
-	scope  *fencing.Scope
-	lender *lender  // lends the connections of the program's pool, and takes them back
-	conn   loan     // the borrowed *sql.Conn
-	open   *boundTx // the transaction that the program has begun; nil in auto-commit mode
-	single *boundTx // the transaction of the running statement in auto-commit mode, or nil
-	used   bool     // a call was made, so the session may have state, and onLiveConn must not replace it
-	valid  bool     // IsValid has succeeded since the last use
+	scope        *fencing.Scope
+	lender       *lender  // lends the connections of the program's pool, and takes them back
+	conn         loan     // the borrowed *sql.Conn
+	programTx    *boundTx // begun by the program; nil in auto-commit mode
+	autoCommitTx *boundTx // begun for the running statement in auto-commit mode, or nil
+	used         bool     // a call was made, so the session may have state, and retryIfConnDead must not replace it
+	valid        bool     // IsValid has succeeded since the last use
 
-	statements int  // how many statements the program has started on this connection
-	dirty      bool // a refused statement may have been a clean-up, so Close discards conn
+	statementCount int  // how many statements the program has started on this connection
+	discardOnClose bool // a refused statement may have been a clean-up
 }
 
 // A resettableConn is a boundConn that also implements driver.SessionResetter. After a cancelled transaction,
@@ -59,29 +59,29 @@ func (c *boundConn) IsValid() bool {
 }
 
 func (c *boundConn) Close() error {
-	if c.open != nil {
-		c.open.Rollback()
+	if c.programTx != nil {
+		c.programTx.Rollback()
 	}
-	if c.single != nil {
-		c.single.Rollback()
+	if c.autoCommitTx != nil {
+		c.autoCommitTx.Rollback()
 	}
-	c.lender.takeBack(c.conn, c.valid && !c.dirty) // false closes the connection instead of reusing it
+	c.lender.takeBack(c.conn, c.valid && !c.discardOnClose)
 	return nil
 }
 
-// checkIdle returns an error if a query's rows are still open, or if the scope has ended. queries is the SQL of the
+// checkReady returns an error if a query's rows are still open, or if the scope has ended. queries is the SQL of the
 // intended call, from which the scope learns whether it is refusing a clean-up.
-func (c *boundConn) checkIdle(queries ...string) error {
-	if c.single != nil && c.single.borrowed.isReading() {
+func (c *boundConn) checkReady(queries ...string) error {
+	if c.autoCommitTx != nil && c.autoCommitTx.borrowed.isReading() {
 		return errRowsOpen
 	}
-	return c.scope.Admit(queries...)
+	return c.scope.RefuseIfEnded(queries...)
 }
 
-// onLiveConn runs call, which must be safe to retry. If a newly borrowed connection turns out to be dead, it borrows
-// another and retries. database/sql's own retries are not enough. They rely on the last attempt opening a new
+// retryIfConnDead runs call, which must be safe to retry. If a newly borrowed connection turns out to be dead, it
+// borrows another and retries. database/sql's own retries are not enough. They rely on the last attempt opening a new
 // connection, but a bound handle only borrows another idle one, which may be dead, too.
-func (c *boundConn) onLiveConn(ctx context.Context, call func() error) error {
+func (c *boundConn) retryIfConnDead(ctx context.Context, call func() error) error {
 	replaceable := !c.used
 	c.used = true
 	c.valid = false
@@ -90,7 +90,7 @@ func (c *boundConn) onLiveConn(ctx context.Context, call func() error) error {
 		return err
 	}
 	// While connections are dead and the scope lasts, try each idle connection of the pool, and then a new one.
-	for left := c.lender.pool.Stats().Idle + 1; left > 0 && isUnsent(err) && c.scope.Err() == nil; left-- {
+	for attemptsLeft := c.lender.pool.Stats().Idle + 1; attemptsLeft > 0 && isUnsent(err) && c.scope.Err() == nil; attemptsLeft-- {
 		c.lender.takeBack(c.conn, false) // closes the dead connection
 		next, lendErr := c.lender.lend(ctx)
 		if lendErr != nil {
@@ -110,10 +110,10 @@ func isUnsent(err error) bool {
 }
 
 func (c *boundConn) Ping(ctx context.Context) error {
-	if err := c.checkIdle(); err != nil {
+	if err := c.checkReady(); err != nil {
 		return err
 	}
-	return c.onLiveConn(ctx, func() error { return c.conn.PingContext(ctx) })
+	return c.retryIfConnDead(ctx, func() error { return c.conn.PingContext(ctx) })
 }
 
 // CheckNamedValue accepts every argument, because the pool's own driver converts it.
@@ -124,21 +124,21 @@ func (c *boundConn) Begin() (driver.Tx, error) {
 }
 
 func (c *boundConn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx, error) {
-	if c.open != nil {
+	if c.programTx != nil {
 		return nil, errors.New("this fenced connection is already in a transaction: commit it or roll it back first")
 	}
 	tx, err := c.begin(ctx, options, false) // false: not auto-commit
 	if err != nil {
 		return nil, err
 	}
-	c.open = tx
+	c.programTx = tx
 	return tx, nil
 }
 
 // begin starts a guarded transaction. With autoCommit, the transaction is for a single statement, whose SQL is in
 // queries (which is empty for Raw).
 func (c *boundConn) begin(ctx context.Context, options driver.TxOptions, autoCommit bool, queries ...string) (*boundTx, error) {
-	err := c.checkIdle(queries...)
+	err := c.checkReady(queries...)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (c *boundConn) begin(ctx context.Context, options driver.TxOptions, autoCom
 	}
 	tx := &boundTx{ctx: ctx, conn: c, autoCommit: autoCommit}
 	begin := func(ctx context.Context) (fencing.DriverTx, error) {
-		err := c.onLiveConn(ctx, func() (err error) {
+		err := c.retryIfConnDead(ctx, func() (err error) {
 			tx.borrowed, err = beginBorrowed(ctx, c.scope.Context(), c.conn.Conn, options)
 			return err
 		})
@@ -167,69 +167,69 @@ func (c *boundConn) begin(ctx context.Context, options driver.TxOptions, autoCom
 	return tx, err
 }
 
-// start returns the transaction for the next statement: the program's open transaction, or else a new one for this
-// statement alone. It fails if the scope refuses the statement. After running the statement, the caller passes its
-// error to tx.finish.
-func (c *boundConn) start(ctx context.Context, queries ...string) (tx *boundTx, err error) {
-	tx = c.open
+// startStatement returns the transaction for the next statement: the program's open transaction, or else a new one for
+// this statement alone. It fails if the scope refuses the statement. After running the statement, the caller passes its
+// error to tx.finishStatement.
+func (c *boundConn) startStatement(ctx context.Context, queries ...string) (tx *boundTx, err error) {
+	tx = c.programTx
 	if tx == nil {
 		tx, err = c.begin(ctx, driver.TxOptions{}, true, queries...) // true: auto-commit
 		if err != nil {
 			return nil, err
 		}
-		c.single = tx
+		c.autoCommitTx = tx
 	}
-	c.statements++
+	c.statementCount++
 	defer c.noteRefusal(tx)
 	return tx, tx.guarded.Before(ctx, queries...)
 }
 
-// noteRefusal marks the connection as dirty if tx has refused a statement that may have been a clean-up. If that was
-// the connection's first statement, the connection is kept, because the job may continue and need that session.
+// noteRefusal makes Close discard the connection if tx has refused a statement that may have been a clean-up. If that
+// was the connection's first statement, the connection is kept, because the job may continue and need that session.
 func (c *boundConn) noteRefusal(tx *boundTx) {
-	if c.statements > 1 && tx.guarded.Refused() {
-		c.dirty = true
+	if c.statementCount > 1 && tx.guarded.Refused() {
+		c.discardOnClose = true
 	}
 }
 
-// exec runs statement, whose SQL is query, in a guarded transaction. In auto-commit mode, tx.finish also commits or
-// rolls back.
+// exec runs statement, whose SQL is query, in a guarded transaction. In auto-commit mode, tx.finishStatement also
+// commits or rolls back.
 func (c *boundConn) exec(ctx context.Context, query string, statement func(context.Context) (sql.Result, error)) (driver.Result, error) {
-	tx, err := c.start(ctx, query)
+	tx, err := c.startStatement(ctx, query)
 	if err != nil {
 		return nil, err
 	}
 	result, err := send(ctx, tx, statement)
-	return result, tx.finish(ctx, err)
+	return result, tx.finishStatement(ctx, err)
 }
 
-// query is like exec, for a statement that returns rows. The rows call tx.finish once they have been read.
+// query is like exec, for a statement that returns rows. The rows call tx.finishStatement once they have been read.
 func (c *boundConn) query(ctx context.Context, query string, statement func(context.Context) (*sql.Rows, error)) (driver.Rows, error) {
-	tx, err := c.start(ctx, query)
+	tx, err := c.startStatement(ctx, query)
 	if err != nil {
 		return nil, err
 	}
 	rows, err := send(ctx, tx, statement)
 	if err != nil {
-		return nil, tx.finish(ctx, err)
+		return nil, tx.finishStatement(ctx, err)
 	}
 	return newBoundRows(ctx, tx, rows)
 }
 
 func (c *boundConn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
 	return c.exec(ctx, query, func(ctx context.Context) (sql.Result, error) {
-		return c.conn.ExecContext(ctx, query, arguments(args)...)
+		return c.conn.ExecContext(ctx, query, toSQLArgs(args)...)
 	})
 }
 
 func (c *boundConn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
 	return c.query(ctx, query, func(ctx context.Context) (*sql.Rows, error) {
-		return c.conn.QueryContext(ctx, query, arguments(args)...)
+		return c.conn.QueryContext(ctx, query, toSQLArgs(args)...)
 	})
 }
 
-// arguments converts driver arguments back to the form that database/sql's methods take.
-func arguments(named []driver.NamedValue) []any {
+// toSQLArgs converts driver arguments back to the form that database/sql's methods take.
+func toSQLArgs(named []driver.NamedValue) []any {
 	args := make([]any, len(named))
 	for i, arg := range named {
 		args[i] = arg.Value

@@ -36,7 +36,7 @@ func (r *boundRows) ScanColumn(scan driver.ScanContext, index int, dest any) err
 	if !isComposite(dest) {
 		return sql.ConvertAssign(scan, dest, value)
 	}
-	types := typeMapOf(r.source.tx.borrowed) // borrowed is the transaction in which the query runs
+	types := typeMapOf(r.source.tx.borrowed)
 	if types == nil {
 		if err := sql.ConvertAssign(scan, dest, value); err != nil {
 			return fmt.Errorf("%w: behind the fence, this driver's values need a type that implements sql.Scanner", err)

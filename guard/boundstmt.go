@@ -27,33 +27,31 @@ func (c *boundConn) PrepareContext(ctx context.Context, query string) (driver.St
 		s.prepared, err = c.conn.PrepareContext(ctx, query)
 		return err
 	}
-	if tx := c.open; tx != nil {
+	if tx := c.programTx; tx != nil {
 		if err := tx.guarded.Before(ctx); err != nil { // the scope has ended, or tx was rolled back
 			// Show the refused query to the scope. If the scope has ended, and the query was to undo a session
 			// setting or lock, the scope discards the job's connections.
-			_ = c.scope.Admit(query)
+			_ = c.scope.RefuseIfEnded(query)
 			return nil, err
 		}
-		// inTransaction makes sure that the real transaction (borrowed) is still open. finish rolls it back if the
-		// error has made it unusable, and returns the error for the program.
-		_, err := inTransaction(ctx, tx.borrowed, func() (any, error) { return nil, prepare() })
-		return s, tx.finish(ctx, err)
+		_, err := runIfTxOpen(ctx, tx.borrowed, func() (any, error) { return nil, prepare() })
+		return s, tx.finishStatement(ctx, err)
 	}
-	if err := c.checkIdle(query); err != nil { // rows are still open, or the scope has ended
+	if err := c.checkReady(query); err != nil {
 		return nil, err
 	}
-	return s, c.onLiveConn(ctx, prepare) // replaces a newly borrowed connection that turns out to be dead
+	return s, c.retryIfConnDead(ctx, prepare)
 }
 
 func (s *boundStmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
 	return s.conn.exec(ctx, s.query, func(ctx context.Context) (sql.Result, error) {
-		return s.prepared.ExecContext(ctx, arguments(args)...)
+		return s.prepared.ExecContext(ctx, toSQLArgs(args)...)
 	})
 }
 
 func (s *boundStmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
 	return s.conn.query(ctx, s.query, func(ctx context.Context) (*sql.Rows, error) {
-		return s.prepared.QueryContext(ctx, arguments(args)...)
+		return s.prepared.QueryContext(ctx, toSQLArgs(args)...)
 	})
 }
 

@@ -10,19 +10,19 @@ import (
 // database transaction.
 type boundTx struct {
 	ctx        context.Context // the context of the begin, kept because Commit and Rollback take none
-	conn       *boundConn      // its fields open and single point to the running transaction, or are nil
-	borrowed   *borrowedTx     // the real transaction, on which the program's statements are sent
-	guarded    *fencing.Tx     // checks the lease around each statement, and commits or rolls back
-	autoCommit bool            // the handle began it for one statement that the program sent outside a transaction
+	conn       *boundConn
+	borrowed   *borrowedTx // the real transaction, on which the program's statements are sent
+	guarded    *fencing.Tx // checks the lease around each statement, and commits or rolls back
+	autoCommit bool        // the handle began it for one statement that the program sent outside a transaction
 }
 
 func (t *boundTx) Commit() error {
-	t.conn.open = nil
+	t.conn.programTx = nil
 	return t.guarded.Commit(t.ctx)
 }
 
 func (t *boundTx) Rollback() error {
-	t.conn.open = nil
+	t.conn.programTx = nil
 	return t.guarded.Rollback(t.ctx)
 }
 
@@ -32,8 +32,7 @@ func send[T any](ctx context.Context, t *boundTx, statement func(context.Context
 	// watched is cancelled if the statement is stuck behind the locks of a large result that the job is still reading.
 	watched := t.guarded.Watch(ctx)
 	call := func() {
-		// inTransaction fails without running the statement if the transaction has already ended.
-		result, err = inTransaction(ctx, t.borrowed, func() (T, error) { return statement(watched) })
+		result, err = runIfTxOpen(ctx, t.borrowed, func() (T, error) { return statement(watched) })
 	}
 	if t.autoCommit {
 		t.guarded.Protect(ctx, call)
@@ -43,13 +42,13 @@ func send[T any](ctx context.Context, t *boundTx, statement func(context.Context
 	return result, err
 }
 
-// finish takes a statement's error (nil on success), and returns the error that the program should see. In
+// finishStatement takes a statement's error (nil on success), and returns the error that the program should see. In
 // auto-commit mode, it also commits or rolls back.
-func (t *boundTx) finish(ctx context.Context, err error) error {
+func (t *boundTx) finishStatement(ctx context.Context, err error) error {
 	// If a refused statement was to undo a session setting or lock, the connection must not return to the pool.
 	defer t.conn.noteRefusal(t)
 	if t.autoCommit {
-		t.conn.single = nil
+		t.conn.autoCommitTx = nil
 		return t.guarded.Finish(ctx, err)
 	}
 	return t.guarded.After(ctx, err)

@@ -13,9 +13,7 @@ import (
 )
 
 // The functions here work through an access, which is one attempt to lock a path and have it accept a token. Its target
-// is the path with all links resolved, and its info describes the target (nil if that doesn't exist). access.enter
-// waits for the locks, and then refuses the token or raises the watermarks to it. access.close unlocks. The purpose of
-// an access selects its locks: shared for forFile, and exclusive for forHold and forRelease.
+// is the path with all links resolved. Its locks are shared for WriteFile and ReadFile, and otherwise exclusive.
 
 // WriteFile replaces a file, or changes nothing. A *RefusedError says that a newer token was accepted before. The
 // watermark is in path.fence, beside the file.
@@ -33,15 +31,15 @@ func WriteFile(ctx context.Context, path string, data []byte, perm os.FileMode, 
 	if ctx.Err() != nil {
 		return cancelled(ctx, path)
 	}
-	return withFile(ctx, path, t, forFile, func(a *access) error {
-		defer a.close()
-		if a.info != nil && !a.info.Mode().IsRegular() {
+	return withAccess(ctx, path, t, forReadWrite, func(a *access) error {
+		defer a.unlock()
+		if a.targetInfo != nil && !a.targetInfo.Mode().IsRegular() {
 			return errors.New("it is not a regular file: use Hold")
 		}
 		if a.isMountedFile() {
 			return errors.New("it is mounted on its own, so it can't be replaced: mount the directory that contains it, or use Hold")
 		}
-		if err := checkNotOurs(a.target); err != nil { // don't replace the guard's own files, such as NAME.fence
+		if err := checkNotReserved(a.target); err != nil { // such as NAME.fence
 			return err
 		}
 		// Write the new contents to a claim before checking the token. If a newer token arrives after the check, it revokes
@@ -61,10 +59,10 @@ func WriteFile(ctx context.Context, path string, data []byte, perm os.FileMode, 
 		if err := context.Cause(ctx); err != nil { // ctx may have been cancelled while a large file was written
 			return err
 		}
-		if err := a.enter(ctx); err != nil {
+		if err := a.lockAndRaise(ctx); err != nil {
 			return err
 		}
-		return staged.commit(a.target) // renames the claim over the target
+		return staged.renameOver(a.target)
 	})
 }
 
@@ -75,7 +73,7 @@ func ownerToKeep(n fileNames, perm os.FileMode) fs.FileInfo {
 	if perm&(fs.ModeSetuid|fs.ModeSetgid) != 0 || isSticky(filepath.Dir(n.target)) {
 		return nil
 	}
-	return n.info
+	return n.targetInfo
 }
 
 // ReadFile makes the file refuse tokens older than t from now on, and then reads it. A new holder should read with
@@ -84,9 +82,9 @@ func ReadFile(ctx context.Context, path string, t Token) (data []byte, err error
 	if ctx.Err() != nil {
 		return nil, cancelled(ctx, path)
 	}
-	err = withFile(ctx, path, t, forFile, func(a *access) (err error) {
-		defer a.close()
-		if err = a.enter(ctx); err == nil {
+	err = withAccess(ctx, path, t, forReadWrite, func(a *access) (err error) {
+		defer a.unlock()
+		if err = a.lockAndRaise(ctx); err == nil {
 			data, err = os.ReadFile(a.target)
 		}
 		return err
@@ -114,11 +112,11 @@ func Hold(ctx context.Context, path string, t Token) (release func(), err error)
 		return nil, err
 	}
 	// Let this process's WriteFile and ReadFile calls with the same token borrow the locks.
-	stopLending := holds.add(a)
+	stopLending := processHolds.add(a)
 	return sync.OnceFunc(func() {
 		fenceReplacement(a)
 		stopLending()
-		a.close()
+		a.unlock()
 	}), nil
 }
 
@@ -127,20 +125,20 @@ func Hold(ctx context.Context, path string, t Token) (release func(), err error)
 // fenceReplacement then tries once to raise that watermark, so that older tokens can't reach the new target by another
 // name.
 func fenceReplacement(a *access) {
-	now, err := namesOf(a.path) // resolve the path again
+	now, err := resolveNames(a.path)
 	if err != nil {
 		return
 	}
-	replaced := now.info != nil && (a.info == nil || !os.SameFile(now.info, a.info))
+	replaced := now.targetInfo != nil && (a.targetInfo == nil || !os.SameFile(now.targetInfo, a.targetInfo))
 	// A volume's watermark file is inside it, so emptying the volume deletes that file.
-	emptied := now.isVolume() && !exists(now.target+inside+fenceSuffix)
+	emptied := now.isVolume() && !exists(now.target+insideDir+fenceSuffix)
 	if now.target == a.target && !replaced && !emptied {
 		return
 	}
 	noWait, cancel := context.WithCancel(context.Background())
 	cancel()
 	if b, err := hold(noWait, now.target, a.token, forRelease); err == nil {
-		b.close()
+		b.unlock()
 	}
 }
 
@@ -148,12 +146,12 @@ func cancelled(ctx context.Context, path string) error {
 	return fmt.Errorf("guard %s: %w", path, context.Cause(ctx))
 }
 
-// hold locks path and raises its watermarks. The caller must close the returned access. The first attempt is made
+// hold locks path and raises its watermarks. The caller must unlock the returned access. The first attempt is made
 // even if ctx is done, so a cancelled ctx means "don't wait".
 func hold(ctx context.Context, path string, t Token, why purpose) (held *access, err error) {
-	err = withFile(ctx, path, t, why, func(a *access) error {
-		if err := a.enter(ctx); err != nil {
-			a.close()
+	err = withAccess(ctx, path, t, why, func(a *access) error {
+		if err := a.lockAndRaise(ctx); err != nil {
+			a.unlock()
 			return err
 		}
 		held = a
@@ -162,17 +160,17 @@ func hold(ctx context.Context, path string, t Token, why purpose) (held *access,
 	return held, err
 }
 
-// withFile resolves path, and calls attempt with a new access. It repeats both steps, after a short pause, for as long
-// as attempt returns errAgain (a claim was revoked, or a link was switched). It adds the path to all errors except
-// refusals.
-func withFile(ctx context.Context, path string, t Token, why purpose, attempt func(*access) error) error {
+// withAccess resolves path, and calls attempt with a new access. It repeats both steps, after a short pause, for as
+// long as attempt returns errRestart (a claim was revoked, or a link was switched). It adds the path to all errors
+// except refusals.
+func withAccess(ctx context.Context, path string, t Token, why purpose, attempt func(*access) error) error {
 	err := t.validate()
 	for err == nil {
 		var n fileNames
-		if n, err = namesOf(path); err != nil {
+		if n, err = resolveNames(path); err != nil {
 			break
 		}
-		if err = attempt(&access{fileNames: n, token: t, purpose: why}); !errors.Is(err, errAgain) {
+		if err = attempt(&access{fileNames: n, token: t, purpose: why}); !errors.Is(err, errRestart) {
 			break
 		}
 		err = awaitPoll(ctx)

@@ -22,14 +22,13 @@ import (
 // revokes the claims of other tokens, checks again, and raises the watermarks.
 //
 // The target may also have other names, through hard links or mounts (canHaveOtherNames). For those, its inode has a
-// watermark and a lock, too. holds is the table of the locks of this process's Holds, from which calls with the same
-// token can borrow them.
+// watermark and a lock, too. Calls with the same token can borrow the locks of this process's Holds.
 
 const (
 	// lockPoll is the interval between attempts to take a busy lock.
 	lockPoll = 5 * time.Millisecond
-	// slowWriter is how long an exclusive access, such as Hold, waits for WriteFile calls before it evicts them.
-	slowWriter = 2 * time.Second
+	// evictAfter is how long an exclusive access, such as Hold, waits for WriteFile calls before it evicts them.
+	evictAfter = 2 * time.Second
 )
 
 // inodeAttribute is the extended attribute that holds a copy of the watermark. It belongs to the inode, so it is
@@ -39,29 +38,29 @@ const inodeAttribute = "user.fencepost"
 // errBusy means that another access holds the lock, or that a newer token is waiting for it and goes first.
 var errBusy = errors.New("the file is busy")
 
-// An access is one attempt to have a file accept a token. locks[i] and before[i] belong to the name guarded[i].
+// An access is one attempt to have a file accept a token. locks[i] and oldWatermarks[i] belong to the name guarded[i].
 type access struct {
-	fileNames // the path, its target (with info, nil if it doesn't exist), and its guarded names
-	token     Token
-	purpose   purpose
-	locks     []*fileLock
-	inodeLock *fileLock // the lock on the target's inode, or nil; see guardsInode
-	before    []Token   // the watermarks that the last check has read
+	fileNames     // the path, its target, and its guarded names
+	token         Token
+	purpose       purpose
+	locks         []*fileLock
+	inodeLock     *fileLock // the lock on the target's inode, or nil; see guardsInode
+	oldWatermarks []Token   // as the last check has read them
 }
 
 // A purpose decides how an access locks.
 type purpose int
 
 const (
-	forFile    purpose = iota // WriteFile and ReadFile: shared locks, or locks borrowed from this process's Hold
-	forHold                   // Hold: exclusive locks
-	forRelease                // fenceReplacement: exclusive locks, borrowed where possible from the Hold that is being released
-	forRequest                // Files: exclusive locks, on a name that has a watermark but no data file
+	forReadWrite purpose = iota // WriteFile and ReadFile: shared locks, or locks borrowed from this process's Hold
+	forHold                     // Hold: exclusive locks
+	forRelease                  // fenceReplacement: exclusive locks, borrowed where possible from the Hold that is being released
+	forRequest                  // Files: exclusive locks, on a name that has a watermark but no data file
 )
 
-// enter waits for the locks, and then raises the watermarks to the token, or refuses the token. After success, the
-// access holds the locks until close.
-func (a *access) enter(ctx context.Context) error {
+// lockAndRaise waits for the locks, and then raises the watermarks to the token, or refuses the token. After success,
+// the access holds the locks until unlock.
+func (a *access) lockAndRaise(ctx context.Context) error {
 	var claims []claim
 	for _, name := range a.guarded {
 		c, err := newClaim(name, a.token)
@@ -72,23 +71,23 @@ func (a *access) enter(ctx context.Context) error {
 		claims = append(claims, c)
 	}
 	for since := time.Now(); ; {
-		err := a.tryEnter()
+		err := a.tryLockAndCheck()
 		if err == nil {
-			return a.raise(claims)
+			return a.raiseWatermarks(claims)
 		}
-		a.close() // hold no lock while waiting, to avoid deadlocks
+		a.unlock() // hold no lock while waiting, to avoid deadlocks
 		if !errors.Is(err, errBusy) {
 			return err
 		}
 		// Refuse a stale token now, without waiting for the lock. An HTTP request must wait instead, because the
-		// request that holds the lock may still lower the watermark again (see undo).
+		// request that holds the lock may still lower the watermark again (see restoreWatermarks).
 		if a.purpose != forRequest {
-			if err := a.check(); err != nil {
+			if err := a.checkWatermarks(); err != nil {
 				return err
 			}
 		}
-		// An exclusive access evicts the holders of shared locks each time that it has waited for slowWriter.
-		if a.purpose != forFile && time.Since(since) > slowWriter {
+		// An exclusive access evicts the holders of shared locks each time that it has waited for evictAfter.
+		if a.purpose != forReadWrite && time.Since(since) > evictAfter {
 			since = time.Now()
 			for _, name := range a.guarded {
 				if err := evictWriters(name); err != nil {
@@ -108,17 +107,17 @@ func (a *access) enter(ctx context.Context) error {
 	}
 }
 
-// tryEnter makes one attempt to take the locks, check the token and revoke the claims of other tokens. It returns
-// errBusy if the caller should wait, and errAgain if the whole access must start again.
-func (a *access) tryEnter() error {
+// tryLockAndCheck makes one attempt to take the locks, check the token and revoke the claims of other tokens. It
+// returns errBusy if the caller should wait, and errRestart if the whole access must start again.
+func (a *access) tryLockAndCheck() error {
 	if err := a.tryLocks(); err != nil {
 		return err
 	}
 	// Start again if the path no longer leads to the names that were locked.
-	if now, err := namesOf(a.path); err != nil || !now.same(a.fileNames) {
-		return errAgain
+	if now, err := resolveNames(a.path); err != nil || !now.sameWatermarks(a.fileNames) {
+		return errRestart
 	}
-	if err := a.check(); err != nil { // a refused token revokes nothing
+	if err := a.checkWatermarks(); err != nil { // a refused token revokes nothing
 		return err
 	}
 	insideHold := slices.ContainsFunc(a.locks, (*fileLock).isBorrowed)
@@ -126,14 +125,13 @@ func (a *access) tryEnter() error {
 		if a.locks[i].isBorrowed() { // the Hold has already revoked the earlier claims
 			continue
 		}
-		// paths are the claims of other tokens. successor is true if a newer token of this lease is among them.
-		paths, successor, err := rivals(name, a.token)
+		paths, successorWaits, err := rivalClaims(name, a.token)
 		if err != nil {
 			return err
 		}
 		// Let a waiting successor go first, or a busy former holder could starve it. Inside a Hold that would not help,
 		// because the successor must wait for the Hold anyway.
-		if successor && !insideHold {
+		if successorWaits && !insideHold {
 			return errBusy
 		}
 		if err := revoke(paths); err != nil {
@@ -141,11 +139,11 @@ func (a *access) tryEnter() error {
 		}
 		// Start again if the locked file is no longer the name's lock file. Another access may have replaced it in
 		// evictWriters, before the revoke above could stop that.
-		if !isAt(a.locks[i].file, name+lockSuffix) {
-			return errAgain
+		if !isStillAt(a.locks[i].file, name+lockSuffix) {
+			return errRestart
 		}
 	}
-	return a.check()
+	return a.checkWatermarks()
 }
 
 // tryLocks takes a lock for each name, and then that of the target itself.
@@ -160,14 +158,14 @@ func (a *access) tryLocks() error {
 	if !a.guardsInode() {
 		return nil
 	}
-	if !a.mounted { // unless it is a mount point, the lock's previous holder may have replaced the target
-		a.info, _ = os.Lstat(a.target)
+	if !a.isMountPoint { // the lock's previous holder may have replaced the target
+		a.targetInfo, _ = os.Lstat(a.target)
 	}
 	if !a.canHaveOtherNames() {
 		return nil
 	}
 	// This process may already have the inode's lock: a holder may rename a directory, and then Hold its new name.
-	a.inodeLock = holds.borrow(a.target, a.token)
+	a.inodeLock = processHolds.borrow(a.target, a.token)
 	if a.inodeLock != nil {
 		return nil
 	}
@@ -179,13 +177,13 @@ func (a *access) tryLocks() error {
 // tryLockName takes the lock of one name, or borrows it from this process's Hold. It returns errBusy instead of
 // waiting.
 func (a *access) tryLockName(name string) (*fileLock, error) {
-	if a.purpose == forFile || a.purpose == forRelease {
-		if lock := holds.borrow(name+lockSuffix, a.token); lock != nil {
+	if a.purpose == forReadWrite || a.purpose == forRelease {
+		if lock := processHolds.borrow(name+lockSuffix, a.token); lock != nil {
 			return lock, nil
 		}
 	}
 	how := syscall.LOCK_EX
-	if a.purpose == forFile {
+	if a.purpose == forReadWrite {
 		how = syscall.LOCK_SH
 	}
 	file, err := tryLock(name+lockSuffix, how)
@@ -199,7 +197,7 @@ func (a *access) tryLockName(name string) (*fileLock, error) {
 // needed if the target may be changed in place, because the change then shows under its other names, too. A Hold may
 // do that, and a mounted file can be changed in no other way.
 func (a *access) guardsInode() bool {
-	return a.purpose == forHold || a.purpose == forRelease || a.purpose == forFile && a.isMountedFile()
+	return a.purpose == forHold || a.purpose == forRelease || a.purpose == forReadWrite && a.isMountedFile()
 }
 
 // evictWriters takes a name's lock away from WriteFile and ReadFile calls, which hold it shared and may be paused.
@@ -221,39 +219,38 @@ func evictWriters(name string) error {
 	}
 	defer c.close()
 	// The claim becomes the new lock file: empty, with the old one's mode and owner, and readable by all who can write
-	// the directory (shareLock).
+	// the directory.
 	if err := c.fill(nil, info.Mode().Perm(), info); err != nil {
 		return err
 	}
-	shareLock(c.file, filepath.Dir(name+lockSuffix))
+	makeLockReadable(c.file, filepath.Dir(name+lockSuffix))
 	// Revoke all other claims. Then replace the lock file, unless another eviction has done so already.
-	paths, _, err := rivals(name, nobody)
-	if err = errors.Join(err, revoke(paths)); err != nil || !isAt(lock, name+lockSuffix) {
+	paths, _, err := rivalClaims(name, nobody)
+	if err = errors.Join(err, revoke(paths)); err != nil || !isStillAt(lock, name+lockSuffix) {
 		return err
 	}
-	return c.commit(name + lockSuffix)
+	return c.renameOver(name + lockSuffix)
 }
 
-// check returns a *RefusedError if the watermark of a name, of the target's inode or of a parent directory refuses
-// the token. It stores the names' watermarks in a.before.
-func (a *access) check() error {
-	a.before = nil
-	// The foreign names are in directories that this process can't write. Their watermarks count, but aren't raised.
-	for _, name := range slices.Concat(a.guarded, a.foreign) {
+// checkWatermarks returns a *RefusedError if the watermark of a name, of the target's inode or of a parent directory
+// refuses the token. It stores the names' watermarks in a.oldWatermarks.
+func (a *access) checkWatermarks() error {
+	a.oldWatermarks = nil
+	for _, name := range slices.Concat(a.guarded, a.checkedOnly) {
 		accepted, err := readWatermark(name)
 		if err == nil {
-			err = check(name, accepted, a.token)
+			err = checkToken(name, accepted, a.token)
 		}
 		if err != nil {
 			return err
 		}
-		a.before = append(a.before, accepted)
+		a.oldWatermarks = append(a.oldWatermarks, accepted)
 	}
 	if a.purpose != forRequest && a.canHaveOtherNames() {
 		// The inode's watermark counts if the target is a mount point, or if it is of the same lease. Otherwise the
 		// target may have been renamed from another lease's resource, which is impossible for a mount point.
-		if accepted := inodeWatermark(a.target); a.mounted || accepted.Lease == a.token.Lease {
-			if err := check(inodeResource(a.target), accepted, a.token); err != nil {
+		if accepted := inodeWatermark(a.target); a.isMountPoint || accepted.Lease == a.token.Lease {
+			if err := checkToken(inodeResource(a.target), accepted, a.token); err != nil {
 				return err
 			}
 		}
@@ -266,17 +263,17 @@ func (a *access) check() error {
 // which any user could have created.
 func (a *access) checkParents() error {
 	for _, dir := range a.parents() {
-		for _, name := range []string{dir, dir + inside} { // its watermark file is beside it, or inside it
+		for _, name := range []string{dir, dir + insideDir} { // its watermark file is beside it, or inside it
 			accepted, err := readWatermark(name)
 			if err != nil || accepted.Lease != a.token.Lease || isSticky(filepath.Dir(name+fenceSuffix)) {
 				continue
 			}
-			if err := check(name, accepted, a.token); err != nil {
+			if err := checkToken(name, accepted, a.token); err != nil {
 				return err
 			}
 		}
 		if accepted := inodeWatermark(dir); accepted.Lease == a.token.Lease {
-			if err := check(inodeResource(dir), accepted, a.token); err != nil {
+			if err := checkToken(inodeResource(dir), accepted, a.token); err != nil {
 				return err
 			}
 		}
@@ -287,18 +284,18 @@ func (a *access) checkParents() error {
 // inodeResource returns the resource name for a refusal by an inode's watermark, so that the user can find it.
 func inodeResource(path string) string { return path + " (extended attribute " + inodeAttribute + ")" }
 
-// raise durably stores the token as the watermark of each guarded name, by committing that name's claim. If
+// raiseWatermarks durably stores the token as the watermark of each guarded name, by renaming that name's claim. If
 // guardsInode is true, it also stores the token in the target's inode.
-func (a *access) raise(claims []claim) error {
+func (a *access) raiseWatermarks(claims []claim) error {
 	for i, name := range a.guarded {
-		if a.before[i] != a.token {
+		if a.oldWatermarks[i] != a.token {
 			if err := writeWatermark(claims[i], name, a.token); err != nil {
 				return err
 			}
 		}
 	}
 	// The inode is left alone if it isn't guarded, doesn't exist, or already has this token.
-	if !a.guardsInode() || a.info == nil || inodeWatermark(a.target) == a.token {
+	if !a.guardsInode() || a.targetInfo == nil || inodeWatermark(a.target) == a.token {
 		return nil
 	}
 	stored, err := setInodeWatermark(a.target, a.token)
@@ -308,18 +305,18 @@ func (a *access) raise(claims []claim) error {
 	return err
 }
 
-// undo restores the watermarks from before raise. Files calls it after an unauthorized request. That is safe because
-// the access still holds exclusive locks, and has changed no data.
-func (a *access) undo() (err error) {
+// restoreWatermarks restores the watermarks from before raiseWatermarks. Files calls it after an unauthorized request.
+// That is safe because the access still holds exclusive locks, and has changed no data.
+func (a *access) restoreWatermarks() (err error) {
 	for i, name := range a.guarded {
-		if a.before[i] == (Token{}) {
+		if a.oldWatermarks[i] == (Token{}) {
 			err = errors.Join(err, os.Remove(name+fenceSuffix))
-		} else if a.before[i] != a.token {
+		} else if a.oldWatermarks[i] != a.token {
 			c, failed := newClaim(name, a.token)
 			if failed != nil {
 				return failed
 			}
-			err = errors.Join(err, writeWatermark(c, name, a.before[i]))
+			err = errors.Join(err, writeWatermark(c, name, a.oldWatermarks[i]))
 			c.close()
 		}
 	}
@@ -334,7 +331,7 @@ func (a *access) allLocks() []*fileLock {
 	return append([]*fileLock{a.inodeLock}, a.locks...)
 }
 
-func (a *access) close() {
+func (a *access) unlock() {
 	for _, lock := range a.allLocks() {
 		lock.release()
 	}
@@ -369,7 +366,7 @@ func writeWatermark(c claim, name string, t Token) error {
 	if err := c.fill(text, 0o644, nil); err != nil { // nil: don't change the claim's owner
 		return err
 	}
-	return c.commit(name + fenceSuffix)
+	return c.renameOver(name + fenceSuffix)
 }
 
 // awaitPoll waits for lockPoll, or fails when ctx is done.

@@ -24,13 +24,13 @@ import (
 // competing writers, at least one sees the other's claim, or the watermark that the claim has become.
 type claim struct{ file *os.File }
 
-// Older tokens wait while a newer token has a claim, so that the newer one goes first. claimLife is how long a claim
-// has that effect after its last refresh. Safety does not depend on it.
-const claimLife = 10 * time.Second
+// Older tokens wait while a newer token has a claim, so that the newer one goes first. claimPriorityTime is how long a
+// claim has that effect after its last refresh. Safety does not depend on it.
+const claimPriorityTime = 10 * time.Second
 
-// errAgain means that the access must start again, because a claim was revoked or a link was switched. The next
+// errRestart means that the access must start again, because a claim was revoked or a link was switched. The next
 // attempt finds out whether the token is still accepted.
-var errAgain = errors.New("the attempt has to be repeated")
+var errRestart = errors.New("the attempt has to be repeated")
 
 var claimName = regexp.MustCompile(`^([0-9]+)-([0-9a-f]{32})-[A-Z2-7]+$`) // token, lease hash, random suffix
 
@@ -45,16 +45,16 @@ func newClaim(name string, t Token) (claim, error) {
 		if !errors.Is(err, fs.ErrNotExist) {
 			return claim{f}, err
 		}
-		if err := makeLikeParent(dir); err != nil {
+		if err := mkdirLikeParent(dir); err != nil {
 			return claim{}, err
 		}
 	}
-	return claim{}, errAgain
+	return claim{}, errRestart
 }
 
-// makeLikeParent creates dir, unless it exists, with its parent's owner and mode. So all users who can write the
+// mkdirLikeParent creates dir, unless it exists, with its parent's owner and mode. So all users who can write the
 // parent can write dir. It prepares the directory under a temporary name, and then renames it.
-func makeLikeParent(dir string) error {
+func mkdirLikeParent(dir string) error {
 	parent, err := os.Stat(filepath.Dir(dir))
 	if err != nil {
 		return err
@@ -85,57 +85,57 @@ func copyOwner(to *os.File, from fs.FileInfo) {
 	}
 }
 
-// fill writes data to the claim, sets its permissions, and flushes it. If replaces is not nil, the claim gets that
+// fill writes data to the claim, sets its permissions, and flushes it. If ownerFrom is not nil, the claim gets that
 // file's owner.
-func (c claim) fill(data []byte, perm os.FileMode, replaces fs.FileInfo) error {
+func (c claim) fill(data []byte, perm os.FileMode, ownerFrom fs.FileInfo) error {
 	_, err := c.file.Write(data)
 	err = errors.Join(err, c.file.Chmod(perm))
-	if replaces != nil {
-		copyOwner(c.file, replaces)
+	if ownerFrom != nil {
+		copyOwner(c.file, ownerFrom)
 	}
 	return errors.Join(err, c.file.Sync())
 }
 
-// refresh updates the claim's modification time, to show that its owner is still waiting (see claimLife).
+// refresh updates the claim's modification time, to show that its owner is still waiting (see claimPriorityTime).
 func (c claim) refresh() error {
 	now := time.Now()
-	return againIfGone(os.Chtimes(c.file.Name(), now, now))
+	return restartIfGone(os.Chtimes(c.file.Name(), now, now))
 }
 
-// commit renames the claim over path, and returns errAgain if the claim was revoked. Even after a power failure,
+// renameOver renames the claim over path, and returns errRestart if the claim was revoked. Even after a power failure,
 // path has either the old or the new contents.
-func (c claim) commit(path string) error {
+func (c claim) renameOver(path string) error {
 	dir, err := os.Open(filepath.Dir(path)) // first, so that nothing has changed if it fails
 	if err != nil {
-		return againIfGone(err)
+		return restartIfGone(err)
 	}
 	defer dir.Close()
 	if err := os.Rename(c.file.Name(), path); err != nil {
-		return againIfGone(err)
+		return restartIfGone(err)
 	}
 	return dir.Sync()
 }
 
-// againIfGone turns "file does not exist" into errAgain, and returns other errors unchanged.
-func againIfGone(err error) error {
+// restartIfGone turns "file does not exist" into errRestart, and returns other errors unchanged.
+func restartIfGone(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return errAgain
+		return errRestart
 	}
 	return err
 }
 
 func (c claim) close() {
 	c.file.Close()
-	os.Remove(c.file.Name())                   // fails after a commit
+	os.Remove(c.file.Name())                   // fails after renameOver
 	syscall.Rmdir(filepath.Dir(c.file.Name())) // fails while the directory has other claims
 }
 
-// rivals returns the paths of the claims that tokens other than t have on name. successor reports whether one
-// belongs to a newer token of the same lease, and was refreshed within claimLife.
-func rivals(name string, t Token) (paths []string, successor bool, err error) {
+// rivalClaims returns the paths of the claims that tokens other than t have on name. successorWaits reports whether one
+// belongs to a newer token of the same lease, and was refreshed within claimPriorityTime.
+func rivalClaims(name string, t Token) (paths []string, successorWaits bool, err error) {
 	entries, err := os.ReadDir(name + claimsSuffix)
 	if err != nil {
-		return nil, false, againIfGone(err)
+		return nil, false, restartIfGone(err)
 	}
 	for _, e := range entries {
 		m := claimName.FindStringSubmatch(e.Name())
@@ -149,11 +149,11 @@ func rivals(name string, t Token) (paths []string, successor bool, err error) {
 		}
 		paths = append(paths, name+claimsSuffix+"/"+e.Name())
 		// With Abs, a modification time far in the future doesn't count as recent either.
-		if info, err := e.Info(); err == nil && sameLease && number > t.Number && time.Since(info.ModTime()).Abs() < claimLife {
-			successor = true
+		if info, err := e.Info(); err == nil && sameLease && number > t.Number && time.Since(info.ModTime()).Abs() < claimPriorityTime {
+			successorWaits = true
 		}
 	}
-	return paths, successor, nil
+	return paths, successorWaits, nil
 }
 
 func revoke(claims []string) error {

@@ -63,17 +63,16 @@ func tryLockInode(path string) (*fileLock, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, againIfGone(err) // if path has vanished, the access starts again
+		return nil, restartIfGone(err)
 	}
-	// The function is what lock.release calls to unlock.
 	lock := newFileLock(f, func(f *os.File) { lockByte(f, ofdSetLock, syscall.F_UNLCK) })
 	// Take the read lock, and then ask what would block a write lock. The answer F_UNLCK means that nobody else has a
 	// lock.
-	var rival int16
+	var conflict int16
 	if _, err = lockByte(f, ofdSetLock, syscall.F_RDLCK); err == nil {
-		rival, err = lockByte(f, ofdGetLock, syscall.F_WRLCK)
+		conflict, err = lockByte(f, ofdGetLock, syscall.F_WRLCK)
 	}
-	if err == nil && rival == syscall.F_UNLCK {
+	if err == nil && conflict == syscall.F_UNLCK {
 		return lock, nil
 	}
 	lock.release()

@@ -19,30 +19,30 @@ import (
 // WriteFile and ReadFile calls with the same token borrow the Hold's locks, instead of waiting for them. The file is
 // unlocked when the last reference is released.
 type fileLock struct {
-	file     *os.File
-	unlock   func(*os.File)
-	users    *atomic.Int32 // the reference count, shared by all references
-	borrowed bool          // this reference was borrowed from a Hold
+	file       *os.File
+	unlock     func(*os.File)
+	references *atomic.Int32 // shared by all references
+	borrowed   bool          // this reference was borrowed from a Hold
 }
 
 func newFileLock(file *os.File, unlock func(*os.File)) *fileLock {
-	lock := &fileLock{file: file, unlock: unlock, users: new(atomic.Int32)}
-	lock.users.Store(1)
+	lock := &fileLock{file: file, unlock: unlock, references: new(atomic.Int32)}
+	lock.references.Store(1)
 	return lock
 }
 
 func (l *fileLock) isBorrowed() bool { return l.borrowed }
 
 func (l *fileLock) release() {
-	if l.users.Add(-1) == 0 {
+	if l.references.Add(-1) == 0 {
 		l.unlock(l.file) // closing is not enough while a child process, between fork and exec, shares the file
 		l.file.Close()
 	}
 }
 
-// holds has the locks of this process's Holds. It is a package variable because the kernel does not report who has a
-// lock, and WriteFile has no parameter for an enclosing Hold.
-var holds = holdTable{locks: make(map[holdKey]*fileLock)}
+// processHolds has the locks of this process's Holds. It is a package variable because the kernel does not report who
+// has a lock, and WriteFile has no parameter for an enclosing Hold.
+var processHolds = holdTable{locks: make(map[holdKey]*fileLock)}
 
 // A holdTable lends the locks of this process's Holds to calls with the same token.
 type holdTable struct {
@@ -93,7 +93,7 @@ func (h *holdTable) borrow(path string, t Token) *fileLock {
 	if held == nil {
 		return nil
 	}
-	held.users.Add(1)
+	held.references.Add(1)
 	lock := *held
 	lock.borrowed = true
 	return &lock
@@ -109,7 +109,7 @@ func tryLock(path string, how int) (*os.File, error) {
 		return nil, err
 	}
 	err = syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB)
-	if err == nil && isAt(f, path) {
+	if err == nil && isStillAt(f, path) {
 		return f, nil
 	}
 	f.Close()
@@ -132,7 +132,7 @@ func createLock(path string) (*os.File, error) {
 	}
 	defer os.Remove(temp.Name())
 	defer temp.Close()
-	shareLock(temp, dir)
+	makeLockReadable(temp, dir)
 	// Open the file that is now at path, whether this process or another has linked it there.
 	if err := os.Link(temp.Name(), path); err == nil || errors.Is(err, fs.ErrExist) {
 		if f, err := os.Open(path); !errors.Is(err, fs.ErrNotExist) {
@@ -142,10 +142,10 @@ func createLock(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o644) // the file system has no hard links
 }
 
-// shareLock makes a new lock file readable by all users who can write dir, whatever the umask. If one of them may be
-// outside the lock file's group, it makes the file readable by everybody. It does nothing on a file system without
-// permissions.
-func shareLock(lock *os.File, dir string) {
+// makeLockReadable makes a new lock file readable by all users who can write dir, whatever the umask. If one of them
+// may be outside the lock file's group, it makes the file readable by everybody. It does nothing on a file system
+// without permissions.
+func makeLockReadable(lock *os.File, dir string) {
 	parent, errParent := os.Stat(dir)
 	info, err := lock.Stat()
 	if errParent != nil || err != nil {
@@ -168,9 +168,9 @@ func shareLock(lock *os.File, dir string) {
 	lock.Chmod(mode)
 }
 
-// isAt reports whether path still names the open file f. A lock file may be removed or replaced between opening and
-// locking it, and a lock on the old file excludes nobody.
-func isAt(f *os.File, path string) bool {
+// isStillAt reports whether path still names the open file f. A lock file may be removed or replaced between opening
+// and locking it, and a lock on the old file excludes nobody.
+func isStillAt(f *os.File, path string) bool {
 	own, err := f.Stat()
 	if err != nil {
 		return false

@@ -20,31 +20,31 @@ const (
 	claimsSuffix = ".claims" // a directory, only while somebody waits or writes
 )
 
-// inside is appended to a directory's name to put the guard's files inside the directory. For example, dir + inside +
-// fenceSuffix is the file "..fence" in dir, whereas dir + fenceSuffix is "dir.fence" beside it.
-const inside = "/."
+// insideDir is appended to a directory's name to put the guard's files inside the directory. For example, dir +
+// insideDir + fenceSuffix is the file "..fence" in dir, whereas dir + fenceSuffix is "dir.fence" beside it.
+const insideDir = "/."
 
-// maxLinks limits how many symbolic links namesOf follows, so that a loop of links ends with an error.
+// maxLinks limits how many symbolic links resolveNames follows, so that a loop of links ends with an error.
 const maxLinks = 255
 
 // fileNames describes a path after its symbolic links have been followed. The final file or directory is the target.
 // Each link on the way is a name of the target, too, and has its own watermark.
 type fileNames struct {
-	path    string      // absolute, and not resolved
-	target  string      // the path with all links resolved
-	info    fs.FileInfo // of the target; nil if that does not exist
-	mounted bool        // the target is a mount point
-	guarded []string    // the names that get a lock and a watermark: the links on the way, and last the target
-	foreign []string    // links and mount points in directories that we can't write: their watermarks are only read
+	path         string      // absolute, and not resolved
+	target       string      // the path with all links resolved
+	targetInfo   fs.FileInfo // nil if the target does not exist
+	isMountPoint bool
+	guarded      []string // the names that get a lock and a watermark: the links on the way, and last the target
+	checkedOnly  []string // links and mount points in directories that we can't write: their watermarks aren't raised
 }
 
-// same reports whether the path still leads to the same watermarks.
-func (n fileNames) same(other fileNames) bool {
+// sameWatermarks reports whether the path still leads to the same watermarks.
+func (n fileNames) sameWatermarks(other fileNames) bool {
 	return n.target == other.target && slices.Equal(n.guarded, other.guarded)
 }
 
-// namesOf resolves path one link at a time, and collects each name on the way. The target need not exist.
-func namesOf(path string) (n fileNames, err error) {
+// resolveNames resolves path one link at a time, and collects each name on the way. The target need not exist.
+func resolveNames(path string) (n fileNames, err error) {
 	n.path = path
 	if path == "" {
 		return n, errors.New("the path is empty")
@@ -69,7 +69,7 @@ func namesOf(path string) (n fileNames, err error) {
 		if err != nil {
 			return n, err
 		}
-		n.addIfWritable(name)
+		n.addGuardedOrChecked(name)
 		if !filepath.IsAbs(next) {
 			next = filepath.Dir(name) + "/" + next
 		}
@@ -82,46 +82,46 @@ func namesOf(path string) (n fileNames, err error) {
 func (n *fileNames) addTarget(name string) {
 	n.target = name
 	if info, err := os.Lstat(name); err == nil {
-		n.info = info
-		n.mounted = isMountPoint(name, info)
+		n.targetInfo = info
+		n.isMountPoint = isMountPoint(name, info)
 	}
 	// Containers share only the inside of a volume (a mounted directory), so its watermark must be there. Also use an
 	// inside watermark that already exists, such as the one that version 0.1.0 writes for the path ".".
-	if n.isVolume() || exists(name+inside+fenceSuffix) {
-		n.guarded = append(n.guarded, name+inside)
+	if n.isVolume() || exists(name+insideDir+fenceSuffix) {
+		n.guarded = append(n.guarded, name+insideDir)
 	}
 	// The target also gets a watermark beside it. If a volume's parent is not writable, that watermark is checked, but
 	// not raised.
 	if n.isVolume() {
-		n.addIfWritable(name)
+		n.addGuardedOrChecked(name)
 	} else {
 		n.guarded = append(n.guarded, name)
 	}
 }
 
 // isVolume reports whether the target is a mounted directory.
-func (n fileNames) isVolume() bool { return n.mounted && n.info.IsDir() }
+func (n fileNames) isVolume() bool { return n.isMountPoint && n.targetInfo.IsDir() }
 
 // isMountedFile reports whether the target is a file that is mounted on its own. Other mounts share only its inode.
-func (n fileNames) isMountedFile() bool { return n.mounted && n.info.Mode().IsRegular() }
+func (n fileNames) isMountedFile() bool { return n.isMountPoint && n.targetInfo.Mode().IsRegular() }
 
 // canHaveOtherNames reports whether the target may be reachable by a path that does not lead through its name. That
 // is true of a directory, which may be mounted elsewhere, and of a file that has hard links or is mounted.
 func (n fileNames) canHaveOtherNames() bool {
-	if n.info == nil {
+	if n.targetInfo == nil {
 		return false
 	}
-	hasHardLinks := n.info.Mode().IsRegular() && statOf(n.info).Nlink > 1
-	return n.info.IsDir() || hasHardLinks || n.isMountedFile()
+	hasHardLinks := n.targetInfo.Mode().IsRegular() && statOf(n.targetInfo).Nlink > 1
+	return n.targetInfo.IsDir() || hasHardLinks || n.isMountedFile()
 }
 
-// addIfWritable adds name to n.guarded if this process can write its directory, and otherwise to n.foreign.
-func (n *fileNames) addIfWritable(name string) {
+// addGuardedOrChecked adds name to n.guarded if this process can write its directory, and otherwise to n.checkedOnly.
+func (n *fileNames) addGuardedOrChecked(name string) {
 	const writable = 2 // W_OK
 	if syscall.Access(filepath.Dir(name), writable) == nil {
 		n.guarded = append(n.guarded, name)
 	} else {
-		n.foreign = append(n.foreign, name)
+		n.checkedOnly = append(n.checkedOnly, name)
 	}
 }
 
@@ -143,17 +143,18 @@ func inRealDirectory(path string) (string, error) {
 	return filepath.Join(dir, name), err
 }
 
-// checkNotOurs returns an error if name is the watermark file, lock file or claims directory of another guarded
+// checkNotReserved returns an error if name is the watermark file, lock file or claims directory of another guarded
 // file. WriteFile must not replace those.
-func checkNotOurs(name string) error {
+func checkNotReserved(name string) error {
 	suffix := filepath.Ext(name)
-	owner := strings.TrimSuffix(name, suffix)                            // the guarded file that name would belong to
-	if sameFile(owner+fenceSuffix, owner+strings.ToUpper(fenceSuffix)) { // the file system ignores case
+	guardedFile := strings.TrimSuffix(name, suffix)
+	if sameFile(guardedFile+fenceSuffix, guardedFile+strings.ToUpper(fenceSuffix)) { // the file system ignores case
 		suffix = strings.ToLower(suffix)
 	}
-	// The name is reserved if it has one of the guard's suffixes, and owner already has a watermark and a lock file.
-	if slices.Contains([]string{fenceSuffix, lockSuffix, claimsSuffix}, suffix) && exists(owner+fenceSuffix) && exists(owner+lockSuffix) {
-		return fmt.Errorf("the guard of %s needs that name: choose another", owner)
+	// The name is reserved if it has one of the guard's suffixes, and guardedFile already has a watermark and a lock
+	// file.
+	if slices.Contains([]string{fenceSuffix, lockSuffix, claimsSuffix}, suffix) && exists(guardedFile+fenceSuffix) && exists(guardedFile+lockSuffix) {
+		return fmt.Errorf("the guard of %s needs that name: choose another", guardedFile)
 	}
 	return nil
 }

@@ -156,7 +156,7 @@ func TestADeadWaiterBlocksNobody(t *testing.T) {
 	c, err := newClaim(path, fileToken(9))
 	fileMust(t, err)
 	defer c.close()
-	fileMust(t, os.Chtimes(c.file.Name(), time.Time{}, time.Now().Add(-claimLife)), WriteFile(t.Context(), path, nil, 0o600, fileToken(1)))
+	fileMust(t, os.Chtimes(c.file.Name(), time.Time{}, time.Now().Add(-claimPriorityTime)), WriteFile(t.Context(), path, nil, 0o600, fileToken(1)))
 	if exists(path + ".claims") {
 		t.Error("its claim was left behind")
 	}

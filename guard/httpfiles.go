@@ -27,8 +27,8 @@ const (
 	bodyOnDisk   = 64 << 20
 	// successorPoll is how often a running request checks whether a newer token is waiting for the lock.
 	successorPoll = 250 * time.Millisecond
-	// slowClient is how long a request's client may keep a newer token waiting before its connection is cut off.
-	slowClient = 8 * time.Second
+	// cutOffAfter is how long a request's client may keep a newer token waiting before its connection is cut off.
+	cutOffAfter = 8 * time.Second
 	// abandonAfter is how long a handler may continue after its client has disconnected.
 	abandonAfter = 10 * time.Minute
 )
@@ -54,17 +54,16 @@ func Files(dir string, resource func(*http.Request) string, next http.Handler) h
 			writeBodyError(w, r, err)
 			return
 		}
-		// Wait for the resource's exclusive lock, and raise its watermark to t or refuse t. a.close unlocks, and a.undo
-		// restores the earlier watermark.
+		// Wait for the resource's exclusive lock, and raise its watermark to t or refuse t.
 		a, err := hold(r.Context(), path, t, forRequest)
 		if err != nil {
 			slog.WarnContext(r.Context(), "a change was refused", "error", err)
 			WriteError(w, err)
 			return
 		}
-		defer a.close()
+		defer a.unlock()
 		if status := serveToTheEnd(w, r, a, next); status == http.StatusUnauthorized || status == http.StatusForbidden {
-			if err := a.undo(); err != nil {
+			if err := a.restoreWatermarks(); err != nil {
 				slog.ErrorContext(r.Context(), "restoring the watermark after an unauthorized request failed", "error", err)
 			}
 		}
@@ -117,7 +116,7 @@ func receiveBody(r *http.Request, dir string) (discard func(), err error) {
 // writeBodyError answers a request for which receiveBody has failed: 500 if the temporary file failed, 413 if the
 // body is too large, and otherwise 400.
 func writeBodyError(w http.ResponseWriter, r *http.Request, err error) {
-	if _, ours := errors.AsType[*os.PathError](err); ours {
+	if _, isTempFileError := errors.AsType[*os.PathError](err); isTempFileError {
 		slog.ErrorContext(r.Context(), "storing a request's body failed", "error", err)
 		WriteError(w, err)
 	} else if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
@@ -133,15 +132,14 @@ func writeBodyError(w http.ResponseWriter, r *http.Request, err error) {
 
 // serveToTheEnd calls next while the access a holds the resource's lock, and returns the status that next wrote. The
 // client can neither interrupt next nor delay a newer token for long. Two goroutines see to that. The first cancels
-// next's context once the client has been disconnected for ten minutes (abandonAfter). The second makes the
-// connection's reads and writes time out once a newer token has waited for eight seconds (slowClient).
+// next's context once the client has been disconnected for abandonAfter. The second makes the connection's reads and
+// writes time out once a newer token has waited for cutOffAfter.
 func serveToTheEnd(w http.ResponseWriter, r *http.Request, a *access, next http.Handler) (status int) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 	defer cancel()
-	// pause sleeps for d. It returns false if ctx is done first.
-	pause := func(d time.Duration) bool {
+	sleepUnlessDone := func(d time.Duration) bool {
 		select {
 		case <-ctx.Done():
 			return false
@@ -153,17 +151,16 @@ func serveToTheEnd(w http.ResponseWriter, r *http.Request, a *access, next http.
 		select {
 		case <-ctx.Done():
 		case <-r.Context().Done():
-			pause(abandonAfter)
+			sleepUnlessDone(abandonAfter)
 			cancel()
 		}
 	})
 	watchers.Go(func() {
-		for waited := time.Duration(0); pause(successorPoll); {
-			// successor is true if a newer token of the same lease is waiting for the lock.
-			if _, successor, _ := rivals(a.target, a.token); !successor {
+		for waited := time.Duration(0); sleepUnlessDone(successorPoll); {
+			if _, successorWaits, _ := rivalClaims(a.target, a.token); !successorWaits {
 				continue
 			}
-			if waited += successorPoll; waited >= slowClient {
+			if waited += successorPoll; waited >= cutOffAfter {
 				c := http.NewResponseController(w)
 				if err := errors.Join(c.SetReadDeadline(time.Now()), c.SetWriteDeadline(time.Now())); err != nil {
 					slog.WarnContext(ctx, "cutting off a former holder failed: a ResponseWriter lacks Unwrap", "error", err)

@@ -17,10 +17,10 @@ import (
 const (
 	// maxLent limits how many connections a lender remembers. Beyond that, it assumes that the job has used them all.
 	maxLent = 1 << 16
-	// sweepTime limits the background sweep for doomed connections that other users of the pool are holding.
-	sweepTime = time.Minute
-	// takeTime limits how long one sweep waits for connections from the pool.
-	takeTime = 5 * time.Second
+	// sweepTimeout limits the background sweep for doomed connections that other users of the pool are holding.
+	sweepTimeout = time.Minute
+	// takeTimeout limits how long one sweep waits for connections from the pool.
+	takeTimeout = 5 * time.Second
 )
 
 // A connID identifies a driver's connection by its address. Unlike a pointer, it does not keep a closed connection
@@ -30,7 +30,7 @@ type connID uintptr
 // anyConn stands for all connections. It is used if the driver's connection is not a pointer, and beyond maxLent.
 const anyConn connID = 0
 
-func identify(conn *sql.Conn) (id connID) {
+func connIDOf(conn *sql.Conn) (id connID) {
 	conn.Raw(func(driverConn any) error {
 		if value := reflect.ValueOf(driverConn); value.Kind() == reflect.Pointer {
 			id = connID(value.Pointer())
@@ -44,18 +44,18 @@ func identify(conn *sql.Conn) (id connID) {
 type lender struct {
 	pool *sql.DB
 
-	mu       sync.Mutex      // guards what follows
-	lent     map[connID]bool // borrowed by the job since the last discardLent
-	doomed   map[connID]bool // to be closed when they are seen again
-	discards int             // how often discardLent was called
-	sweeping bool            // keepSweeping is running
+	mu           sync.Mutex      // guards what follows
+	lent         map[connID]bool // borrowed by the job since the last discardLent
+	doomed       map[connID]bool // to be closed when they are seen again
+	discardCount int
+	sweeping     bool // keepSweeping is running
 }
 
 // A loan is a connection that the job holds.
 type loan struct {
 	*sql.Conn
-	id       connID
-	discards int // the value of lender.discards when the loan began
+	id           connID
+	discardCount int // lender.discardCount when the loan began
 }
 
 func newLender(pool *sql.DB) *lender {
@@ -67,7 +67,7 @@ func (l *lender) lend(ctx context.Context) (loan, error) {
 	if err != nil {
 		return loan{}, err
 	}
-	id := identify(conn)
+	id := connIDOf(conn)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.lent) < maxLent {
@@ -75,14 +75,14 @@ func (l *lender) lend(ctx context.Context) (loan, error) {
 	} else {
 		l.lent[anyConn] = true
 	}
-	return loan{conn, id, l.discards}, nil
+	return loan{conn, id, l.discardCount}, nil
 }
 
 // takeBack returns a connection to the pool. It closes the connection instead if it is doomed or not reusable, or if
 // discardLent was called during the loan.
 func (l *lender) takeBack(conn loan, reusable bool) {
 	l.mu.Lock()
-	reusable = reusable && conn.discards == l.discards
+	reusable = reusable && conn.discardCount == l.discardCount
 	l.mu.Unlock()
 	if l.takeDoomed(conn.id) || !reusable {
 		discard(conn.Conn)
@@ -101,21 +101,22 @@ func (l *lender) takeDoomed(id connID) bool {
 	return doomed
 }
 
-// discardLent dooms all connections that the job has used. It closes the idle ones now, and the others when they
-// return to the pool.
+// discardLent dooms all connections that the job has used. It closes the idle ones now, and those that the job
+// holds when it gives them back. A background sweep looks for those that other users of the pool hold, but gives up
+// after sweepTimeout. Any that it has missed then remain in the pool.
 func (l *lender) discardLent() {
 	l.mu.Lock()
-	l.discards++
+	l.discardCount++
 	maps.Copy(l.doomed, l.lent)
 	clear(l.lent)
 	l.mu.Unlock()
 
-	complete := l.sweep(0) // 0: don't wait for connections that are in use
+	sawWholePool := l.sweep(0) // 0: don't wait for connections that are in use
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.doomed, anyConn)
-	if complete {
+	if sawWholePool {
 		clear(l.doomed)
 	} else if !l.sweeping {
 		l.sweeping = true
@@ -123,16 +124,14 @@ func (l *lender) discardLent() {
 	}
 }
 
-// keepSweeping repeats the sweep with backoff, for at most sweepTime. It has to poll, because database/sql does not
+// keepSweeping repeats the sweep with backoff, for at most sweepTimeout. It has to poll, because database/sql does not
 // announce that a connection has returned to the pool.
 func (l *lender) keepSweeping() {
-	deadline := time.Now().Add(sweepTime)
-	complete := false
-	// Sweep until one sweep has seen the whole pool, no doomed connection is left, or the deadline has passed. The
-	// pause doubles from 1 ms up to 100 ms.
-	for pause := time.Millisecond; l.continueSweeping(!complete && time.Now().Before(deadline)); pause = min(2*pause, 100*time.Millisecond) {
+	deadline := time.Now().Add(sweepTimeout)
+	sawWholePool := false
+	for pause := time.Millisecond; l.continueSweeping(!sawWholePool && time.Now().Before(deadline)); pause = min(2*pause, 100*time.Millisecond) {
 		<-time.After(pause)
-		complete = l.sweep(1) // 1: if the pool is exhausted, wait for one connection
+		sawWholePool = l.sweep(1) // 1: if the pool is exhausted, wait for one connection
 	}
 }
 
@@ -148,9 +147,9 @@ func (l *lender) continueSweeping(wanted bool) bool {
 // sweep closes the idle connections that are doomed, and reports whether it has seen the whole pool. If the pool is
 // exhausted (all connections that it may open are in use), sweep waits until it has taken atLeast connections.
 func (l *lender) sweep(atLeast int) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), takeTime)
+	ctx, cancel := context.WithTimeout(context.Background(), takeTimeout)
 	defer cancel()
-	clean := 0 // how many of the connections taken are not doomed
+	notDoomed := 0
 	for taken := range l.pool.Stats().OpenConnections {
 		stats := l.pool.Stats()
 		// With no idle connection left, stop if enough were taken or if the pool is not exhausted. Such a pool would
@@ -163,11 +162,11 @@ func (l *lender) sweep(atLeast int) bool {
 			break
 		}
 		defer conn.Close() // only at the end, or the pool would offer it again
-		if l.takeDoomed(identify(conn)) {
+		if l.takeDoomed(connIDOf(conn)) {
 			discard(conn)
 		} else {
-			clean++
+			notDoomed++
 		}
 	}
-	return l.pool.Stats().OpenConnections == clean
+	return l.pool.Stats().OpenConnections == notDoomed
 }

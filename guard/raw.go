@@ -20,7 +20,7 @@ func Raw(ctx context.Context, conn *sql.Conn, f func(driverConn any) error) erro
 		case resettableConn: // a wrapper of a *boundConn
 			return bound.raw(ctx, f)
 		case endedConn: // the handle is closed, or the lease has ended
-			return bound.scope.Admit() // returns why the scope has ended
+			return bound.scope.RefuseIfEnded()
 		}
 		return f(driverConn)
 	})
@@ -29,7 +29,7 @@ func Raw(ctx context.Context, conn *sql.Conn, f func(driverConn any) error) erro
 // raw runs f in a guarded transaction. The SQL that f sends is not visible here, so raw assumes that f leaves settings
 // or locks in the session. It also sets a savepoint (Mark): if that is gone afterwards, f has ended the transaction.
 func (c *boundConn) raw(ctx context.Context, f func(driverConn any) error) error {
-	tx, err := c.start(ctx) // the program's open transaction, or else a new one
+	tx, err := c.startStatement(ctx)
 	if err != nil {
 		return err
 	}
@@ -38,5 +38,5 @@ func (c *boundConn) raw(ctx context.Context, f func(driverConn any) error) error
 		return err
 	}
 	_, err = send(ctx, tx, func(context.Context) (any, error) { return nil, c.conn.Raw(f) })
-	return tx.finish(ctx, err) // checks the savepoint, and commits or rolls back a transaction that start has begun
+	return tx.finishStatement(ctx, err)
 }

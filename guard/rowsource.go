@@ -78,5 +78,5 @@ func sizeOf(row []any) int {
 func (s *rowSource) Finish() error {
 	err := cmp.Or(s.err, s.rows.Err())
 	closeErr := s.tx.borrowed.closeRows()
-	return s.tx.finish(s.ctx, cmp.Or(err, closeErr))
+	return s.tx.finishStatement(s.ctx, cmp.Or(err, closeErr))
 }

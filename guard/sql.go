@@ -83,8 +83,7 @@ func (d DB) fenceOptions() *sql.TxOptions {
 func (d DB) begin(ctx context.Context, resource string, t Token, options *sql.TxOptions) (*transaction, error) {
 	tx := &transaction{db: d, resource: resource, token: t}
 	if err := tx.begin(ctx, options); err != nil {
-		// withCause adds why ctx was cancelled, such as the loss of the lease, if err is due to that.
-		return nil, fmt.Errorf("guard %s: %w", resource, withCause(ctx, err))
+		return nil, fmt.Errorf("guard %s: %w", resource, withCancelCause(ctx, err))
 	}
 	if err := d.guard(ctx, tx, true); err != nil { // true: tx has run no statement yet
 		tx.rollback()
@@ -103,9 +102,9 @@ func isSerializationFailure(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "Error 1213 (40001)")
 }
 
-// refusal matches the code that starts the SQL guard's error message. Only the first match counts, because the names
-// later in the message may contain another code.
-var refusal = regexp.MustCompile(`(stale_token|wrong_lease|permission denied): `)
+// refusalCode matches the code that starts the SQL guard's error message. Only the first match counts, because the
+// names later in the message may contain another code.
+var refusalCode = regexp.MustCompile(`(stale_token|wrong_lease|permission denied): `)
 
 // Guard checks the token in a transaction that you have begun yourself. Call it as the transaction's first
 // statement, and roll back after an error. Above READ COMMITTED, PostgreSQL may answer a new token with a
@@ -115,22 +114,21 @@ func (d DB) Guard(ctx context.Context, tx *sql.Tx, resource string, t Token) err
 	return d.guard(ctx, &transaction{Tx: tx, db: d, resource: resource, token: t}, false)
 }
 
-// guard implements Guard. empty means that tx has run no statement yet, so that guard may restart it to get a newer
-// snapshot.
-func (d DB) guard(ctx context.Context, tx *transaction, empty bool) error {
+// guard implements Guard. With mayRestart, tx has run no statement yet, and may be restarted to get a newer snapshot.
+func (d DB) guard(ctx context.Context, tx *transaction, mayRestart bool) error {
 	resource, t := tx.resource, tx.token
 	if err := t.validate(); err != nil {
 		return fmt.Errorf("guard %s: %w", resource, err)
 	}
-	err := d.callGuard(ctx, tx, empty)
+	err := d.callGuard(ctx, tx, mayRestart)
 	if err == nil {
 		return nil
 	}
 	if reason := refusalOfCall(err); reason != nil {
 		tx.rollback() // the transaction's lock could block the read of the watermark below
 		refused := &RefusedError{Resource: resource, Token: t, Reason: reason}
-		// Report the watermark only if it explains the refusal. check returns an error if that watermark refuses t.
-		if accepted := d.accepted(ctx, resource); check(resource, accepted, t) != nil {
+		// Report the watermark only if it explains the refusal.
+		if accepted := d.watermarkOrZero(ctx, resource); checkToken(resource, accepted, t) != nil {
 			refused.Accepted = accepted
 		}
 		return refused
@@ -141,13 +139,13 @@ func (d DB) guard(ctx context.Context, tx *transaction, empty bool) error {
 	if d.SQL != nil && d.Dialect != SQLite && fencing.MayHaveEndedSession(err) {
 		return tx.abort(ctx, err)
 	}
-	return withCause(ctx, err)
+	return withCancelCause(ctx, err)
 }
 
 // refusalOfCall returns ErrStale or ErrWrongLease if the call of the SQL guard was refused, and otherwise nil. If
 // the driver's error has no SQLSTATE, it goes by the message.
 func refusalOfCall(err error) error {
-	code := refusal.FindStringSubmatch(err.Error())
+	code := refusalCode.FindStringSubmatch(err.Error())
 	state := fencing.SQLState(err)
 	switch {
 	case state == fencing.StaleToken, state == "" && code != nil && code[1] == "stale_token":
@@ -158,9 +156,9 @@ func refusalOfCall(err error) error {
 	return nil
 }
 
-// callGuard sends the guard's statement, and returns the driver's error. empty means that tx has run no statement yet.
-func (d DB) callGuard(ctx context.Context, tx *transaction, empty bool) error {
-	call, err := d.call(ctx, tx.Tx, empty)
+// callGuard sends the guard's statement, and returns the driver's error.
+func (d DB) callGuard(ctx context.Context, tx *transaction, mayRestart bool) error {
+	call, err := d.guardStatement(ctx, tx.Tx, mayRestart)
 	if err != nil {
 		return err
 	}
@@ -198,9 +196,9 @@ func guardFresh(ctx context.Context, tx *transaction, args []any) error {
 	return fmt.Errorf("%d other transactions of this token went first: use fewer connections, or READ COMMITTED", snapshotRetries)
 }
 
-// call returns the SQL statement that guards a resource. It chooses freshCall only if the transaction is empty, because
+// guardStatement returns the SQL statement that guards a resource. It chooses freshCall only with mayRestart, because
 // that call may need a restart of the transaction.
-func (d DB) call(ctx context.Context, tx *sql.Tx, empty bool) (string, error) {
+func (d DB) guardStatement(ctx context.Context, tx *sql.Tx, mayRestart bool) (string, error) {
 	name := "fencepost_guard"
 	if d.Concurrent {
 		name += "_concurrent"
@@ -209,14 +207,13 @@ func (d DB) call(ctx context.Context, tx *sql.Tx, empty bool) (string, error) {
 	case Postgres:
 		// Find out which functions are installed. fencepost.guard is preferred to fencepost_guard because it works with
 		// every search_path, but a database that version 0.1.0 has set up lacks it.
-		// qualified: fencepost.guard exists. fresh: fencepost.guard_fresh exists.
-		var qualified, fresh bool
+		var hasQualifiedGuard, hasGuardFresh bool
 		err := tx.QueryRowContext(ctx, "SELECT pg_catalog.to_regproc('fencepost.guard') IS NOT NULL, pg_catalog.to_regproc('fencepost.guard_fresh') IS NOT NULL").
-			Scan(&qualified, &fresh)
-		if fresh && empty && !d.Concurrent {
+			Scan(&hasQualifiedGuard, &hasGuardFresh)
+		if hasGuardFresh && mayRestart && !d.Concurrent {
 			return freshCall, nil
 		}
-		if qualified {
+		if hasQualifiedGuard {
 			return fmt.Sprintf("SELECT fencepost.guard($1, $2, $3, %t)", d.Concurrent), nil
 		}
 		return "SELECT " + name + "($1, $2, $3)", err
@@ -228,8 +225,8 @@ func (d DB) call(ctx context.Context, tx *sql.Tx, empty bool) (string, error) {
 	return "", fmt.Errorf("dialect %q is none of %v", d.Dialect, Dialects())
 }
 
-// accepted returns the resource's watermark, or the zero Token if it can't be read.
-func (d DB) accepted(ctx context.Context, resource string) (t Token) {
+// watermarkOrZero returns the resource's watermark, or the zero Token if it can't be read.
+func (d DB) watermarkOrZero(ctx context.Context, resource string) (t Token) {
 	if d.SQL == nil {
 		return t
 	}

@@ -83,7 +83,7 @@ func (t *transaction) abort(ctx context.Context, err error) error {
 	if t.rollback() { // the session has ended
 		return t.withRefusal(ctx, err)
 	}
-	return withCause(ctx, err)
+	return withCancelCause(ctx, err)
 }
 
 // commit commits. Its error is a refusal only if the transaction is known not to have been committed.
@@ -101,12 +101,12 @@ func (t *transaction) commit(ctx context.Context) error {
 	if fencing.MayHaveEndedSession(err) && t.wasAborted(ctx) {
 		return t.withRefusal(ctx, err)
 	}
-	return withCause(ctx, err)
+	return withCancelCause(ctx, err)
 }
 
 // ping fails if a MariaDB or MySQL session has been terminated. It runs before COMMIT, because these databases can't
-// report afterwards whether a COMMIT arrived. A transaction younger than fencing.Pause (10 ms) needs no ping: a
-// successor waits longer than that before it terminates a session.
+// report afterwards whether a COMMIT arrived. A transaction younger than fencing.Pause needs no ping: a successor
+// waits longer than that before it terminates a session.
 func (t *transaction) ping(ctx context.Context) error {
 	if t.conn == nil || time.Since(t.began) <= fencing.Pause {
 		return nil
@@ -145,19 +145,19 @@ func (t *transaction) withRefusal(ctx context.Context, err error) error {
 	bounded, cancel := context.WithTimeout(ctx, fencing.CleanupTimeout)
 	defer cancel()
 	refused := &RefusedError{Resource: t.resource, Token: t.token, Reason: ErrStale}
-	accepted := t.db.accepted(bounded, t.resource) // the watermark, or zero if it can't be read
+	accepted := t.db.watermarkOrZero(bounded, t.resource)
 	switch {
-	case errors.Is(check(t.resource, accepted, t.token), ErrStale):
+	case errors.Is(checkToken(t.resource, accepted, t.token), ErrStale):
 		refused.Accepted = accepted
-	case !t.guardRefuses(bounded):
-		return withCause(ctx, err)
+	case !t.trialIsStale(bounded):
+		return withCancelCause(ctx, err)
 	}
 	return fmt.Errorf("%w; its session was ended: %w", refused, err)
 }
 
-// guardRefuses calls the guard in a trial transaction, and reports whether the token is refused as stale. Unlike a
+// trialIsStale calls the guard in a trial transaction, and reports whether the token is refused as stale. Unlike a
 // read of the watermark, this needs no further privilege, and detects a successor that has not committed yet.
-func (t *transaction) guardRefuses(ctx context.Context) bool {
+func (t *transaction) trialIsStale(ctx context.Context) bool {
 	trial := &transaction{db: t.db, resource: t.resource, token: t.token}
 	if trial.begin(ctx, t.db.fenceOptions()) != nil { // READ COMMITTED in PostgreSQL
 		return false
@@ -167,9 +167,9 @@ func (t *transaction) guardRefuses(ctx context.Context) bool {
 	return err != nil && refusalOfCall(err) == ErrStale
 }
 
-// withCause adds the cause of ctx's cancellation, such as the loss of a lease, to err. It does so only if err is a
-// mere effect of the cancellation: ctx.Err() or sql.ErrTxDone.
-func withCause(ctx context.Context, err error) error {
+// withCancelCause adds the cause of ctx's cancellation, such as the loss of a lease, to err. It does so only if err is
+// a mere effect of the cancellation: ctx.Err() or sql.ErrTxDone.
+func withCancelCause(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}

@@ -52,16 +52,15 @@ func (e *RefusedError) Error() string {
 
 func (e *RefusedError) Unwrap() error { return e.Reason }
 
-// check returns a *RefusedError if the resource must refuse t, and otherwise nil. The parameter accepted is the
-// resource's watermark.
-func check(resource string, accepted, t Token) error {
-	refused := &RefusedError{Resource: resource, Token: t, Accepted: accepted}
+// checkToken returns a *RefusedError if a resource with this watermark must refuse t, and otherwise nil.
+func checkToken(resource string, watermark, t Token) error {
+	refused := &RefusedError{Resource: resource, Token: t, Accepted: watermark}
 	switch {
-	case accepted.Number == 0: // the resource has no watermark yet
-	case accepted.Lease != t.Lease:
+	case watermark.Number == 0: // the resource has no watermark yet
+	case watermark.Lease != t.Lease:
 		refused.Reason = ErrWrongLease
 		return refused
-	case accepted.Number > t.Number:
+	case watermark.Number > t.Number:
 		refused.Reason = ErrStale
 		return refused
 	}

@@ -36,15 +36,16 @@ func (e needsTransactionError) Error() string {
 // SQLState returns the code that PostgreSQL would have returned without the fence.
 func (needsTransactionError) SQLState() string { return "25P01" }
 
-// checkAlone returns a needsTransactionError if a text for PostgreSQL in auto-commit mode is a single statement that
-// needs a transaction. Several statements pass, because PostgreSQL runs them in one implicit transaction.
-func checkAlone(text string) error {
+// refuseIfNeedsTransaction returns a needsTransactionError if a text for PostgreSQL in auto-commit mode is a single
+// statement that needs a transaction. Several statements pass, because PostgreSQL runs them in one implicit
+// transaction.
+func refuseIfNeedsTransaction(text string) error {
 	// Let an ordinary SELECT, INSERT, UPDATE or DELETE pass. A single word passes too, because pgx accepts the name of
 	// a prepared statement in place of SQL.
 	if isPlainStatement(text) || !strings.ContainsAny(text, " \t\r\n*") {
 		return nil
 	}
-	all := slices.Collect(statements(text, true)) // the first words of each statement
+	all := slices.Collect(leadingWords(text, true))
 	if len(all) != 1 {
 		return nil
 	}
@@ -77,9 +78,9 @@ const (
 	foundRows
 )
 
-// diagnosticsIn returns the diagnostics that the first statement of a text reads, as with SHOW WARNINGS or
+// diagnosticsReadBy returns the diagnostics that the first statement of a text reads, as with SHOW WARNINGS or
 // ROW_COUNT().
-func diagnosticsIn(text string) (read diagnostics) {
+func diagnosticsReadBy(text string) (read diagnostics) {
 	text = withoutComments(text, false)
 	var previous string
 	for rest := text; rest != "" && rest[0] != ';'; {
@@ -90,19 +91,18 @@ func diagnosticsIn(text string) (read diagnostics) {
 		if !isWord {
 			continue
 		}
-		// isCall: the word is followed by (). isVariable: it is written as @@word or @@SESSION.word.
 		arguments, opens := strings.CutPrefix(strings.TrimSpace(rest), "(")
-		isCall := opens && strings.HasPrefix(strings.TrimSpace(arguments), ")")
-		isVariable := strings.HasSuffix(before, "@@") || isOneOf(previous, "SESSION") && strings.HasSuffix(before, "@@"+previous+".")
+		isCallWithoutArguments := opens && strings.HasPrefix(strings.TrimSpace(arguments), ")")
+		isSystemVariable := strings.HasSuffix(before, "@@") || isOneOf(previous, "SESSION") && strings.HasSuffix(before, "@@"+previous+".")
 		switch {
 		// SHOW WARNINGS, SHOW ERRORS and SHOW COUNT(*) read the warnings, as do two variables. After a comma, dot or
 		// backquote, SHOW is taken for a name instead.
 		case isOneOf(previous, "SHOW") && isOneOf(word, "WARNINGS", "ERRORS", "COUNT") && !strings.ContainsAny(before, ",.`"),
-			isVariable && isOneOf(word, "WARNING_COUNT", "ERROR_COUNT"):
+			isSystemVariable && isOneOf(word, "WARNING_COUNT", "ERROR_COUNT"):
 			read |= warnings
-		case isCall && isOneOf(word, "ROW_COUNT"):
+		case isCallWithoutArguments && isOneOf(word, "ROW_COUNT"):
 			read |= rowCount
-		case isCall && isOneOf(word, "FOUND_ROWS"):
+		case isCallWithoutArguments && isOneOf(word, "FOUND_ROWS"):
 			read |= foundRows
 		}
 		previous = word
@@ -114,32 +114,31 @@ func isOneOf(word string, choices ...string) bool {
 	return slices.ContainsFunc(choices, func(choice string) bool { return strings.EqualFold(word, choice) })
 }
 
-// checkDifferences refuses the statements whose results the fence would silently change.
-func (t *Tx) checkDifferences(queries []string) error {
+// refuseSilentDifferences refuses the statements whose results the fence would silently change.
+func (t *Tx) refuseSilentDifferences(queries []string) error {
 	switch {
 	case len(queries) != 1:
 		return nil
 	case t.scope.isPostgres() && t.autoCommit:
-		return checkAlone(queries[0])
-	// t.replaced has the diagnostics that the fence's own SQL has overwritten. Refuse a statement that reads one.
-	case !t.scope.isPostgres() && t.replaced != 0 && t.replaced&diagnosticsIn(queries[0]) != 0:
+		return refuseIfNeedsTransaction(queries[0])
+	case !t.scope.isPostgres() && t.lostDiagnostics != 0 && t.lostDiagnostics&diagnosticsReadBy(queries[0]) != 0:
 		return errDiagnosticsLost
 	}
-	t.replaced = 0 // from now on, the diagnostics are those of the job's own statement
+	t.lostDiagnostics = 0 // from now on, the diagnostics are those of the job's own statement
 	return nil
 }
 
-// explain adds the cause and a remedy to a statement's error, if the fence may have caused it.
-func (t *Tx) explain(err error) error {
+// addAdvice adds the cause and a remedy to a statement's error, if the fence may have caused it.
+func (t *Tx) addAdvice(err error) error {
 	state := SQLState(err)
 	switch {
 	// The statement can't run inside a transaction (VACUUM, for example), or has tried to end it.
 	case t.autoCommit && (state == activeTransaction || state == invalidTermination):
 		t.noteRefusal()
 		return fmt.Errorf("%w: the fence gives each statement a transaction: run it unfenced on the original pool", err)
-	// A statement such as SET TRANSACTION had to precede the first query. The job has sent none yet (mayLock is false),
-	// but the fence has.
-	case state == activeTransaction && t.scope.isPostgres() && t.fenceQueried && !t.mayLock:
+	// A statement such as SET TRANSACTION had to precede the first query. The job has sent none yet (lockAllowed is
+	// false), but the fence has.
+	case state == activeTransaction && t.scope.isPostgres() && t.fenceQueried && !t.lockAllowed:
 		return fmt.Errorf("%w: the fence has sent the transaction's first query: pass the options to BeginTx", err)
 	// A lock wait has timed out while the job has an open stream, which may hold that lock.
 	case Find(err, isLockWaitTimeout) && t.scope.streams.positions() != nil:
@@ -155,9 +154,9 @@ func isLockWaitTimeout(err error) bool {
 	return number == lockWaitTimeout
 }
 
-// explainIdle adds idleAdvice to err if PostgreSQL has, or may have, terminated the transaction for being idle. Not
+// addIdleAdvice adds idleAdvice to err if PostgreSQL has, or may have, terminated the transaction for being idle. Not
 // every driver reports the reason, so an error without a SQLSTATE after a long idle time counts, too.
-func (t *Tx) explainIdle(err error) error {
+func (t *Tx) addIdleAdvice(err error) error {
 	state := SQLState(err)
 	switch {
 	// The first two cases get no advice: there is no error, the guard has set no idle timeout, or the error has another
@@ -172,20 +171,20 @@ func (t *Tx) explainIdle(err error) error {
 	return err
 }
 
-// guardFailed returns the error for a call of the guard that has failed, but has not refused the token.
-func (s *Scope) guardFailed(resource string, err error) error {
-	if ended := s.Admit(); ended != nil { // the scope has ended
+// explainGuardFailure returns the error for a call of the guard that has failed, but has not refused the token.
+func (s *Scope) explainGuardFailure(resource string, err error) error {
+	if ended := s.RefuseIfEnded(); ended != nil {
 		return ended
 	}
 	switch state := SQLState(err); {
 	case MayHaveEndedSession(err): // the job's statement would have got the same error
 		return err
 	case state == readOnlyTransaction || state == insufficientPrivilege:
-		s.sessions.discard() // the guard fails before the job could undo the setting that causes this
+		s.sessions.discardIfChanged() // the guard fails before the job could undo the setting that causes this
 		return fmt.Errorf("guard %s: %w: the fence needs a session that may write: "+
 			"use a read-only transaction, or change the role inside a transaction", resource, err)
 	case !isTransient(state): // a new transaction would fail, too
-		s.sessions.refused.Store(true) // when the scope closes, it discards the connections that the job may have changed
+		s.sessions.discardOnClose.Store(true)
 	}
 	return fmt.Errorf("guard %s: %w", resource, err)
 }

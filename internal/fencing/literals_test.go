@@ -15,8 +15,8 @@ func (namedLease) Token() uint64  { return 42 }
 
 func guardStatement(dialect, resource, lease string) (string, []any) {
 	s := &Scope{config: Config{Dialect: dialect, Lease: namedLease{name: lease}}}
-	s.call = s.calls()[0]
-	return s.statement(resource)
+	s.guardCall = s.guardCalls()[0]
+	return s.guardCallFor(resource)
 }
 
 func TestPlainNamesAreLiteralsInMySQL(t *testing.T) {

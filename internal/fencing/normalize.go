@@ -3,8 +3,7 @@ package fencing
 import "strings"
 
 // This file rewrites SQL token by token. A token is a comment, a quoted string or name, a word, or any other single
-// byte. nextToken (statements.go) returns the first token's length, and whether that is a word. postgres selects
-// PostgreSQL's syntax rather than MySQL's.
+// byte. postgres selects PostgreSQL's syntax rather than MySQL's.
 
 // withoutComments replaces each comment in a text of SQL with a space.
 func withoutComments(text string, postgres bool) string {
@@ -32,7 +31,7 @@ func normalize(text string, postgres bool) string {
 	for text != "" {
 		length, isWord := nextToken(text, postgres)
 		if isDigit(text[0]) { // keep a number together, as one word
-			length = span(text, isDigit)
+			length = prefixLen(text, isDigit)
 			isWord = true
 		}
 		token := text[:length]

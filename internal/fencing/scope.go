@@ -78,12 +78,12 @@ type Config struct {
 
 // A Scope is the time for which a pool is bound to a lease. It is safe for concurrent use.
 type Scope struct {
-	config  Config
-	call    string          // the statement that guards a resource
-	life    context.Context // is cancelled when the scope is closed or the lease ends
-	end     context.CancelFunc
-	stale   atomic.Pointer[error] // the first refusal of the token
-	settled sync.Once             // makes Close call settle only once
+	config      Config
+	guardCall   string
+	life        context.Context // is cancelled when the scope is closed or the lease ends
+	end         context.CancelFunc
+	staleErr    atomic.Pointer[error] // the first refusal of the token
+	discardOnce sync.Once
 
 	// Nested scopes share these.
 	sessions *sessions // decides when to call Config.Discard
@@ -113,8 +113,8 @@ func Open(ctx context.Context, config Config) (*Scope, error) {
 	}
 	var err error
 	// Use the first form of the guard's call that this database has.
-	for _, call := range s.calls() {
-		s.call = call
+	for _, call := range s.guardCalls() {
+		s.guardCall = call
 		err = s.fence(ctx)
 		if !s.isMissingCall(err) {
 			break
@@ -132,11 +132,11 @@ func Open(ctx context.Context, config Config) (*Scope, error) {
 	return s, nil
 }
 
-// Close ends the scope. Its transactions can no longer commit. If the lease was lost or a statement was refused, settle
+// Close ends the scope. Its transactions can no longer commit. If the lease was lost or a statement was refused, Close
 // discards the connections whose sessions the job may have changed.
 func (s *Scope) Close() {
 	s.end()
-	s.settled.Do(s.settle)
+	s.discardOnce.Do(s.discardIfLostOrRefused)
 }
 
 // Context returns a context that ends with the scope or the lease.
@@ -155,10 +155,10 @@ func (s *Scope) Err() error {
 	if lease.Err() != nil {
 		ended = context.Cause(lease)
 	}
-	stale := s.stale.Load()
+	staleErr := s.staleErr.Load()
 	switch {
-	case stale != nil && ended != nil:
-		return fmt.Errorf("%w; %w", *stale, ended)
+	case staleErr != nil && ended != nil:
+		return fmt.Errorf("%w; %w", *staleErr, ended)
 	case ended != nil:
 		return ended
 	case s.life.Err() != nil:
@@ -169,9 +169,9 @@ func (s *Scope) Err() error {
 
 func (s *Scope) isPostgres() bool { return s.config.Dialect == "postgres" }
 
-// calls returns the statements that can guard a resource, the preferred one first. The second is for a database that
-// was set up by version 0.1.0, and for a MySQL user who may call only that procedure.
-func (s *Scope) calls() []string {
+// guardCalls returns the statements that can guard a resource, the preferred one first. The second is for a database
+// that was set up by version 0.1.0, and for a MySQL user who may call only that procedure.
+func (s *Scope) guardCalls() []string {
 	if !s.isPostgres() {
 		return []string{"CALL fencepost_guard_concurrent(?, ?, ?)", "CALL fencepost_guard(?, ?, ?)"}
 	}
@@ -218,7 +218,7 @@ func (s *Scope) Begin(ctx context.Context, begin BeginFunc, readOnly bool) (*Tx,
 
 // BeginAutoCommit begins the transaction of one statement in auto-commit mode, which ends with Finish.
 func (s *Scope) BeginAutoCommit(ctx context.Context, begin BeginFunc, queries ...string) (*Tx, error) {
-	s.noteQueries(queries) // records whether they may change the session
+	s.noteSessionChangesIn(queries)
 	return s.begin(ctx, begin, Tx{fenceQueried: true, autoCommit: true})
 }
 
@@ -227,23 +227,22 @@ func (s *Scope) BeginAutoCommit(ctx context.Context, begin BeginFunc, queries ..
 // transaction is for a single statement.
 func (s *Scope) begin(ctx context.Context, begin BeginFunc, template Tx) (*Tx, error) {
 	for attempt := 1; ; attempt++ {
-		// Admit returns Err. With an error, it also discards the connections that the job may have changed.
-		if err := s.Admit(); err != nil {
+		if err := s.RefuseIfEnded(); err != nil {
 			return nil, err
 		}
 		driverTx, err := begin(ctx)
 		if err != nil {
-			return nil, s.errOr(err)
+			return nil, s.endCauseOr(err)
 		}
 		tx := template
 		tx.scope = s
 		tx.driver = driverTx
-		tx.Protect(ctx, func() { err = s.enter(ctx, &tx) }) // rolls back if enter panics
+		tx.Protect(ctx, func() { err = s.sendFirstStatements(ctx, &tx) }) // rolls back after a panic
 		if err == nil {
 			tx.lastUsed = time.Now()
 			return &tx, nil
 		}
-		err = tx.abort(ctx, err) // rolls back
+		err = tx.abort(ctx, err)
 		if !isTransient(SQLState(err)) || attempt == beginAttempts {
 			return nil, err
 		}
@@ -256,15 +255,14 @@ func isTransient(state string) bool {
 	return state == serializationFailure || state == unknownStatement
 }
 
-// enter sends a transaction's first statements: the guard's calls or, in a read-only transaction, setReadOnly.
-func (s *Scope) enter(ctx context.Context, tx *Tx) error {
+// sendFirstStatements sends the guard's calls or, in a read-only transaction, setReadOnly.
+func (s *Scope) sendFirstStatements(ctx context.Context, tx *Tx) error {
 	if !tx.fenceQueried { // the transaction is read-only
 		return s.setReadOnly(ctx, tx.driver)
 	}
 	// In MariaDB and MySQL, the guard's call overwrites the previous statement's warnings and row counts.
-	tx.replaced = warnings | rowCount | foundRows
-	// A numberer is a driver that can also return a query's first value, here the backend's process id.
-	driver, ok := tx.driver.(numberer)
+	tx.lostDiagnostics = warnings | rowCount | foundRows
+	driver, ok := tx.driver.(numberQuerier)
 	if !ok || !tx.autoCommit || !s.isPostgres() {
 		return s.guard(ctx, tx.driver.Exec)
 	}
@@ -293,32 +291,32 @@ func (s *Scope) guard(ctx context.Context, exec func(context.Context, string, ..
 		}
 	}
 	for _, resource := range s.config.Resources {
-		query, args := s.statement(resource)
+		query, args := s.guardCallFor(resource)
 		err := exec(ctx, query, args...)
 		switch {
 		case err == nil:
-		case isRefusal(SQLState(err)): // the guard has refused the call, as it does for a stale token
-			s.sessions.discard() // the guard would also refuse the job's clean-up of its sessions
-			return s.refused(resource, err)
+		case isRefusal(SQLState(err)):
+			s.sessions.discardIfChanged() // the guard would also refuse the job's clean-up of its sessions
+			return s.handleRefusal(resource, err)
 		case s.isMissingCall(err):
-			s.sessions.discard()
+			s.sessions.discardIfChanged()
 			return s.notInstalled(err)
 		default:
-			return s.guardFailed(resource, err) // adds the resource and advice to err
+			return s.explainGuardFailure(resource, err)
 		}
 	}
 	return nil
 }
 
-// statement returns the call that guards a resource. In MariaDB and MySQL it uses literals if the names are safe for
+// guardCallFor returns the call that guards a resource. In MariaDB and MySQL it uses literals if the names are safe for
 // that, because the driver needs a second round trip for a statement with parameters.
-func (s *Scope) statement(resource string) (query string, args []any) {
+func (s *Scope) guardCallFor(resource string) (query string, args []any) {
 	lease := s.config.Lease
 	if s.isPostgres() || !isPlainName(resource) || !isPlainName(lease.Name()) {
-		return s.call, []any{resource, lease.Name(), int64(lease.Token())}
+		return s.guardCall, []any{resource, lease.Name(), int64(lease.Token())}
 	}
 	literals := fmt.Sprintf("'%s', '%s', %d", resource, lease.Name(), int64(lease.Token()))
-	return strings.Replace(s.call, "?, ?, ?", literals, 1), nil
+	return strings.Replace(s.guardCall, "?, ?, ?", literals, 1), nil
 }
 
 // isPlainName reports whether a name needs no escaping, and means the same in every character set and sql_mode.
@@ -336,14 +334,14 @@ func (s *Scope) notInstalled(cause error) error {
 	return fmt.Errorf("%w: the guard is not installed in this database: %s (%w)", ErrSetup, advice, cause)
 }
 
-// refused turns the database's refusal into the public error. A stale token ends the lease.
-func (s *Scope) refused(resource string, cause error) error {
+// handleRefusal turns the database's refusal into the public error. A stale token ends the lease.
+func (s *Scope) handleRefusal(resource string, cause error) error {
 	switch SQLState(cause) {
 	case StaleToken:
 		refusal := s.config.Refused(resource, cause)
-		s.stale.CompareAndSwap(nil, &refusal)
+		s.staleErr.CompareAndSwap(nil, &refusal)
 		s.config.Lease.ReportStale()
-		return s.errOr(refusal)
+		return s.endCauseOr(refusal)
 	case WrongLease:
 		return fmt.Errorf("%w: %w", ErrSetup, s.config.Refused(resource, cause))
 	}
@@ -352,23 +350,23 @@ func (s *Scope) refused(resource string, cause error) error {
 	return fmt.Errorf("%w: add the table to the handle's resources: %w", ErrSetup, cause)
 }
 
-// refusedStatement is like refused, but for a refusal of one of the job's own statements. The job may have called the
-// guard itself with another lease's token, and that refusal must not end this lease.
-func (s *Scope) refusedStatement(cause error) error {
+// handleStatementRefusal is like handleRefusal, but for a refusal of one of the job's own statements. The job may have
+// called the guard itself with another lease's token, and that refusal must not end this lease.
+func (s *Scope) handleStatementRefusal(cause error) error {
 	ownToken := fmt.Sprintf("stale_token: token %d ", s.config.Lease.Token())
 	switch {
 	// The refusal is this scope's if it is not about a stale token, or if it names this scope's token.
 	case SQLState(cause) != StaleToken || strings.Contains(cause.Error(), ownToken):
-		return s.refused(strings.Join(s.config.Resources, ", "), cause)
+		return s.handleRefusal(strings.Join(s.config.Resources, ", "), cause)
 	case s.config.Outer != nil:
-		return s.config.Outer.refusedStatement(cause)
+		return s.config.Outer.handleStatementRefusal(cause)
 	}
 	return cause
 }
 
-// errOr returns why the scope has ended, or else err.
-func (s *Scope) errOr(err error) error {
-	if ended := s.Admit(); ended != nil {
+// endCauseOr returns why the scope has ended, or else err.
+func (s *Scope) endCauseOr(err error) error {
+	if ended := s.RefuseIfEnded(); ended != nil {
 		return ended
 	}
 	return err
@@ -388,7 +386,7 @@ func (s *Scope) explainEndedSession(ctx context.Context, cause error) error {
 	}
 	defer tx.Rollback(ctx)
 	if err := s.guard(ctx, tx.Exec); err != nil {
-		return s.errOr(cause)
+		return s.endCauseOr(cause)
 	}
 	return cause
 }

@@ -9,21 +9,21 @@ import (
 // SET or an advisory lock, and undo that later. If the fence refuses a statement, that clean-up may never run, and the
 // pool's next user would inherit the change.
 type sessions struct {
-	discardUsed func()      // keeps the pool from reusing the connections that the job has used; may be nil
-	used        atomic.Bool // the job has sent a statement since the last discard
-	changed     atomic.Bool // the job may have changed a session, or has tried to undo that
-	refused     atomic.Bool // the fence has refused a statement; the job may continue, so the discard waits until the scope closes
-	// discarding is held during discardUsed. So a second caller of discard waits, and doesn't report its refusal to the
-	// job while the pool still offers the connections.
+	discardUsed      func()      // keeps the pool from reusing the connections that the job has used; may be nil
+	usedSinceDiscard atomic.Bool // the job has sent a statement
+	changed          atomic.Bool // the job may have changed a session, or has tried to undo that
+	discardOnClose   atomic.Bool // the fence has refused a statement, but the job may continue
+	// discarding is held during discardUsed. So a second caller of discardIfChanged waits, and doesn't report its
+	// refusal to the job while the pool still offers the connections.
 	discarding sync.Mutex
 }
 
-// discard discards the job's connections, if the job may have changed a session and has used any since the last
-// discard.
-func (s *sessions) discard() {
+// discardIfChanged discards the job's connections, if the job may have changed a session and has used any since the
+// last discard.
+func (s *sessions) discardIfChanged() {
 	s.discarding.Lock()
 	defer s.discarding.Unlock()
-	if s.changed.Load() && s.used.Swap(false) && s.discardUsed != nil {
+	if s.changed.Load() && s.usedSinceDiscard.Swap(false) && s.discardUsed != nil {
 		s.discardUsed()
 	}
 }
@@ -31,7 +31,7 @@ func (s *sessions) discard() {
 // noteRefusal records that the fence has kept a statement from running.
 func (t *Tx) noteRefusal() {
 	t.refused = true
-	t.scope.sessions.refused.Store(true)
+	t.scope.sessions.discardOnClose.Store(true)
 }
 
 // Refused reports whether the fence has refused a statement of this transaction that may have been meant to undo a
@@ -41,13 +41,13 @@ func (t *Tx) Refused() bool { return t.refused && t.scope.sessions.changed.Load(
 // NoteSessionChange records that the job may leave settings or locks behind. Adapters call it when they hand out the
 // driver's own connection, whose statements the fence can't see.
 func (t *Tx) NoteSessionChange() {
-	t.scope.sessions.used.Store(true)
+	t.scope.sessions.usedSinceDiscard.Store(true)
 	t.scope.sessions.changed.Store(true)
 }
 
-// noteQueries records whether the queries may change a session. It must be called even for queries that are then
-// refused: a RESET may be the only sign that a function has changed a setting earlier.
-func (s *Scope) noteQueries(queries []string) {
+// noteSessionChangesIn records whether the queries may change a session. It must be called even for queries that are
+// then refused: a RESET may be the only sign that a function has changed a setting earlier.
+func (s *Scope) noteSessionChangesIn(queries []string) {
 	for _, query := range queries {
 		if !s.sessions.changed.Load() && changesSession(query, s.isPostgres()) {
 			s.sessions.changed.Store(true)
@@ -55,24 +55,24 @@ func (s *Scope) noteQueries(queries []string) {
 	}
 }
 
-// Admit decides whether the job may make a database call, whose SQL is in queries. It returns the same error as
-// [Scope.Err]. A refused call may have been a clean-up, so with an error Admit also discards the connections that the
-// job may have changed.
-func (s *Scope) Admit(queries ...string) error {
+// RefuseIfEnded is called before a database call of the job, whose SQL is in queries. It returns [Scope.Err]. A refused
+// call may have been meant to undo a change to a session, so a refusal also discards the connections that the job may
+// have changed.
+func (s *Scope) RefuseIfEnded(queries ...string) error {
 	err := s.Err()
 	if err != nil {
-		s.noteQueries(queries)
-		s.sessions.discard()
+		s.noteSessionChangesIn(queries)
+		s.sessions.discardIfChanged()
 	}
 	return err
 }
 
-// settle runs when the scope is closed. It calls sessions.discard if the lease was lost, or if this is the outermost
-// scope and a statement was refused. A lost lease suffices without a refusal, because a clean-up that uses the job's
-// cancelled context fails before the fence sees it.
-func (s *Scope) settle() {
-	if s.isLost() || s.config.Outer == nil && s.sessions.refused.Load() {
-		s.sessions.discard()
+// discardIfLostOrRefused runs when the scope is closed. It discards the connections if the lease was lost, or if this
+// is the outermost scope and a statement was refused. A lost lease suffices without a refusal, because a clean-up that
+// uses the job's cancelled context fails before the fence sees it.
+func (s *Scope) discardIfLostOrRefused() {
+	if s.isLost() || s.config.Outer == nil && s.sessions.discardOnClose.Load() {
+		s.sessions.discardIfChanged()
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 // it as "NAME, without the closing quote.
 
 var (
-	// onRows matches the first words of the statements that don't by themselves change the session.
-	onRows = regexp.MustCompile(`^(SELECT|INSERT|UPDATE|DELETE|MERGE|REPLACE|WITH|VALUES|TABLE|COPY|LOAD|TRUNCATE|SHOW|EXPLAIN|USE|NOTIFY|LOCK|` +
+	// harmlessStatement matches the first words of the statements that don't by themselves change the session.
+	harmlessStatement = regexp.MustCompile(`^(SELECT|INSERT|UPDATE|DELETE|MERGE|REPLACE|WITH|VALUES|TABLE|COPY|LOAD|TRUNCATE|SHOW|EXPLAIN|USE|NOTIFY|LOCK|` +
 		`DECLARE|FETCH|MOVE|CLOSE|BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET TRANSACTION|SET CONSTRAINTS)\b`)
 	// builtIn matches the keywords and known functions that may precede a parenthesis. Any other word there is taken
 	// for an unknown function, which may change the session.
@@ -35,9 +35,9 @@ var (
 	// temporary tables, and cursors WITH HOLD.
 	sessionState = regexp.MustCompile(`\b(SET_CONFIG|PG_(TRY_)?ADVISORY_(UN)?LOCK\w*|GET_LOCK|RELEASE_LOCK|RELEASE_ALL_LOCKS) \(|` +
 		`@ \S+ : =|\bINTO (@|(LOCAL |GLOBAL )?TEMP(ORARY)?) |\bCURSOR WITH HOLD\b`)
-	// lookalikes matches harmless SQL that sessionState would match, such as a set_config that is local to the
+	// harmlessLookalikes matches harmless SQL that sessionState would match, such as a set_config that is local to the
 	// transaction.
-	lookalikes = regexp.MustCompile(`SET_CONFIG \([^()]*, TRUE \)|\b(INSERT|MERGE|REPLACE|IGNORE) INTO\b`)
+	harmlessLookalikes = regexp.MustCompile(`SET_CONFIG \([^()]*, TRUE \)|\b(INSERT|MERGE|REPLACE|IGNORE) INTO\b`)
 	// useStatement matches MySQL's USE, and captures the database's name, either bare or in backquotes.
 	useStatement = regexp.MustCompile(`(?i)^\s*USE\b\s*(?:([\w$]+)|\x60([^\x60]+)\x60)[\s;]*$`)
 )
@@ -45,27 +45,26 @@ var (
 // changesSession reports whether a text may leave a setting or a lock beyond its transaction, or is meant to undo one.
 // postgres selects PostgreSQL's syntax. testdata/sql/README.md has the rules.
 func changesSession(text string, postgres bool) bool {
-	hasQuery := false // some statement is neither INSERT, UPDATE nor DELETE
-	for words := range statements(text, postgres) {
+	hasNonWrite := false
+	for words := range leadingWords(text, postgres) {
 		start := words[0] + " " + wordAt(words, 1)
-		// Any statement that onRows doesn't list counts as a change. PostgreSQL's SET LOCAL ends with the transaction,
-		// so it is harmless.
-		if !onRows.MatchString(start) && (!postgres || start != "SET LOCAL") {
+		// PostgreSQL's SET LOCAL ends with the transaction, so it is harmless.
+		if !harmlessStatement.MatchString(start) && (!postgres || start != "SET LOCAL") {
 			return true
 		}
-		hasQuery = hasQuery || !isOneOf(words[0], "INSERT", "UPDATE", "DELETE")
+		hasNonWrite = hasNonWrite || !isOneOf(words[0], "INSERT", "UPDATE", "DELETE")
 	}
 	// The regular expressions are slow on a long text, so first look for substrings that few texts have.
 	upper := strings.ToUpper(text)
-	suspect := slices.ContainsFunc([]string{"_CONFIG", "LOCK", "@", "TEMP", "HOLD"}, func(part string) bool { return strings.Contains(upper, part) })
-	if !suspect && !hasQuery {
+	hasSuspectSubstring := slices.ContainsFunc([]string{"_CONFIG", "LOCK", "@", "TEMP", "HOLD"}, func(part string) bool { return strings.Contains(upper, part) })
+	if !hasSuspectSubstring && !hasNonWrite {
 		return false
 	}
-	code := normalize(text, postgres)
-	if suspect && sessionState.MatchString(lookalikes.ReplaceAllString(code, "")) {
+	normalized := normalize(text, postgres)
+	if hasSuspectSubstring && sessionState.MatchString(harmlessLookalikes.ReplaceAllString(normalized, "")) {
 		return true
 	}
-	return slices.ContainsFunc(strings.Split(code, ";"), callsWithoutTable)
+	return slices.ContainsFunc(strings.Split(normalized, ";"), callsWithoutTable)
 }
 
 // callsWithoutTable reports whether a normalized statement is a query that calls an unknown function and uses no
@@ -78,8 +77,7 @@ func callsWithoutTable(statement string) bool {
 	}
 	words := strings.Fields("; ; ; " + statement + " ; ;") // padded, so that the loop can look three words back and two ahead
 	notTables := map[string]bool{"DUAL": true}             // names that may follow FROM without being tables
-	// calls: an unknown function has been found. inFrom: the loop is inside a FROM clause.
-	calls, inFrom := false, false
+	callsUnknownFunction, inFromClause := false, false
 	for i := 3; i < len(words)-2; i++ {
 		before := words[i-1]
 		word := words[i]
@@ -91,17 +89,17 @@ func callsWithoutTable(statement string) bool {
 		case isOneOf(word, "FROM", "BY") || word == "SELECT" && before != "(":
 			// FROM begins a FROM clause, except in IS DISTINCT FROM and EXTRACT(x FROM y). BY ends it, and so does a
 			// SELECT that doesn't follow an opening parenthesis.
-			inFrom = word == "FROM" && before != "DISTINCT" && words[i-3] != "EXTRACT"
+			inFromClause = word == "FROM" && before != "DISTINCT" && words[i-3] != "EXTRACT"
 		case after == "AS" && isOneOf(words[i+2], "(", "NOT", "MATERIALIZED"): // a name that WITH defines
 			notTables[word] = true
 		case after == "(" && !builtIn.MatchString(word): // probably an unknown function
-			calls = calls || !isOneOf(before, "AS", ":", ")") // a type or an alias may have parentheses
-			i = closingParenthesis(words, i+1)                // a table in its arguments doesn't count
-		case (before == "JOIN" || inFrom && isOneOf(before, "FROM", ",")) && !notTables[word]: // a table
+			callsUnknownFunction = callsUnknownFunction || !isOneOf(before, "AS", ":", ")") // a type or an alias may have parentheses
+			i = closingParenthesis(words, i+1)                                              // a table in its arguments doesn't count
+		case (before == "JOIN" || inFromClause && isOneOf(before, "FROM", ",")) && !notTables[word]: // a table
 			return false
 		}
 	}
-	return calls
+	return callsUnknownFunction
 }
 
 // closingParenthesis returns the index of the parenthesis that closes words[opening], or len(words) if there is none.
@@ -124,7 +122,7 @@ func closingParenthesis(words []string, opening int) int {
 // usesCurrentDatabase reports whether a text is a USE of the database that is already selected. It asks the server.
 func (t *Tx) usesCurrentDatabase(ctx context.Context, text string) bool {
 	name := useStatement.FindStringSubmatch(withoutComments(text, false)) // false: MySQL's syntax
-	driver, ok := t.driver.(numberer)                                     // a driver that can return a query's first value
+	driver, ok := t.driver.(numberQuerier)
 	if name == nil || !ok {
 		return false
 	}

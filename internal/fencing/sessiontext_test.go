@@ -37,10 +37,10 @@ func TestAChangeToTheSessionIsFoundAsInAllLanguages(t *testing.T) {
 }
 
 func TestCommentsHideNoOtherStatement(t *testing.T) {
-	if got := diagnosticsIn("/* a, b */ SHOW WARNINGS") | diagnosticsIn("SELECT ROW_COUNT/**/(\n)"); got != warnings|rowCount {
+	if got := diagnosticsReadBy("/* a, b */ SHOW WARNINGS") | diagnosticsReadBy("SELECT ROW_COUNT/**/(\n)"); got != warnings|rowCount {
 		t.Errorf("got the diagnostics %b", got)
 	}
-	if checkAlone("LOCK/**/t") == nil {
+	if refuseIfNeedsTransaction("LOCK/**/t") == nil {
 		t.Error("a LOCK is allowed outside a transaction")
 	}
 }

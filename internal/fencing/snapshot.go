@@ -12,8 +12,7 @@ import (
 // the lock. But the guard's call is a query and comes first, so the job would silently read old data. The fence
 // refuses such a LOCK.
 //
-// statements(text, true) yields the first words of each statement of a PostgreSQL text. isPlainStatement is a shortcut
-// that recognizes a single SELECT, INSERT, UPDATE or DELETE.
+// The tokenizer's argument true selects PostgreSQL's syntax.
 
 // requireReadCommitted is a query that fails above READ COMMITTED, and otherwise does nothing. It tries to lower the
 // isolation level, which PostgreSQL refuses after a query, with the SQLSTATE activeTransaction.
@@ -36,7 +35,7 @@ func openingOf(text string) opening {
 	if isPlainStatement(text) {
 		return snapshotFirst
 	}
-	for words := range statements(text, true) {
+	for words := range leadingWords(text, true) {
 		switch words[0] {
 		case "LOCK":
 			return lockFirst
@@ -50,21 +49,20 @@ func openingOf(text string) opening {
 	return neitherFirst
 }
 
-// checkSnapshot refuses a LOCK that precedes the job's first query, but follows the fence's snapshot.
-// t.fenceQueried is true once the fence has taken that snapshot. t.mayLock is true once no more checks are needed.
-func (t *Tx) checkSnapshot(ctx context.Context, queries []string) error {
+// refuseLockAfterSnapshot refuses a LOCK that precedes the job's first query, but follows the fence's snapshot.
+func (t *Tx) refuseLockAfterSnapshot(ctx context.Context, queries []string) error {
 	if err := t.keepReadOnly(ctx, queries); err != nil {
 		return err
 	}
 	for _, query := range queries {
-		if t.mayLock {
+		if t.lockAllowed {
 			break
 		}
 		first := openingOf(query)
 		if first == lockFirst && t.fenceQueried {
 			return t.allowLocks(ctx)
 		}
-		t.mayLock = first == snapshotFirst
+		t.lockAllowed = first == snapshotFirst
 	}
 	return nil
 }
@@ -76,7 +74,7 @@ func (t *Tx) allowLocks(ctx context.Context) error {
 	if SQLState(err) == activeTransaction {
 		return errLockAfterSnapshot
 	}
-	t.mayLock = err == nil
+	t.lockAllowed = err == nil
 	return err
 }
 
@@ -96,7 +94,7 @@ func maySetReadWrite(text string) bool {
 	if isPlainStatement(text) {
 		return false
 	}
-	for words := range statements(text, true) {
+	for words := range leadingWords(text, true) {
 		if words[0] == "SET" && slices.ContainsFunc(words, namesAccessMode) {
 			return true
 		}

@@ -30,7 +30,7 @@ func effectOf(text string, postgres bool) effect {
 		return keepsTransaction
 	}
 	result := keepsTransaction
-	for words := range statements(text, postgres) {
+	for words := range leadingWords(text, postgres) {
 		if result != keepsTransaction { // an earlier statement may have ended the transaction, so this one might run unguarded
 			return endsTransaction
 		}
@@ -158,9 +158,9 @@ func wordAt(words []string, i int) string {
 	return ""
 }
 
-// statements yields, for each statement of a text, its first wordsKept words in upper case. It skips comments and
+// leadingWords yields, for each statement of a text, its first wordsKept words in upper case. It skips comments and
 // quoted text. For a SET it yields all words, and also the quoted texts and the signs @ and =.
-func statements(text string, postgres bool) iter.Seq[[]string] {
+func leadingWords(text string, postgres bool) iter.Seq[[]string] {
 	return func(yield func([]string) bool) {
 		var words []string
 		for rest := text; rest != ""; {
@@ -206,61 +206,61 @@ func wordPairs(text string) iter.Seq2[string, string] {
 
 // nextToken returns the length of the comment, quoted text, word or other byte with which text starts.
 func nextToken(text string, postgres bool) (length int, isWord bool) {
-	var special int // the length of a leading comment or quoted text, or 0
+	var commentOrQuoteLen int
 	if postgres {
-		special = postgresToken(text)
+		commentOrQuoteLen = postgresCommentOrQuoteLen(text)
 	} else {
-		special = mysqlToken(text)
+		commentOrQuoteLen = mysqlCommentOrQuoteLen(text)
 	}
 	switch {
-	case special > 0:
-		return special, false
+	case commentOrQuoteLen > 0:
+		return commentOrQuoteLen, false
 	case isLetter(text[0]):
-		return span(text, func(c byte) bool { return isLetter(c) || isDigit(c) || c == '$' }), true
+		return prefixLen(text, func(c byte) bool { return isLetter(c) || isDigit(c) || c == '$' }), true
 	}
 	return 1, false
 }
 
-// postgresToken returns the length of the comment or quoted text with which text starts, or 0.
+// postgresCommentOrQuoteLen returns the length of the comment or quoted text with which text starts, or 0.
 // It assumes standard_conforming_strings, which is the default.
-// With that setting, a backslash escapes nothing in an ordinary string: hence the false for quoted.
-func postgresToken(text string) int {
+// With that setting, a backslash escapes nothing in an ordinary string: hence the false for quotedLen.
+func postgresCommentOrQuoteLen(text string) int {
 	switch {
 	case text[0] == '\'' || text[0] == '"':
-		return quoted(text, false)
+		return quotedLen(text, false)
 	case strings.HasPrefix(text, "E'") || strings.HasPrefix(text, "e'"):
-		return escapeString(text)
+		return escapeStringLen(text)
 	case strings.HasPrefix(text, "--"):
-		return lineComment(text)
+		return lineCommentLen(text)
 	case strings.HasPrefix(text, "/*"):
-		return nestedComment(text)
+		return nestedCommentLen(text)
 	case text[0] == '$':
-		return dollarQuoted(text)
+		return dollarQuotedLen(text)
 	}
 	return 0
 }
 
-// mysqlToken is like postgresToken, for MariaDB and MySQL. There, a backslash escapes the next character in a string,
-// but not in a name in backquotes.
-func mysqlToken(text string) int {
+// mysqlCommentOrQuoteLen is like postgresCommentOrQuoteLen, for MariaDB and MySQL. There, a backslash escapes the next
+// character in a string, but not in a name in backquotes.
+func mysqlCommentOrQuoteLen(text string) int {
 	switch {
 	case text[0] == '\'' || text[0] == '"':
-		return quoted(text, true)
+		return quotedLen(text, true)
 	case text[0] == '`':
-		return quoted(text, false)
+		return quotedLen(text, false)
 	// A line comment starts with #, or with -- before white space or the end of the text.
 	case text[0] == '#' || strings.HasPrefix(text, "--") && (len(text) == 2 || text[2] <= ' '):
-		return through(text, 0, "\n")
+		return offsetAfter(text, 0, "\n")
 	case strings.HasPrefix(text, "/*!") || strings.HasPrefix(text, "/*M!"): // the server runs their contents, so skip only the opening
-		return through(text, 0, "!")
+		return offsetAfter(text, 0, "!")
 	case strings.HasPrefix(text, "/*") && strings.Contains(text[2:], "*/"):
-		return through(text, 2, "*/")
+		return offsetAfter(text, 2, "*/")
 	}
 	return 0
 }
 
-// quoted returns the length of the quoted string or name with which text starts, including its quotes.
-func quoted(text string, backslashEscapes bool) int {
+// quotedLen returns the length of the quoted string or name with which text starts, including its quotes.
+func quotedLen(text string, backslashEscapes bool) int {
 	quote := text[0]
 	for i := 1; i < len(text); i++ {
 		switch {
@@ -275,39 +275,39 @@ func quoted(text string, backslashEscapes bool) int {
 	return len(text)
 }
 
-// escapeString returns the length of E'...' with the parts that continue it. PostgreSQL joins two strings
+// escapeStringLen returns the length of E'...' with the parts that continue it. PostgreSQL joins two strings
 // if only white space and -- comments are between them, with at least one line break (quotecontinue in
 // its scan.l). A backslash then escapes a quote in the later part too, although that part has no E.
-func escapeString(text string) int {
-	end := 1 + quoted(text[1:], true)
+func escapeStringLen(text string) int {
+	end := 1 + quotedLen(text[1:], true)
 	for {
-		next := end + spaceAndLineComments(text[end:])
+		next := end + spaceAndLineCommentsLen(text[end:])
 		if !strings.HasPrefix(text[next:], "'") || !strings.ContainsAny(text[end:next], "\n\r") {
 			return end
 		}
-		end = next + quoted(text[next:], true)
+		end = next + quotedLen(text[next:], true)
 	}
 }
 
-// spaceAndLineComments returns the length of the white space and -- comments with which text starts.
-func spaceAndLineComments(text string) int {
+// spaceAndLineCommentsLen returns the length of the white space and -- comments with which text starts.
+func spaceAndLineCommentsLen(text string) int {
 	rest := text
 	for {
 		rest = strings.TrimLeft(rest, " \t\n\r\f\v")
 		if !strings.HasPrefix(rest, "--") {
 			return len(text) - len(rest)
 		}
-		rest = rest[lineComment(rest):]
+		rest = rest[lineCommentLen(rest):]
 	}
 }
 
-// lineComment returns the length of PostgreSQL's -- comment, without the line break.
-func lineComment(text string) int {
-	return span(text, func(c byte) bool { return c != '\n' && c != '\r' })
+// lineCommentLen returns the length of PostgreSQL's -- comment, without the line break.
+func lineCommentLen(text string) int {
+	return prefixLen(text, func(c byte) bool { return c != '\n' && c != '\r' })
 }
 
-// nestedComment returns the length of the /* comment with which text starts. In PostgreSQL, such comments nest.
-func nestedComment(text string) int {
+// nestedCommentLen returns the length of the /* comment with which text starts. In PostgreSQL, such comments nest.
+func nestedCommentLen(text string) int {
 	depth := 0
 	for i := 0; i+1 < len(text); i++ {
 		switch text[i : i+2] {
@@ -325,17 +325,17 @@ func nestedComment(text string) int {
 	return len(text)
 }
 
-// dollarQuoted returns the length of $tag$...$tag$, or 0 for a parameter such as $1.
-func dollarQuoted(text string) int {
-	end := 1 + span(text[1:], func(c byte) bool { return isLetter(c) || isDigit(c) })
+// dollarQuotedLen returns the length of $tag$...$tag$, or 0 for a parameter such as $1.
+func dollarQuotedLen(text string) int {
+	end := 1 + prefixLen(text[1:], func(c byte) bool { return isLetter(c) || isDigit(c) })
 	if end == len(text) || text[end] != '$' || isDigit(text[1]) {
 		return 0
 	}
-	return through(text, end+1, text[:end+1])
+	return offsetAfter(text, end+1, text[:end+1])
 }
 
-// through returns the offset just after the first delimiter in text[from:], or len(text) if there is none.
-func through(text string, from int, delimiter string) int {
+// offsetAfter returns the offset just after the first delimiter in text[from:], or len(text) if there is none.
+func offsetAfter(text string, from int, delimiter string) int {
 	i := strings.Index(text[from:], delimiter)
 	if i < 0 {
 		return len(text)
@@ -343,8 +343,8 @@ func through(text string, from int, delimiter string) int {
 	return from + i + len(delimiter)
 }
 
-// span returns how many of the first bytes match.
-func span(text string, matches func(byte) bool) int {
+// prefixLen returns how many of the first bytes match.
+func prefixLen(text string, matches func(byte) bool) int {
 	for i := range len(text) {
 		if !matches(text[i]) {
 			return i

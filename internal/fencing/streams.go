@@ -21,12 +21,12 @@ import (
 const (
 	// stallTime is how long a stream must go unread before a statement that waits for it fails.
 	stallTime = time.Second
-	// guessTime is how much longer the statement may run if the database can't be asked what it waits for.
-	guessTime = 5 * time.Second
+	// guessAfter is how much longer the statement may run if the database can't be asked what it waits for.
+	guessAfter = 5 * time.Second
 )
 
-// blockedBy is a query that returns more than 0 if the first backend waits for the second, directly or indirectly.
-const blockedBy = "WITH RECURSIVE chain (pid) AS (SELECT %d UNION SELECT pg_catalog.unnest(pg_catalog.pg_blocking_pids(pid)) FROM chain) " +
+// blockedByQuery is a query that returns more than 0 if the first backend waits for the second, directly or indirectly.
+const blockedByQuery = "WITH RECURSIVE chain (pid) AS (SELECT %d UNION SELECT pg_catalog.unnest(pg_catalog.pg_blocking_pids(pid)) FROM chain) " +
 	"SELECT pg_catalog.count(*) FROM chain WHERE pid = %d"
 
 var errWaitsForStream = errors.New("the statement is stuck behind a result of more than 16 MiB that this job is still reading, " +
@@ -47,15 +47,15 @@ func probablyLocks(text string) bool {
 }
 
 // A numberer is a DriverTx that can return the first value of a query's first row, or 0 if there is no row.
-type numberer interface {
+type numberQuerier interface {
 	Number(ctx context.Context, query string, args ...any) (int64, error)
 }
 
 // A stream is the open result of a statement in auto-commit mode that exceeds its Buffer.
 type stream struct {
-	backend int64        // the process id of its PostgreSQL backend, or 0 if unknown
-	locking bool         // its SQL probably takes locks; see probablyLocks
-	reads   atomic.Int64 // grows whenever the job reads from the stream or closes it
+	backend         int64        // the process id of its PostgreSQL backend, or 0 if unknown
+	probablyLocking bool         // judging by its SQL
+	reads           atomic.Int64 // grows whenever the job reads from the stream or closes it
 }
 
 // streams lists the open streams of one job.
@@ -69,7 +69,7 @@ func (t *Tx) openStream() {
 	if !t.autoCommit {
 		return
 	}
-	t.stream = &stream{backend: t.backend, locking: t.scope.isPostgres() && slices.ContainsFunc(t.queries, probablyLocks)}
+	t.stream = &stream{backend: t.backend, probablyLocking: t.scope.isPostgres() && slices.ContainsFunc(t.queries, probablyLocks)}
 	all := t.scope.streams
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -117,7 +117,7 @@ func (t *Tx) Watch(ctx context.Context) context.Context {
 	if !t.scope.isPostgres() || !t.fenceQueried || t.watch != nil || t.scope.streams.positions() == nil {
 		return ctx
 	}
-	if driver, ok := t.driver.(numberer); ok && t.backend == 0 {
+	if driver, ok := t.driver.(numberQuerier); ok && t.backend == 0 {
 		t.backend, _ = driver.Number(ctx, "SELECT pg_catalog.pg_backend_pid()") // if this fails, the statement will fail, too
 	}
 	w := &watch{}
@@ -175,17 +175,17 @@ func (s *Scope) awaitDeadlock(ctx context.Context, backend int64) bool {
 }
 
 // waitsFor reports whether backend waits for a lock of the stream. It asks PostgreSQL on another connection. If that
-// is impossible, as when the pool has none to spare, it waits for guessTime, and then guesses from the stream's SQL.
+// is impossible, as when the pool has none to spare, it waits for guessAfter, and then guesses from the stream's SQL.
 func (s *Scope) waitsFor(ctx context.Context, backend int64, open *stream) bool {
-	ctx, cancel := context.WithTimeout(ctx, guessTime)
+	ctx, cancel := context.WithTimeout(ctx, guessAfter)
 	defer cancel()
 	if backend != 0 && open.backend != 0 {
-		if count, err := s.queryNumber(ctx, fmt.Sprintf(blockedBy, backend, open.backend)); err == nil {
+		if count, err := s.queryNumber(ctx, fmt.Sprintf(blockedByQuery, backend, open.backend)); err == nil {
 			return count > 0
 		}
 	}
 	<-ctx.Done()
-	return open.locking
+	return open.probablyLocking
 }
 
 // queryNumber runs a query in a separate transaction, and returns the number that it yields.
@@ -195,7 +195,7 @@ func (s *Scope) queryNumber(ctx context.Context, query string) (int64, error) {
 		return 0, err
 	}
 	defer tx.Rollback(ctx)
-	driver, ok := tx.(numberer)
+	driver, ok := tx.(numberQuerier)
 	if !ok {
 		return 0, errors.ErrUnsupported
 	}

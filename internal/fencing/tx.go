@@ -22,13 +22,13 @@ var errRolledBack = errors.New("the transaction was rolled back")
 // A Tx is a guarded transaction. An adapter calls Before and After around each statement.
 // Like a driver's transaction, it is not safe for concurrent use.
 type Tx struct {
-	scope      *Scope
-	driver     DriverTx
-	failure    error       // why it was rolled back; every later statement and the commit fail with this
-	lastUsed   time.Time   // when the guard's call or the latest statement finished
-	autoCommit bool        // the fence has begun the transaction for one statement in auto-commit mode
-	refused    bool        // the fence has kept a statement from running; set by noteRefusal
-	replaced   diagnostics // the warnings and row counts that the fence's SQL has overwritten since the job's last statement
+	scope           *Scope
+	driver          DriverTx
+	failure         error       // why it was rolled back; every later statement and the commit fail with this
+	lastUsed        time.Time   // when the guard's call or the latest statement finished
+	autoCommit      bool        // the fence has begun the transaction for one statement in auto-commit mode
+	refused         bool        // the fence has kept a statement from running; set by noteRefusal
+	lostDiagnostics diagnostics // the warnings and row counts that the fence's SQL has overwritten since the job's last statement
 
 	// These describe the running statement.
 	queries []string // its SQL
@@ -38,7 +38,7 @@ type Tx struct {
 
 	// These matter only in PostgreSQL.
 	fenceQueried bool  // the fence has sent a query of its own, which takes the snapshot
-	mayLock      bool  // a LOCK needs no more check: the job has sent a query, or the level is READ COMMITTED
+	lockAllowed  bool  // a LOCK needs no more check: the job has sent a query, or the level is READ COMMITTED
 	wasIdle      bool  // it was idle for over a second (longIdle) before the latest statement
 	backend      int64 // the process id of the backend, or 0 if unknown
 }
@@ -47,8 +47,8 @@ type Tx struct {
 // exception. If a statement such as SHOW WARNINGS is refused because the fence's own SQL has overwritten what it reads,
 // a transaction that the program has begun stays open.
 func (t *Tx) Before(ctx context.Context, queries ...string) error {
-	t.scope.noteQueries(queries) // records whether they may change the session
-	ended := t.scope.Admit()     // why the scope has ended, or nil
+	t.scope.noteSessionChangesIn(queries)
+	ended := t.scope.RefuseIfEnded()
 	if t.failure != nil {
 		t.noteRefusal()
 		return t.failure
@@ -57,12 +57,11 @@ func (t *Tx) Before(ctx context.Context, queries ...string) error {
 		return t.abort(ctx, ended)
 	}
 	if len(queries) > 0 {
-		t.scope.sessions.used.Store(true) // from now on, the job has connections that may need to be discarded
+		t.scope.sessions.usedSinceDiscard.Store(true)
 	}
 	t.queries = queries
 	t.wasIdle = time.Since(t.lastUsed) > longIdle
-	// Refuse a statement whose result the fence would silently change.
-	if err := t.checkDifferences(queries); err != nil {
+	if err := t.refuseSilentDifferences(queries); err != nil {
 		if t.autoCommit {
 			return t.abort(ctx, err)
 		}
@@ -86,20 +85,17 @@ func (t *Tx) Before(ctx context.Context, queries ...string) error {
 	if !t.scope.isPostgres() {
 		return nil
 	}
-	// Refuse a LOCK that was meant to precede the transaction's snapshot, which the guard's call has already taken.
-	if err := t.checkSnapshot(ctx, queries); err != nil {
-		return t.abort(ctx, t.scope.errOr(err))
+	if err := t.refuseLockAfterSnapshot(ctx, queries); err != nil {
+		return t.abort(ctx, t.scope.endCauseOr(err))
 	}
 	return nil
 }
 
 // Mark sets the marker savepoint. Call it between [Tx.Before] and a statement that may end the transaction. [Tx.After]
 // then uses the marker to find out whether the statement did.
-//
-// Here and below, scope.errOr(err) returns why the scope has ended if it has, and otherwise err.
 func (t *Tx) Mark(ctx context.Context) error {
 	if err := t.driver.Exec(ctx, setMarker); err != nil {
-		return t.abort(ctx, t.scope.errOr(err))
+		return t.abort(ctx, t.scope.endCauseOr(err))
 	}
 	t.marked = true
 	return nil
@@ -136,35 +132,35 @@ func (t *Tx) After(ctx context.Context, err error) error {
 	case err == nil && !t.marked:
 		return nil
 	case isRefusal(SQLState(err)):
-		return t.abort(ctx, t.scope.refusedStatement(err))
-	// An ordinary error doesn't end a PostgreSQL transaction. explain adds advice if the fence may have caused it.
+		return t.abort(ctx, t.scope.handleStatementRefusal(err))
+	// An ordinary error doesn't end a PostgreSQL transaction.
 	case t.scope.isPostgres() && !t.marked && !MayHaveEndedSession(err):
-		return t.explain(err)
+		return t.addAdvice(err)
 	}
 	// The transaction may have ended, so ask the database.
-	probeErr := t.probe(ctx)
+	probeErr := t.checkStillOpen(ctx)
 	switch {
 	case probeErr == nil:
-		return t.explain(err)
+		return t.addAdvice(err)
 	case err != nil:
-		return t.abort(ctx, t.scope.errOr(err))
+		return t.abort(ctx, t.scope.endCauseOr(err))
 	case MayHaveEndedSession(probeErr):
-		return t.abort(ctx, t.scope.errOr(probeErr))
+		return t.abort(ctx, t.scope.endCauseOr(probeErr))
 	}
 	return t.abort(ctx, errEndedByStatement)
 }
 
-// probe returns nil if the transaction is still open, and otherwise an error.
-func (t *Tx) probe(ctx context.Context) error {
+// checkStillOpen returns nil if the transaction is still open, and otherwise an error.
+func (t *Tx) checkStillOpen(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CleanupTimeout)
 	defer cancel()
 	if t.scope.isPostgres() && !t.marked {
 		return t.ping(ctx)
 	}
 	// The savepoint statements below overwrite what the server remembers of the job's statement.
-	t.replaced = rowCount
+	t.lostDiagnostics = rowCount
 	if t.scope.config.Dialect == "mysql" { // MariaDB keeps the warnings until a statement uses a table
-		t.replaced |= warnings
+		t.lostDiagnostics |= warnings
 	}
 	if !t.marked {
 		if err := t.driver.Exec(ctx, setMarker); err != nil {
@@ -192,8 +188,7 @@ func (t *Tx) ping(ctx context.Context) error {
 // session may have been terminated, and abort tries to find out why.
 func (t *Tx) abort(ctx context.Context, cause error) error {
 	if err := t.rollBack(ctx, cause); err != nil {
-		// The reason may be a new holder, or PostgreSQL's idle timeout.
-		t.failure = t.explainIdle(t.scope.explainEndedSession(ctx, cause))
+		t.failure = t.addIdleAdvice(t.scope.explainEndedSession(ctx, cause))
 	}
 	return t.failure
 }
@@ -218,7 +213,7 @@ func (t *Tx) Commit(ctx context.Context) error {
 	// connection fails during COMMIT, the outcome is unknown, whereas after a failed ping nothing was committed.
 	if time.Since(t.lastUsed) > Pause {
 		if err := t.ping(ctx); err != nil {
-			return t.abort(ctx, t.scope.errOr(err))
+			return t.abort(ctx, t.scope.endCauseOr(err))
 		}
 	}
 	err := t.driver.Commit(t.Watch(ctx)) // watched, because a deferred constraint may wait for a stream's row
@@ -227,9 +222,9 @@ func (t *Tx) Commit(ctx context.Context) error {
 	case cancelled && err != nil:
 		return fmt.Errorf("commit outcome unknown: %w", errWaitsForStream)
 	case isRefusal(state): // by a deferred trigger
-		return t.scope.refusedStatement(err)
+		return t.scope.handleStatementRefusal(err)
 	case state == idleTimeout:
-		return t.explainIdle(err)
+		return t.addIdleAdvice(err)
 	}
 	return err
 }
