@@ -157,7 +157,7 @@ func (c *Client) Status(ctx context.Context, base string) (Status, error) {
 		}
 	}
 	if err != nil || s.HTTPAddr != host {
-		c.redial(host)
+		c.dropConnections(host)
 	}
 	return s, err
 }

@@ -37,10 +37,10 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 type dialPacer struct {
 	maxPerRound int // the upper limit on the dials of one round
 
-	mu       sync.Mutex // guards what follows
-	roundEnd time.Time
-	allowed  int // how many more dials may start in this round
-	ended    int // how many dials have finished in this round, successfully or not
+	mu            sync.Mutex // guards what follows
+	roundEnd      time.Time
+	dialsLeft     int // in this round
+	dialsFinished int // in this round, successfully or not
 }
 
 // pace wraps dial with a dialPacer that starts at most maxPerRound dials in a round. It returns nil if dial is nil.
@@ -50,13 +50,12 @@ func pace(dial dialFunc, maxPerRound int) dialFunc {
 	}
 	p := &dialPacer{maxPerRound: maxPerRound}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		// waiting is true while the request that caused this dial has no connection. pacedTransport, below, sets it.
-		waiting, known := ctx.Value(waitingKey{}).(*atomic.Bool)
+		needsConn, isTracked := ctx.Value(needsConnKey{}).(*atomic.Bool)
 		// Keep trying while the request still needs a connection, or if that is unknown.
-		for !known || waiting.Load() {
-			pause := p.start()
+		for !isTracked || needsConn.Load() {
+			pause := p.tryStart()
 			if pause == 0 {
-				defer p.end()
+				defer p.finish()
 				return dial(ctx, network, address)
 			}
 			select {
@@ -69,46 +68,46 @@ func pace(dial dialFunc, maxPerRound int) dialFunc {
 	}
 }
 
-// start counts a dial and returns 0 if the dial may start now. Otherwise it returns the time until the next round.
-func (p *dialPacer) start() time.Duration {
+// tryStart counts a dial and returns 0 if the dial may start now. Otherwise it returns the time until the next round.
+func (p *dialPacer) tryStart() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	if !now.Before(p.roundEnd) { // start a new round
-		p.allowed = firstDials
+		p.dialsLeft = firstDials
 		if now.Sub(p.roundEnd) < quietAfter {
-			p.allowed = min(firstDials+2*p.ended, p.maxPerRound)
+			p.dialsLeft = min(firstDials+2*p.dialsFinished, p.maxPerRound)
 		}
-		p.ended = 0
+		p.dialsFinished = 0
 		p.roundEnd = now.Add(dialRound)
 	}
-	if p.allowed == 0 {
+	if p.dialsLeft == 0 {
 		return p.roundEnd.Sub(now)
 	}
-	p.allowed--
+	p.dialsLeft--
 	return 0
 }
 
-func (p *dialPacer) end() {
+func (p *dialPacer) finish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.ended++
+	p.dialsFinished++
 }
 
-// waitingKey is the context key for an *atomic.Bool that is true while the request waits for a connection. The context
-// is the only thing that net/http passes from a request to its dial.
-type waitingKey struct{}
+// needsConnKey is the context key for an *atomic.Bool that is true while the request waits for a connection. The
+// context is the only thing that net/http passes from a request to its dial.
+type needsConnKey struct{}
 
-// A pacedTransport adds the waitingKey flag to each request, so that a delayed dial knows whether it is still needed.
+// A pacedTransport adds the needsConnKey flag to each request, so that a delayed dial knows whether it is still needed.
 type pacedTransport struct{ next http.RoundTripper }
 
 func (t pacedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	waiting := new(atomic.Bool)
-	defer waiting.Store(false)
-	ctx := context.WithValue(r.Context(), waitingKey{}, waiting)
+	needsConn := new(atomic.Bool)
+	defer needsConn.Store(false)
+	ctx := context.WithValue(r.Context(), needsConnKey{}, needsConn)
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn: func(string) { waiting.Store(true) }, // is called again if the transport resends the request
-		GotConn: func(httptrace.GotConnInfo) { waiting.Store(false) },
+		GetConn: func(string) { needsConn.Store(true) }, // is called again if the transport resends the request
+		GotConn: func(httptrace.GotConnInfo) { needsConn.Store(false) },
 	})
 	return t.next.RoundTrip(r.WithContext(ctx))
 }

@@ -74,12 +74,12 @@ type Monitor struct {
 // immutable, so readers need no lock.
 type findings struct {
 	View
-	since    time.Time        // when the leader or the cluster id last changed, which discards all results
-	results  map[check]result // a check is one test of one address or member
-	detour   Route            // the route to use instead of the leader's recorded URL, or zero if there is none
-	electing bool             // a majority of the voters answers and knows no leader
-	load     requestRate      // whether this node gets many requests
-	next     chan struct{}    // is closed when newer findings are published
+	leaderChangedAt time.Time        // when the leader or the cluster id last changed, which discards all results
+	results         map[check]result // a check is one test of one address or member
+	detour          Route            // the route to use instead of the leader's recorded URL, or zero if there is none
+	electing        bool             // a majority of the voters answers and knows no leader
+	requestRate     requestRate
+	superseded      chan struct{} // is closed when newer findings are published
 }
 
 // A report carries the outcome of one run of a check from its goroutine to Run.
@@ -92,7 +92,7 @@ type report struct {
 // NewMonitor returns a new Monitor, which checks nothing until Run is called.
 func NewMonitor(cfg Config) *Monitor {
 	m := &Monitor{cfg: cfg}
-	m.latest.Store(&findings{since: time.Now(), results: map[check]result{}, next: make(chan struct{})})
+	m.latest.Store(&findings{leaderChangedAt: time.Now(), results: map[check]result{}, superseded: make(chan struct{})})
 	return m
 }
 
@@ -108,26 +108,25 @@ func (m *Monitor) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	reports := make(chan report)
-	var runs uint64 // numbers the runs, from 1
+	var lastRunNumber uint64
 	for ticks := time.Tick(planEvery); ; {
-		var ended report
+		var finished report
 		select {
 		case <-ctx.Done():
 			return
-		case ended = <-reports:
+		case finished = <-reports:
 		case <-ticks:
 		}
-		f := m.nextFindings(ended)
-		// plan drops the checks that are no longer needed, and returns those that should start now.
-		due := f.plan(m.cfg.URLs, m.recheck.Swap(false))
+		f := m.nextFindings(finished)
+		due := f.pruneAndListDue(m.cfg.URLs, m.recheck.Swap(false))
 		for _, c := range due {
-			runs++
-			f.results[c] = f.results[c].started(runs)
+			lastRunNumber++
+			f.results[c] = f.results[c].withRunStarted(lastRunNumber)
 		}
 		m.publish(f)
 		for _, c := range due {
 			running.Go(func() {
-				r := report{c, f.results[c].run, m.perform(ctx, f, c)}
+				r := report{c, f.results[c].activeRun, m.perform(ctx, f, c)}
 				select {
 				case reports <- r:
 				case <-ctx.Done():
@@ -139,20 +138,20 @@ func (m *Monitor) Run(ctx context.Context) {
 
 // nextFindings returns a copy of the latest findings, updated with the node's current View and with the report of a
 // finished run. The report is zero if no run has finished.
-func (m *Monitor) nextFindings(ended report) *findings {
+func (m *Monitor) nextFindings(finished report) *findings {
 	last := m.latest.Load()
-	f := &findings{View: m.cfg.View(), load: last.load.updated(m.requests.Load()), next: make(chan struct{})}
+	f := &findings{View: m.cfg.View(), requestRate: last.requestRate.updated(m.requests.Load()), superseded: make(chan struct{})}
 	if f.Leader != last.Leader || f.ClusterID != last.ClusterID {
-		f.since = time.Now()
+		f.leaderChangedAt = time.Now()
 		f.results = map[check]result{}
 		return f
 	}
-	f.since = last.since
+	f.leaderChangedAt = last.leaderChangedAt
 	f.detour = last.detour
 	f.results = maps.Clone(last.results)
 	// Store the report only if its run is still the check's current one. The check may have been discarded meanwhile.
-	if r := f.results[ended.check]; ended.run != 0 && r.run == ended.run {
-		f.results[ended.check] = r.finished(ended.outcome)
+	if r := f.results[finished.check]; finished.run != 0 && r.activeRun == finished.run {
+		f.results[finished.check] = r.withRunFinished(finished.outcome)
 	}
 	return f
 }
@@ -166,5 +165,5 @@ func (m *Monitor) publish(f *findings) {
 	if f.detour.URL != before.URL && f.detour.URL != "" && (f.Leader.ID == "" || f.Leader.URL != "") {
 		m.cfg.Log.Info("forwarding by a detour", "leader", f.detour.Leader, "through", f.detour.URL)
 	}
-	close(m.latest.Swap(f).next)
+	close(m.latest.Swap(f).superseded)
 }

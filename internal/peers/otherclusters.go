@@ -4,9 +4,6 @@ import "fmt"
 
 // This file explains to the operator that a member's address now belongs to a node of another cluster. That happens if
 // the address was reused, or if a restore or recovery has replaced one cluster with the other.
-//
-// f.results has the latest result of each check. A check of the kind askStatus asks the URL c.target who answers there.
-// If it has succeeded (r.ok), r.status is that node's description of itself.
 
 // OldNodesPage is the page that says what to do if the nodes of a replaced cluster still run alongside its successor.
 const OldNodesPage = "docs/operations/runbook.md#old-nodes-have-come-back"

@@ -11,9 +11,6 @@ import (
 
 // This file turns a Monitor's findings into "problems": messages that tell the operator why the cluster has no leader,
 // and what to do about it.
-//
-// f.at(url) is the latest result of asking the API at url for its status, and f.urlsOf(id) returns the URLs at which a
-// member answers. f.since is when this node's leader last changed, here when it was lost.
 
 // ErrStaleCopy is wrapped in the error of Config.Locate, the search for a member's Raft address. It means that the only
 // process with the member's id lacks entries that the member had, so it must be running on an outdated copy of the
@@ -41,7 +38,7 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 		if problems = f.emptiedProblems(voters); problems != nil {
 			return problems // the messages below would wrongly advise starting or moving nodes that are running
 		}
-	case time.Since(f.since) < own.ElectionTime: // an election may still succeed
+	case time.Since(f.leaderChangedAt) < own.ElectionTime: // an election may still succeed
 		return nil
 	case voters == 0:
 		problems = append(problems, "no leader has sent this node the list of members yet. Check that the leader can reach its Raft address, "+own.RaftAddr)
@@ -56,7 +53,7 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 		}
 	}
 	for _, url := range own.Peers {
-		if problem := f.peerProblem(f.at(strings.TrimSuffix(url, "/"))); problem != "" {
+		if problem := f.peerProblem(f.statusCheck(strings.TrimSuffix(url, "/"))); problem != "" {
 			problems = append(problems, "--peers has "+url+", which "+problem)
 		}
 	}
@@ -69,8 +66,8 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 // reportedProblems returns the reasons that the other leaderless voters give for not leading.
 func (f *findings) reportedProblems() (problems []string) {
 	for _, m := range f.others() {
-		urls := f.urlsOf(m.ID)
-		if !m.Voter || len(urls) == 0 || f.at(urls[0]).status.LeaderURL != "" {
+		urls := f.answeringURLsOf(m.ID)
+		if !m.Voter || len(urls) == 0 || f.statusCheck(urls[0]).status.LeaderURL != "" {
 			continue
 		}
 		var reported struct {
@@ -79,7 +76,7 @@ func (f *findings) reportedProblems() (problems []string) {
 			Condition     struct{ Problems []string } // what is wrong with its limits and files
 		}
 		// Document is the status as JSON. It has been decoded once before, so it is valid.
-		_ = json.Unmarshal(f.at(urls[0]).status.Document, &reported)
+		_ = json.Unmarshal(f.statusCheck(urls[0]).status.Document, &reported)
 		if reported.Unfit && reported.Problem == "" {
 			reported.Problem = strings.Join(reported.Condition.Problems, "; ")
 		}
@@ -147,9 +144,9 @@ func (f *findings) emptyNodeFor(m Member) (name string, found bool) {
 
 // memberProblem returns the message for a member that can't be reached over Raft. err is its locateError.
 func (f *findings) memberProblem(m Member, err error) string {
-	urls := f.urlsOf(m.ID)
+	urls := f.answeringURLsOf(m.ID)
 	if len(urls) > 0 {
-		m.Name = f.at(urls[0]).status.Name
+		m.Name = f.statusCheck(urls[0]).status.Name
 	}
 	switch {
 	case f.replacedProblem(m) != "": // m has stopped, because a recovery has replaced this cluster
@@ -159,7 +156,7 @@ func (f *findings) memberProblem(m Member, err error) string {
 	case errors.Is(err, ErrStaleCopy):
 		return fmt.Sprintf("%s does not answer at its recorded Raft address %s, and %v. Bring back the real %s, or enough other members", m.Name, m.RaftAddr, err, m.Name)
 	case len(urls) > 0:
-		return fmt.Sprintf("%s answers at %s, but not at its Raft address %s (%v). Check its --advertise-raft, its Raft certificate and the firewall", m.Name, urls[0], f.at(urls[0]).status.RaftAddr, err)
+		return fmt.Sprintf("%s answers at %s, but not at its Raft address %s (%v). Check its --advertise-raft, its Raft certificate and the firewall", m.Name, urls[0], f.statusCheck(urls[0]).status.RaftAddr, err)
 	}
 	return fmt.Sprintf("%s does not answer at its recorded Raft address %s (%v), nor at any URL in --peers. If it is down, start it. If it has moved, restart this node with all new URLs in --peers", m.Name, m.RaftAddr, err)
 }
@@ -167,11 +164,11 @@ func (f *findings) memberProblem(m Member, err error) string {
 // peerProblem explains why a URL in --peers leads to no member, given the result of asking it for its status. It
 // returns "" if a member answers there, or if there is no result yet.
 func (f *findings) peerProblem(r result) string {
-	_, member := f.member(r.status.ID)
+	_, isMember := f.member(r.status.ID)
 	switch {
 	case r.err != nil:
 		return fmt.Sprintf("cannot be asked (%v)", r.err)
-	case r.ended.IsZero(), member && !r.status.Removed: // no result yet, or a current member answers
+	case r.lastFinishedAt.IsZero(), isMember && !r.status.Removed: // no result yet, or a current member answers
 		return ""
 	case r.status.ClusterID == "":
 		return fmt.Sprintf("is node %s with an empty data directory. If it has moved, its data has to move with it", r.status.Name)

@@ -10,9 +10,6 @@ import (
 // This file detects a leader that its followers can't reach. Raft's leader opens all of its connections itself. So it
 // keeps leading with a wrong address or behind a firewall, although nobody can send it a request. Each follower
 // therefore keeps checking the leader's addresses, and the leader reads the results from the followers' status.
-//
-// f.at(url) is the latest result of asking the API at url for its status. The checks probeLeader and probeVoter test
-// the Raft addresses of the leader and of a voter.
 
 const (
 	// UnreachableAfter is how long an address must keep failing to count as unreachable. A single failure is not
@@ -36,14 +33,14 @@ type LeaderCheck struct {
 
 // keepsFailing reports whether the check has failed without a break for at least UnreachableAfter.
 func (r result) keepsFailing() bool {
-	return r.err != nil && r.ended.Sub(r.failingSince) >= UnreachableAfter
+	return r.err != nil && r.lastFinishedAt.Sub(r.failingSince) >= UnreachableAfter
 }
 
 // LeaderCheck returns what this follower has found at the leader's recorded addresses. It returns nil on the leader,
 // and while the leader's API has neither answered nor failed for long enough.
 func (m *Monitor) LeaderCheck() *LeaderCheck {
 	f := m.latest.Load()
-	api := f.at(f.Leader.URL)
+	api := f.statusCheck(f.Leader.URL)
 	if f.Leader.IsSelf || (!api.hasWorked && !api.keepsFailing()) {
 		return nil
 	}
@@ -99,12 +96,12 @@ func (m *Monitor) Unreached() (api, raft string) {
 	}
 	var apiWorks, raftWorks bool
 	for _, member := range f.others() {
-		reported := f.at(member.URL).status.LeaderCheck
+		reported := f.statusCheck(member.URL).status.LeaderCheck
 		// Skip a follower that has reported nothing, or whose report is about another term or address.
 		if reported == nil || reported.Term != f.Leader.Term || reported.HTTPAddr != hostOf(f.Leader.URL) {
 			continue
 		}
-		apiWorks = apiWorks || reported.HTTPError == "" || (reported.TimedOut && f.load.busy)
+		apiWorks = apiWorks || reported.HTTPError == "" || (reported.TimedOut && f.requestRate.busy)
 		raftWorks = raftWorks || reported.RaftError == ""
 		// Prepare both messages. They are cleared below if any follower reaches the address.
 		api = fmt.Sprintf("no follower reaches its API at %s (%s). Check its --advertise-http and the firewall", reported.HTTPAddr, reported.HTTPError)

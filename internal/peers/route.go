@@ -15,9 +15,7 @@ import (
 // leader's recorded URL. If that URL is unknown or doesn't answer, the Monitor looks for a detour: another URL of the
 // leader, or a relay, which is a peer that forwards the request to the leader.
 //
-// It reads the Monitor's latest findings, f. f.Leader is the leader that this node's Raft knows, f.since is when that
-// last changed, and f.electing is the result of isElecting. f.at(url) is the latest result of asking the API at url for
-// its status: its err is set if that failed, and its ended is when it finished (zero if it never has).
+// It reads the Monitor's latest findings, f. f.Leader is the leader that this node's Raft knows.
 
 const (
 	// rerouteWait is how long requests wait for a detour, counted from the start of the search. It is short, because a
@@ -82,9 +80,9 @@ func (m *Monitor) CutOffSince() (since time.Time, cutOff bool) {
 	case f.Leader.IsSelf || f.detour.URL != "" || f.electing:
 		return time.Time{}, false
 	case f.Leader.URL == "":
-		return f.since, true
+		return f.leaderChangedAt, true
 	}
-	leader := f.at(f.Leader.URL)
+	leader := f.statusCheck(f.Leader.URL)
 	return leader.failingSince, leader.err != nil
 }
 
@@ -112,7 +110,7 @@ func (m *Monitor) Reroute(ctx context.Context, found func() bool) {
 	m.recheck.Store(true)
 	for f := m.latest.Load(); !found() && !f.searchIsOver(began); f = m.latest.Load() {
 		select {
-		case <-f.next: // newer findings have been published
+		case <-f.superseded:
 		case <-ctx.Done():
 			return
 		}
@@ -121,15 +119,15 @@ func (m *Monitor) Reroute(ctx context.Context, found func() bool) {
 
 // searchIsOver reports whether a request that has waited for a route since began should stop waiting.
 func (f *findings) searchIsOver(began time.Time) bool {
-	leader := f.at(f.Leader.URL)
+	leader := f.statusCheck(f.Leader.URL)
 	switch {
 	case f.Leader.URL == "":
-		return time.Since(f.since) >= rerouteWait && !f.electing
+		return time.Since(f.leaderChangedAt) >= rerouteWait && !f.electing
 	case leader.err != nil:
 		return time.Since(leader.failingSince) >= rerouteWait
 	}
 	// The leader's recorded URL works. Once a newer check has confirmed that, no detour will be found.
-	return leader.ended.After(began)
+	return leader.lastFinishedAt.After(began)
 }
 
 // isElecting reports whether an election seems to be in progress: a majority of the voters, counting this node,
@@ -146,9 +144,9 @@ func (f *findings) isElecting() bool {
 			continue
 		}
 		voters++
-		urls := f.urlsOf(m.ID) // the URLs at which m answers
+		urls := f.answeringURLsOf(m.ID)
 		// Count this node, and each voter that answers and names no leader.
-		if m.ID == f.ID || len(urls) > 0 && f.at(urls[0]).status.LeaderURL == "" {
+		if m.ID == f.ID || len(urls) > 0 && f.statusCheck(urls[0]).status.LeaderURL == "" {
 			leaderless++
 		}
 	}
@@ -159,31 +157,30 @@ func (f *findings) isElecting() bool {
 // forwarded requests only at that URL.
 func (f *findings) advertisedURL(url string) string {
 	scheme, _, _ := strings.Cut(url, "://")
-	return scheme + "://" + f.at(url).status.HTTPAddr
+	return scheme + "://" + f.statusCheck(url).status.HTTPAddr
 }
 
 // leadsAt reports whether the node at a URL says that it leads: it answers, belongs to this cluster, and has the
 // leader's id if that is known. It also names itself as the leader, and reports 0 as the time since it heard from the
 // leader.
 func (f *findings) leadsAt(url string) bool {
-	r := f.at(url)
-	return r.ok() && f.isLeader(r.status) && r.status.LeaderURL == f.advertisedURL(url) && r.status.LastContactMS == 0
+	r := f.statusCheck(url)
+	return r.ok() && f.couldBeLeader(r.status) && r.status.LeaderURL == f.advertisedURL(url) && r.status.LastContactMS == 0
 }
 
 // detourCandidates returns the URLs through which a request may reach the leader. The leader's
 // advertised URL comes first. Relays and its other URLs are tried only if that doesn't answer.
 func (f *findings) detourCandidates() (urls []string) {
-	for _, url := range f.answering() { // the URLs at which nodes of this cluster answer
+	for _, url := range f.answeringURLs() {
 		// The peer at url names a URL for the leader. Use that URL if the leader answers there. Otherwise use the peer:
 		// directly if it is the leader itself, or else as a relay.
-		namedLeader := f.at(url).status.LeaderURL
-		direct := f.at(namedLeader)
-		// The named URL has had its chance if a check of it has finished, or has been running for directHeadStart.
-		outOfReach := !direct.ended.IsZero() || (direct.run != 0 && time.Since(direct.firstBegan) >= directHeadStart)
+		namedURL := f.statusCheck(url).status.LeaderURL
+		namedCheck := f.statusCheck(namedURL)
+		hadItsChance := !namedCheck.lastFinishedAt.IsZero() || (namedCheck.activeRun != 0 && time.Since(namedCheck.firstBeganAt) >= directHeadStart)
 		switch {
-		case f.leadsAt(namedLeader):
-			urls = append(urls, namedLeader)
-		case !outOfReach: // wait for the check of the named URL
+		case f.leadsAt(namedURL):
+			urls = append(urls, namedURL)
+		case !hadItsChance: // wait for the check of the named URL
 		case f.leadsAt(url):
 			urls = append(urls, url)
 		default:
@@ -213,10 +210,9 @@ func (m *Monitor) tryDetour(ctx context.Context, f *findings, url string) (Route
 	}
 	// While this node's Raft knows no leader, its own reading of the cluster clock is stopped. So the route carries
 	// the leader's reading, which is fetched again after clockRefresh.
-	// last is the route that the previous check of this detour has returned.
-	if last := f.results[check{tryDetour, url}].route; time.Since(last.ClockAt) < clockRefresh {
-		route.ClockMS = last.ClockMS
-		route.ClockAt = last.ClockAt
+	if previousRoute := f.results[check{tryDetour, url}].route; time.Since(previousRoute.ClockAt) < clockRefresh {
+		route.ClockMS = previousRoute.ClockMS
+		route.ClockAt = previousRoute.ClockAt
 		return route, nil
 	}
 	var cluster wire.Cluster
