@@ -29,7 +29,7 @@ func explainInvisible(text string, err error) error {
 		if syntaxError([]string{repair(text)}) != "" {
 			continue
 		}
-		if found := firstThatMatters(text, repair, structure); found != "" {
+		if found := firstInvisibleThatMatters(text, repair, nodeStructure); found != "" {
 			return fmt.Errorf("%s, which YAML does not take for a space: delete it, or type a plain space", found)
 		}
 		break
@@ -37,7 +37,7 @@ func explainInvisible(text string, err error) error {
 	// No character changes the structure, or the text has a second mistake. Look for a character that changes a value.
 	// It need not be the cause of err, so it is only mentioned after err.
 	repair := func(text string) string { return withoutInvisible(text, "") }
-	if found := firstThatMatters(text, repair, contents); found != "" {
+	if found := firstInvisibleThatMatters(text, repair, nodeContents); found != "" {
 		return fmt.Errorf("%w (%s)", err, found)
 	}
 	return err
@@ -56,22 +56,22 @@ func explainEncoding(text string, err error) error {
 	return fmt.Errorf("%w (line %d is not UTF-8)", err, index+1)
 }
 
-// firstThatMatters finds the first invisible character that, if left unrepaired, changes how the text is parsed.
-// describe selects what is compared of each YAML node. The result is a phrase such as "line 3 has …", or "" if no
-// character matters. It uses binary search, because each try parses the whole text.
-func firstThatMatters(text string, repair func(string) string, describe func(*yaml.Node) string) string {
+// firstInvisibleThatMatters finds the first invisible character that, if left unrepaired, changes how the text is
+// parsed. describe selects what is compared of each YAML node. The result is a phrase such as "line 3 has …", or "" if
+// no character matters. It uses binary search, because each try parses the whole text.
+func firstInvisibleThatMatters(text string, repair func(string) string, describe func(*yaml.Node) string) string {
 	var offsets []int
 	for offset, r := range text {
 		if isInvisible(r) {
 			offsets = append(offsets, offset)
 		}
 	}
-	repaired := outline(repair(text), describe)
+	repaired := describeNodes(repair(text), describe)
 	first := sort.Search(len(offsets), func(i int) bool {
 		_, size := utf8.DecodeRuneInString(text[offsets[i]:])
 		end := offsets[i] + size
 		// Leave the characters up to number i unrepaired, repair the rest, and compare with the fully repaired text.
-		return outline(text[:end]+repair(text[end:]), describe) != repaired
+		return describeNodes(text[:end]+repair(text[end:]), describe) != repaired
 	})
 	if first == len(offsets) {
 		return ""
@@ -81,9 +81,9 @@ func firstThatMatters(text string, repair func(string) string, describe func(*ya
 	return fmt.Sprintf("line %d has %s", line, invisibleName(r))
 }
 
-// outline parses a text, and concatenates the results of describe for all YAML nodes, so that two texts can be
+// describeNodes parses a text, and concatenates the results of describe for all YAML nodes, so that two texts can be
 // compared. If the text doesn't parse, it returns the error's message.
-func outline(text string, describe func(*yaml.Node) string) string {
+func describeNodes(text string, describe func(*yaml.Node) string) string {
 	var doc yaml.Node
 	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
 		return err.Error()
@@ -100,19 +100,19 @@ func outline(text string, describe func(*yaml.Node) string) string {
 	return out.String()
 }
 
-// structure describes a node for outline by its kind and number of children, ignoring its value.
-func structure(n *yaml.Node) string { return fmt.Sprintln(n.Kind, len(n.Content)) }
+// nodeStructure describes a node for describeNodes by its kind and number of children, ignoring its value.
+func nodeStructure(n *yaml.Node) string { return fmt.Sprintln(n.Kind, len(n.Content)) }
 
-// contents is like structure, but includes the node's value, with all kinds of spaces made plain.
+// nodeContents is like nodeStructure, but includes the node's value, with all kinds of spaces made plain.
 // Zs is Unicode's category of spaces.
-func contents(n *yaml.Node) string {
+func nodeContents(n *yaml.Node) string {
 	plainSpaces := func(r rune) rune {
 		if unicode.Is(unicode.Zs, r) {
 			return ' '
 		}
 		return r
 	}
-	return structure(n) + strings.Map(plainSpaces, n.Value) + "\n"
+	return nodeStructure(n) + strings.Map(plainSpaces, n.Value) + "\n"
 }
 
 // withoutInvisible replaces invisible white space with plain spaces, and other invisible characters with zeroWidth.

@@ -70,9 +70,7 @@ func invisibleInValues(text string) map[int]bool {
 			marked.WriteRune(r)
 		}
 	}
-	// outline parses the text, and joins the values of all YAML nodes. AsYAML11 rewrites a "%YAML 1.2" directive, which
-	// the parser would refuse.
-	values := outline(AsYAML11(marked.String()), func(n *yaml.Node) string { return n.Value + "\n" })
+	values := describeNodes(AsYAML11(marked.String()), func(n *yaml.Node) string { return n.Value + "\n" })
 	offsets := make(map[int]bool)
 	for _, match := range regexp.MustCompile(mark+`(\d+)`+mark).FindAllStringSubmatch(values, -1) {
 		if offset, err := strconv.Atoi(match[1]); err == nil {

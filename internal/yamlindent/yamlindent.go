@@ -29,9 +29,8 @@ func Explain(text []byte, err error) error {
 	tabsTried := 0
 	for i, line := range lines {
 		indent := strings.TrimSuffix(line, strings.TrimLeftFunc(line, isBlank))
-		// odd has what remains of the indent after trimming plain spaces and tabs, so it starts with a special space.
-		if odd := []rune(strings.Trim(indent, " \t")); len(odd) > 0 {
-			return wrongIndent(i, spaceName(odd[0]))
+		if fromSpecialSpace := []rune(strings.Trim(indent, " \t")); len(fromSpecialSpace) > 0 {
+			return wrongIndent(i, spaceName(fromSpecialSpace[0]))
 		}
 		if strings.Contains(indent, "\t") && tabsTried < maxTabsTried {
 			tabsTried++
@@ -40,7 +39,6 @@ func Explain(text []byte, err error) error {
 			}
 		}
 	}
-	// The indents are fine. Look for an invisible character that changes the text's meaning.
 	return explainInvisible(strings.Join(lines, ""), err)
 }
 
