@@ -37,8 +37,8 @@ func TestABackupHasNoOwnerTokens(t *testing.T) {
 	if k, _ := r.s.Key("k"); k.ownerToken == 0 {
 		t.Fatalf("the key has no owner token: %+v", k)
 	}
-	if len(r.readBackupKeys) != 1 || r.readBackupKeys[0].OwnerToken != 0 || r.readBackupKeys[0].Lease != "db" {
-		t.Errorf("the backup has %v, want the owner without its token", r.readBackupKeys)
+	if len(r.backupKeys) != 1 || r.backupKeys[0].OwnerToken != 0 || r.backupKeys[0].Lease != "db" {
+		t.Errorf("the backup has %v, want the owner without its token", r.backupKeys)
 	}
 }
 

@@ -50,7 +50,7 @@ type scriptRun struct {
 	names          map[string]uint64 // by as=
 	shown          map[EventKind]bool
 	backup         *Backup
-	readBackupKeys []*fsmpb.KeyRecord
+	backupKeys []*fsmpb.KeyRecord
 	// applied is told of every entry; nil: nobody asks.
 	applied func(index, term uint64, c *fsmpb.Command, o *fsmpb.Outcome)
 }
@@ -237,7 +237,7 @@ func (r *scriptRun) restoring(l *scriptLine) *fsmpb.Command {
 		}}}
 	case "restore-chunk":
 		return &fsmpb.Command{Op: &fsmpb.Command_RestoreChunk{RestoreChunk: &fsmpb.RestoreChunk{
-			Id: l.name, First: l.num("first"), Keys: r.readBackupKeys[l.num("first"):],
+			Id: l.name, First: l.num("first"), Keys: r.backupKeys[l.num("first"):],
 		}}}
 	case "restore-commit":
 		return &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: &fsmpb.RestoreCommit{
@@ -328,9 +328,9 @@ func (r *scriptRun) look(l *scriptLine) (lines []string, ok bool) {
 		if _, err := r.s.Snapshot().WriteBackup(&b, r.s.ClusterID(), 7); err != nil {
 			l.fail("%v", err)
 		}
-		r.readBackupKeys = nil
+		r.backupKeys = nil
 		var err error
-		if r.backup, err = ReadBackup(&b, func(k *fsmpb.KeyRecord) error { r.readBackupKeys = append(r.readBackupKeys, k); return nil }); err != nil {
+		if r.backup, err = ReadBackup(&b, func(k *fsmpb.KeyRecord) error { r.backupKeys = append(r.backupKeys, k); return nil }); err != nil {
 			l.fail("%v", err)
 		}
 	case "show":
