@@ -44,9 +44,12 @@ type Client struct {
 	latencies map[string]latencyLog // by host:port
 }
 
-// A latencyLog holds the durations of a node's last two status requests, with 0 for a failed one. ShortTimeout uses
-// the shorter duration, so that a single stall doesn't raise it.
+// A latencyLog holds the durations of a node's last two status requests. ShortTimeout uses the shorter duration, so
+// that a single stall doesn't raise it.
 type latencyLog struct{ last, before time.Duration }
+
+// failedLatency is logged for a failed request, so that an unresponsive node doesn't raise ShortTimeout.
+const failedLatency time.Duration = 0
 
 // NewClient returns a Client that gives each host its own copy of transport. If secure is not nil, new connections are
 // made whenever its certificate files are reloaded. If sign is not nil, it is called to add this node's credentials to
@@ -150,7 +153,7 @@ func (c *Client) Status(ctx context.Context, base string) (Status, error) {
 	case ctx.Err() != nil: // the caller has cancelled or timed out, which says nothing about the node
 		return s, err
 	default:
-		c.noteLatency(host, 0) // 0 stands for a failure
+		c.noteLatency(host, failedLatency)
 		// A node that still answers forwarded requests is only slow, and new connections would slow it further.
 		if c.answeredSince(host, began) {
 			return s, err

@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"errors"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -22,6 +23,8 @@ const (
 	firstDials = 2
 	// maxHandshakes limits the TLS dials of a round. Each takes milliseconds of work, which must not delay heartbeats.
 	maxHandshakes = 4
+	// unlimitedDials is the limit for dials without TLS.
+	unlimitedDials = math.MaxInt
 	// A round's finished dials raise the next round's allowance only if that round starts within quietAfter of this
 	// one's end. quietAfter is longer than a round, because goroutines on a busy node wake late.
 	quietAfter = 4 * dialRound

@@ -118,7 +118,8 @@ func (m *Monitor) Run(ctx context.Context) {
 		case <-ticks:
 		}
 		f := m.nextFindings(finished)
-		due := f.pruneAndListDue(m.cfg.URLs, m.recheck.Swap(false))
+		skipPause := m.recheck.Swap(false)
+		due := f.pruneAndListDue(m.cfg.URLs, skipPause)
 		for _, c := range due {
 			lastRunNumber++
 			f.results[c] = f.results[c].withRunStarted(lastRunNumber)
@@ -161,9 +162,11 @@ func (m *Monitor) publish(f *findings) {
 	before := f.detour
 	f.detour = f.chooseDetour()
 	f.electing = f.isElecting()
-	// Log a new detour, except while Raft knows a leader whose URL has not been recorded.
-	if f.detour.URL != before.URL && f.detour.URL != "" && (f.Leader.ID == "" || f.Leader.URL != "") {
+	isNewDetour := f.detour.URL != before.URL && f.detour.URL != ""
+	leaderURLUnrecorded := f.Leader.ID != "" && f.Leader.URL == ""
+	if isNewDetour && !leaderURLUnrecorded {
 		m.cfg.Log.Info("forwarding by a detour", "leader", f.detour.Leader, "through", f.detour.URL)
 	}
-	close(m.latest.Swap(f).superseded)
+	previous := m.latest.Swap(f)
+	close(previous.superseded)
 }

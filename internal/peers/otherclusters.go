@@ -34,8 +34,8 @@ func (m *Monitor) OtherCluster(id string) string {
 func (f *findings) otherClusterAt(m Member) string {
 	for c, r := range f.results {
 		isOther := c.kind == askStatus && r.ok() && r.status.ClusterID != "" && r.status.ClusterID != f.ClusterID
-		// The other cluster's node answers at m's URL, or m has no URL and that node has m's Raft address.
-		if isOther && (c.target == m.URL || m.URL == "" && r.status.RaftAddr == m.RaftAddr) {
+		hasMembersAddress := c.target == m.URL || m.URL == "" && r.status.RaftAddr == m.RaftAddr
+		if isOther && hasMembersAddress {
 			return OtherClusterProblem(r.status.Name, r.status.ClusterID)
 		}
 	}

@@ -33,8 +33,9 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 		return nil
 	}
 	voters, reached := f.countVoters()
+	lacksMajority := reached <= voters/2 && voters > 0
 	switch {
-	case reached <= voters/2 && voters > 0: // no majority is reachable
+	case lacksMajority:
 		if problems = f.emptiedProblems(voters); problems != nil {
 			return problems // the messages below would wrongly advise starting or moving nodes that are running
 		}
@@ -134,8 +135,8 @@ func (f *findings) emptiedProblems(voters int) []string {
 // enter a newly formed cluster.
 func (f *findings) emptyNodeFor(m Member) (name string, found bool) {
 	for c, r := range f.results {
-		isEmpty := c.kind == askStatus && r.ok() && r.status.ClusterID == "" // a node without a cluster answers
-		if isEmpty && r.status.ID != m.ID && (r.status.Name == m.Name || r.status.RaftAddr == m.RaftAddr) {
+		answersWithoutCluster := c.kind == askStatus && r.ok() && r.status.ClusterID == ""
+		if answersWithoutCluster && r.status.ID != m.ID && (r.status.Name == m.Name || r.status.RaftAddr == m.RaftAddr) {
 			return r.status.Name, true
 		}
 	}

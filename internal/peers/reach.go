@@ -97,8 +97,8 @@ func (m *Monitor) Unreached() (api, raft string) {
 	var apiWorks, raftWorks bool
 	for _, member := range f.others() {
 		reported := f.statusCheck(member.URL).status.LeaderCheck
-		// Skip a follower that has reported nothing, or whose report is about another term or address.
-		if reported == nil || reported.Term != f.Leader.Term || reported.HTTPAddr != hostOf(f.Leader.URL) {
+		isAboutThisLeader := reported != nil && reported.Term == f.Leader.Term && reported.HTTPAddr == hostOf(f.Leader.URL)
+		if !isAboutThisLeader {
 			continue
 		}
 		apiWorks = apiWorks || reported.HTTPError == "" || (reported.TimedOut && f.requestRate.busy)
