@@ -45,7 +45,7 @@ func explainInvisible(text string, err error) error {
 
 // explainEncoding names the first line that is not UTF-8, because the parser doesn't.
 func explainEncoding(text string, err error) error {
-	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") { // a byte order mark of UTF-16, which the parser reads, too
+	if strings.HasPrefix(text, utf16LittleEndianBOM) || strings.HasPrefix(text, utf16BigEndianBOM) { // the parser reads UTF-16, too
 		return err
 	}
 	lines := strings.Split(text, "\n")

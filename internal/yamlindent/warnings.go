@@ -19,7 +19,7 @@ const maxWarnings = 10
 // editor shows: characters in names and values, and invisible line ends. It never quotes the text, which may have
 // secrets.
 func Warnings(raw []byte) (all []error) {
-	text := strings.TrimLeft(asUTF8(raw), "\uFEFF") // drop the byte order mark
+	text := strings.TrimLeft(asUTF8(raw), utf8BOM)
 	if !strings.Contains(text, "\n") {
 		// In a text without line feeds, editors show carriage returns as ordinary line ends.
 		text = strings.ReplaceAll(text, "\r", "\n")
@@ -85,9 +85,9 @@ func invisibleInValues(text string) map[int]bool {
 func asUTF8(raw []byte) string {
 	var order binary.ByteOrder
 	switch text := string(raw); {
-	case strings.HasPrefix(text, "\xff\xfe"):
+	case strings.HasPrefix(text, utf16LittleEndianBOM):
 		order = binary.LittleEndian
-	case strings.HasPrefix(text, "\xfe\xff"):
+	case strings.HasPrefix(text, utf16BigEndianBOM):
 		order = binary.BigEndian
 	default:
 		return text

@@ -15,6 +15,13 @@ import (
 // maxTabsTried bounds the work for a large file, which is parsed again for each line with a tab.
 const maxTabsTried = 20
 
+// The byte order marks with which a text may begin.
+const (
+	utf8BOM              = "\uFEFF"
+	utf16LittleEndianBOM = "\xff\xfe"
+	utf16BigEndianBOM    = "\xfe\xff"
+)
+
 // Explain takes the error from reading a YAML text, and returns a better one if a Markdown code fence (```), a wrong
 // indent or an invisible character may be the cause. It returns nil if err is nil. It never quotes the text, which may
 // have secrets.
@@ -22,7 +29,7 @@ func Explain(text []byte, err error) error {
 	if err == nil {
 		return nil
 	}
-	lines := strings.SplitAfter(strings.TrimPrefix(string(text), "\uFEFF"), "\n") // without the byte order mark
+	lines := strings.SplitAfter(strings.TrimPrefix(string(text), utf8BOM), "\n")
 	if index := firstFence(lines); index >= 0 {
 		return fmt.Errorf("line %d is the fence of a Markdown code block, which is not YAML: delete it", index+1)
 	}
