@@ -43,8 +43,8 @@ func (a *addresses) noteRefusal(why string) {
 	a.unrecorded.Store(fault)
 }
 
-// refusal returns why this node's addresses are refused, once the refusals have gone on for two seconds
-// (peers.UnreachableAfter). Otherwise it returns "".
+// refusal returns why this node's addresses are refused, once the refusals have gone on for
+// peers.UnreachableAfter. Otherwise it returns "".
 func (a *addresses) refusal() string {
 	if fault := a.unrecorded.Load(); fault != nil && fault.last.Sub(fault.since) >= peers.UnreachableAfter {
 		return fault.why

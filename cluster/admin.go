@@ -10,7 +10,7 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// This file has the maintenance requests, called upkeep here:
+// This file has the maintenance requests:
 //   - deleting keys by prefix;
 //   - unblocking lease names. A restore or recovery ends all leases, but blocks their names for as long as the former
 //     holders could still count on them. An admin can lift these blocks early;
@@ -19,10 +19,10 @@ import (
 // In each command, the field Request has the idempotency key, and is nil if there is none. fsm.SinceUseFormat is log
 // format 4, the first that the leader can record in the state (logformat.go).
 
-// upkeepRequests is a last reserve of remembered requests, which only an admin's upkeep may use. It comes on top of
-// Config.MaxRequests and Config.ReservedRequests. So upkeep works on a full cluster, and its retries still get the
-// first outcome (P11).
-const upkeepRequests = 10_000
+// maintenanceRequests is a last reserve of remembered requests, which only an admin's maintenance may use. It comes on
+// top of Config.MaxRequests and Config.ReservedRequests. So maintenance works on a full cluster, and its retries still
+// get the first outcome (P11).
+const maintenanceRequests = 10_000
 
 // DeletePrefix proposes one step of a deletion by prefix, which deletes a limited number of keys. Deleting frees
 // space, so the quotas on data and memory don't apply.
@@ -31,7 +31,7 @@ func (n *Node) DeletePrefix(ctx context.Context, received time.Time, c *fsmpb.De
 	if err := n.proposer.mayPropose(command); err != nil {
 		return reply, err
 	}
-	if err := n.checkUpkeepRoom(c.Principal, c.Request); err != nil {
+	if err := n.checkMaintenanceRoom(c.Principal, c.Request); err != nil {
 		return reply, err
 	}
 	if err := n.checkOwners(ctx, c); err != nil {
@@ -49,7 +49,7 @@ func (n *Node) checkOwners(ctx context.Context, c *fsmpb.DeletePrefix) error {
 	}
 	var atRisk *fsm.Key
 	n.machine.View(func(s *fsm.State) {
-		keys, _ := s.PlanDeletion(c) // the keys that this step would delete
+		keys, _ := s.PlanDeletion(c)
 		// A retry of a step that was already decided deletes nothing more, and so is safe.
 		if i := slices.IndexFunc(keys, s.LosesOwner); i >= 0 && s.Decided(c.Principal, c.Request) == nil {
 			atRisk = keys[i]
@@ -58,7 +58,7 @@ func (n *Node) checkOwners(ctx context.Context, c *fsmpb.DeletePrefix) error {
 	if atRisk == nil {
 		return nil
 	}
-	name, lowest := oldestMember(n.machine, n.life.member.Load()) // the member with the lowest log format
+	name, lowest := oldestMember(n.machine, n.life.member.Load())
 	if lowest >= fsm.SinceUseFormat {
 		return ErrNoLeader // no member is too old, so the proposal to record the format has failed
 	}
@@ -76,7 +76,7 @@ func (n *Node) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock
 			return Reply[*fsmpb.Outcome]{Outcome: &fsmpb.Outcome{}}, nil
 		}
 	}
-	if err := n.checkUpkeepRoom(c.Principal, c.Request); err != nil {
+	if err := n.checkMaintenanceRoom(c.Principal, c.Request); err != nil {
 		return reply, err
 	}
 	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}})
@@ -91,7 +91,7 @@ func (n *Node) RecordBackup(ctx context.Context, received time.Time, c *fsmpb.Ba
 	}
 	n.machine.View(func(s *fsm.State) {
 		// Refuse a new request with an idempotency key if even Config.ReservedRequests is used up. A caller need not
-		// be an admin to record a backup, so this request must not use upkeepRequests.
+		// be an admin to record a backup, so this request must not use maintenanceRequests.
 		if c.Request != nil && n.quotas.reserveFull(s, c.Principal) && !s.Remembers(c.Principal, c.Request) {
 			err = n.quotas.requestsFull(s, c.Principal, c.Request)
 		}
@@ -99,16 +99,16 @@ func (n *Node) RecordBackup(ctx context.Context, received time.Time, c *fsmpb.Ba
 	if err != nil {
 		return reply, err
 	}
-	c.UnixMs = uint64(max(0, n.restores.wall().UnixMilli()))
+	c.UnixMs = uint64(max(0, n.restores.wallClock().UnixMilli()))
 	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: c}})
 }
 
-// checkUpkeepRoom refuses an admin's new request if the state has no capacity left to remember its outcome.
-func (n *Node) checkUpkeepRoom(principal string, id *fsmpb.Request) (err error) {
+// checkMaintenanceRoom refuses an admin's new request if the state has no capacity left to remember its outcome.
+func (n *Node) checkMaintenanceRoom(principal string, id *fsmpb.Request) (err error) {
 	n.machine.View(func(s *fsm.State) {
-		full := s.Counts().Requests >= n.cfg.MaxRequests+n.cfg.ReservedRequests+upkeepRequests
+		full := s.Counts().Requests >= n.cfg.MaxRequests+n.cfg.ReservedRequests+maintenanceRequests
 		if full && id != nil && !s.Remembers(principal, id) {
-			err = n.quotas.requestsFull(s, principal, id) // the QuotaError for remembered requests
+			err = n.quotas.requestsFull(s, principal, id)
 		}
 	})
 	return err

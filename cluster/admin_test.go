@@ -118,7 +118,7 @@ func TestP11_DeletingByPrefixIsRememberedInAFullTable(t *testing.T) {
 		}
 
 		remembered := l.remembered()
-		l.setLimits(func(c *Config) { c.ReservedRequests = remembered - upkeepRequests })
+		l.setLimits(func(c *Config) { c.ReservedRequests = remembered - maintenanceRequests })
 		if o, err := l.deletePrefix("k", listed, "another"); !errors.As(err, new(*QuotaError)) {
 			t.Errorf("without any room: got %v, %v, want a refusal", o, err)
 		}

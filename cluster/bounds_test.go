@@ -383,7 +383,7 @@ func TestALaggingFollowerCatchesUp(t *testing.T) {
 				t.Fatalf("it is %d entries behind again", lag())
 			}
 		}
-		if n := behind.machine.Restored.Load(); n != 1 {
+		if n := behind.machine.SnapshotsLoaded.Load(); n != 1 {
 			t.Errorf("%d snapshots were installed", n)
 		}
 	})
@@ -427,7 +427,7 @@ func TestADivergentTailGivesWay(t *testing.T) {
 		if took := time.Since(healed); took > time.Minute {
 			t.Errorf("equal only after %s", took)
 		}
-		if n := old.machine.Restored.Load(); n > 1 {
+		if n := old.machine.SnapshotsLoaded.Load(); n > 1 {
 			t.Errorf("%d snapshots were installed", n)
 		}
 	})
@@ -447,7 +447,7 @@ func TestP9_NoSecondCluster(t *testing.T) {
 		for _, f := range append(peers, n.PeerStatus()) {
 			n.cfg.Peers = append(n.cfg.Peers, peer(t, f, &joined))
 		}
-		return n.registrar.formOnce(t.Context())
+		return n.registrar.findClusterOnce(t.Context())
 	}
 	n1 := PeerStatus{Name: "n1", ID: "n1-id", ClusterID: "X", Members: []string{"n1-id", "n2-old"}}
 	id, _ := form(datadir.Identity{Name: "a", ID: "a-id"}, n1)

@@ -211,7 +211,7 @@ func (s *sim) keep(name string, token uint64) (stop func() (renewed int)) {
 			case <-time.After(time.Second):
 			}
 			for _, n := range s.nodes {
-				if n.now.Load().lead.reading.Load() == nil {
+				if n.now.Load().lead.clockReading.Load() == nil {
 					continue
 				}
 				if o, err := n.renew(name, token); err == nil && o.Code != fsmpb.Code_CODE_OK {

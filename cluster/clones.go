@@ -41,9 +41,9 @@ type twinCheck struct {
 // for the same asking process, or nil. That twin answered between two requests of the asking process, so both ran
 // at the same time: they are not one node before and after a restart.
 func (g *copyGuard) twinOf(mb *member, id raft.ServerID, from raft.ServerAddress, askedBy string) *process {
-	server, member := mb.server(string(id))
+	server, isMember := mb.server(string(id))
 	// A process that advertises another address is no clone. The leader deals with such copies (locate.go).
-	if !member || from != server.Address {
+	if !isMember || from != server.Address {
 		return nil
 	}
 	g.witness.mu.Lock()
@@ -57,8 +57,8 @@ func (g *copyGuard) twinOf(mb *member, id raft.ServerID, from raft.ServerAddress
 	}
 	g.witness.byID[id] = twinCheck{probing: true}
 	go g.lookForTwin(mb, server, askedBy) // returns at the latest when the node is closed
-	// Ignore a result that was for another process, or is older than ten seconds (noticeLife).
-	if last.askedBy != askedBy || time.Since(last.ended) > noticeLife {
+	// Ignore a result that was for another process, or is too old.
+	if last.askedBy != askedBy || time.Since(last.ended) > noticeTTL {
 		return nil
 	}
 	return last.twin
@@ -68,7 +68,7 @@ func (g *copyGuard) twinOf(mb *member, id raft.ServerID, from raft.ServerAddress
 func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) {
 	p, err := g.probe(g.life.closed, mb, server.ID, server.Address)
 	seen := twinCheck{askedBy: askedBy, ended: time.Now()}
-	if err == nil && p.described() && p.Boot != askedBy { // described: p has sent a boot id, which old versions don't
+	if err == nil && p.hasBootID() && p.Boot != askedBy {
 		seen.twin = &p
 	}
 	g.witness.mu.Lock()
@@ -76,10 +76,10 @@ func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) 
 	g.witness.byID[server.ID] = seen
 }
 
-// askWitnesses runs until ctx is done or the node is removed. Once a second (tendEvery), if this node neither leads
+// watchForTwin runs until ctx is done or the node is removed. Every memberCheckEvery, if this node neither leads
 // nor has heard from the leader in that time, it asks all other members to look for a twin at its address.
-func (g *copyGuard) askWitnesses(ctx context.Context, mb *member, timeout func() time.Duration) {
-	for await.Sleep(ctx, tendEvery) && !g.life.removed.Load() {
+func (g *copyGuard) watchForTwin(ctx context.Context, mb *member, timeout func() time.Duration) {
+	for await.Sleep(ctx, memberCheckEvery) && !g.life.removed.Load() {
 		if mb.inTouch() {
 			continue
 		}
@@ -103,7 +103,6 @@ func (g *copyGuard) askWitness(ctx context.Context, mb *member, s raft.Server) {
 		return
 	}
 	if self := g.self(mb); !self.outranks(*answer.Twin) {
-		// The evidence is a sentence for the operator, which names the member's address as the twin knows it.
 		g.markCopy(mb, twinEvidence(answer.Twin.Recorded))
 	}
 }

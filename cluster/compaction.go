@@ -45,29 +45,29 @@ type compactor struct {
 // the same entries at the same time, and would otherwise all be busy with a snapshot in the same second.
 func (c *compactor) compact(ctx context.Context, mb *member) {
 	lastSnapshotAt := time.Now()
-	var missed missedSnapshots        // failed attempts, and the backoff before the next one
-	warned := false                   // the warning about --trailing-entries was logged
+	var failures snapshotFailures
+	warnedOfTrailingEntries := false
 	var lastEntries, lastBytes uint64 // the counters' values at the last snapshot
 	jitter := 1 + rand.Float64()      // between 1 and 2; divides the thresholds of the next snapshot
 	for ticks := time.Tick(compactCheckEvery); await.Next(ctx, ticks); {
 		logEntries := c.measureLog(mb)
 		// Both counters only grow: the entries applied, and the bytes written to the log.
-		nowEntries, nowBytes := c.machine.Entries.Load(), mb.store.Written()
+		nowEntries, nowBytes := c.machine.AppliedEntries.Load(), mb.store.Written()
 		entries, bytes := nowEntries-lastEntries, nowBytes-lastBytes // since the last snapshot
-		snapshotSize := c.machine.LastSnapshot.Load()                // in bytes
+		snapshotBytes := c.machine.LastSnapshotBytes.Load()
 		dueByTime := time.Since(lastSnapshotAt) >= c.cfg.SnapshotEvery
-		dueBySize := float64(entries)*jitter >= float64(c.cfg.SnapshotEntries) || float64(bytes)*jitter >= float64(max(c.cfg.SnapshotBytes, 3*snapshotSize))
+		dueBySize := float64(entries)*jitter >= float64(c.cfg.SnapshotEntries) || float64(bytes)*jitter >= float64(max(c.cfg.SnapshotBytes, 3*snapshotBytes))
 		diskFull := mb.store.Full() != nil
-		if !diskFull && missed.count == 0 {
+		if !diskFull && failures.count == 0 {
 			// End the pause that follows a snapshot on a full disk, because there is space again.
-			missed.next = time.Time{}
+			failures.next = time.Time{}
 		}
 		missingFiles, snapshotDeleted := mb.store.Missing()
 		if len(missingFiles) > 0 && !diskFull {
 			continue
 		}
 		wanted := snapshotDeleted || entries > 0 && (dueBySize || dueByTime || diskFull)
-		if !wanted || time.Now().Before(missed.next) {
+		if !wanted || time.Now().Before(failures.next) {
 			continue
 		}
 		if snapshotDeleted {
@@ -78,14 +78,14 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 		if lastEntries == 0 {
 			meanEntrySize = bytes / max(entries, logEntries, 1)
 		}
-		keep := trailing(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, snapshotSize), meanEntrySize)
+		keep := entriesToKeep(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, snapshotBytes), meanEntrySize)
 		if diskFull {
 			keep = MinTrailingEntries
 		}
 		// Warn once if the operator has set --trailing-entries, and this snapshot drops entries that the flag would
 		// keep.
-		if !warned && c.cfg.TrailingEntries != DefaultConfig().TrailingEntries && keep < min(logEntries, c.cfg.TrailingEntries) {
-			warned = true
+		if !warnedOfTrailingEntries && c.cfg.TrailingEntries != DefaultConfig().TrailingEntries && keep < min(logEntries, c.cfg.TrailingEntries) {
+			warnedOfTrailingEntries = true
 			c.cfg.Logger.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", c.cfg.TrailingEntries, "using", keep)
 		}
 		// The election backoff also changes Raft's settings. Going through it keeps the two from undoing each other.
@@ -97,13 +97,13 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 		if err := mb.raft.Snapshot().Error(); err != nil && (snapshotDeleted || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
 			if ctx.Err() == nil && !errors.Is(err, raft.ErrRaftShutdown) { // Raft is shut down on a node that was removed
 				c.metrics.snapshotsMissed.Inc()
-				missed.note(time.Now(), c.cfg.Logger, err, entries)
+				failures.note(time.Now(), c.cfg.Logger, err, entries)
 			}
 			continue // retry after the backoff
 		}
-		missed = missed.reset(c.cfg.Logger)
+		failures = failures.reset(c.cfg.Logger)
 		if diskFull { // if this snapshot freed no space, another one right away would not either
-			missed.next = began.Add(snapshotRetryMax)
+			failures.next = began.Add(snapshotRetryMax)
 		}
 		lastSnapshotAt, lastEntries, lastBytes, jitter = began, nowEntries, nowBytes, 1+rand.Float64()
 		c.cfg.Logger.Debug("took a snapshot", "entries", entries, "bytes", bytes, "took", time.Since(began))
@@ -118,9 +118,9 @@ func (c *compactor) prepareReplacement(ctx context.Context) {
 	_, _ = c.propose(ctx, time.Now(), c.machine.Tick()) // fails on a follower, whose snapshot may work without it
 }
 
-// trailing returns how many entries the log keeps after a snapshot: as many as both limits allow, but at least
+// entriesToKeep returns how many entries the log keeps after a snapshot: as many as both limits allow, but at least
 // MinTrailingEntries.
-func trailing(maxEntries, maxBytes, meanEntrySize uint64) uint64 {
+func entriesToKeep(maxEntries, maxBytes, meanEntrySize uint64) uint64 {
 	return max(MinTrailingEntries, min(maxEntries, maxBytes/max(meanEntrySize, 1)))
 }
 
@@ -161,8 +161,8 @@ const (
 	snapshotFailureReminder = 10 * time.Minute
 )
 
-// missedSnapshots tracks the failed attempts since the last successful snapshot.
-type missedSnapshots struct {
+// snapshotFailures tracks the failed attempts since the last successful snapshot.
+type snapshotFailures struct {
 	count        int
 	next, logged time.Time     // the earliest time of the next attempt, and when a failure was last logged
 	wait         time.Duration // the current backoff
@@ -170,7 +170,7 @@ type missedSnapshots struct {
 
 // note records a failed attempt, and doubles the backoff. It logs the first failure, and then one every ten
 // minutes, because without snapshots the log grows for ever.
-func (m *missedSnapshots) note(now time.Time, log hclog.Logger, err error, entries uint64) {
+func (m *snapshotFailures) note(now time.Time, log hclog.Logger, err error, entries uint64) {
 	m.count++
 	m.wait = min(max(2*m.wait, snapshotRetry), snapshotRetryMax)
 	m.next = now.Add(m.wait)
@@ -181,11 +181,11 @@ func (m *missedSnapshots) note(now time.Time, log hclog.Logger, err error, entri
 }
 
 // reset is called after a successful snapshot. It logs the end of any failures, and returns the zero value.
-func (m *missedSnapshots) reset(log hclog.Logger) missedSnapshots {
+func (m *snapshotFailures) reset(log hclog.Logger) snapshotFailures {
 	if m.count > 0 {
 		log.Info("snapshots work again", "failures", m.count)
 	}
-	return missedSnapshots{}
+	return snapshotFailures{}
 }
 
 // measureLog returns how many entries the log has, and updates the metric for that.

@@ -212,8 +212,8 @@ func (c *Config) certificateError() error {
 	return nil
 }
 
-// broken logs an error after which this replica must not continue, and exits the process.
-func (c *Config) broken(err error) {
+// fatal logs an error after which this replica must not continue, and exits the process.
+func (c *Config) fatal(err error) {
 	c.Logger.Error("this replica cannot continue", "error", err)
 	c.Exit(err.Error())
 }

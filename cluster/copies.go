@@ -38,10 +38,10 @@ type copyGuard struct {
 	// result is included in the answers to probes.
 	hasMajority func() *bool
 
-	// storing is a lock, held while why is changed and saved. It is a channel, because waiting for a mutex would
+	// storing is a lock, held while evidence is changed and saved. It is a channel, because waiting for a mutex would
 	// stop the simulator's fake clock.
-	storing chan struct{}
-	why     atomic.Pointer[string] // the evidence that this node is a copy; nil if it is not one
+	storing  chan struct{}
+	evidence atomic.Pointer[string] // why this node is a copy; nil if it is not one
 }
 
 func newCopyGuard(cfg *Config, id *identity, life *lifecycle, notices *notices) *copyGuard {
@@ -56,7 +56,7 @@ func (g *copyGuard) load(store raft.StableStore) {
 		why = string(stored)
 	}
 	if why != "" {
-		g.why.Store(&why)
+		g.evidence.Store(&why)
 		g.cfg.Logger.Error(g.Abstains().Error())
 	}
 }
@@ -71,7 +71,7 @@ func (g *copyGuard) save(mb *member, why string) error {
 
 // Abstains returns an error that explains why this node takes no part in elections, or nil if it is not a copy.
 func (g *copyGuard) Abstains() error {
-	why := g.why.Load()
+	why := g.evidence.Load()
 	if why == nil {
 		return nil
 	}
@@ -84,10 +84,10 @@ func (g *copyGuard) Abstains() error {
 func (g *copyGuard) markCopy(mb *member, why string) {
 	g.storing <- struct{}{}
 	defer func() { <-g.storing }()
-	if g.why.Load() != nil || mb.raft.State() == raft.Leader {
+	if g.evidence.Load() != nil || mb.raft.State() == raft.Leader {
 		return
 	}
-	g.why.Store(&why)
+	g.evidence.Store(&why)
 	if err := g.save(mb, why); err != nil {
 		g.cfg.Logger.Error("storing that this node is a copy failed: do not restart it", "error", err)
 	}
@@ -99,21 +99,21 @@ func (g *copyGuard) markCopy(mb *member, why string) {
 func (g *copyGuard) markMember(mb *member) {
 	g.storing <- struct{}{}
 	defer func() { <-g.storing }()
-	if g.why.Load() == nil {
+	if g.evidence.Load() == nil {
 		return
 	}
 	if err := g.save(mb, ""); err != nil {
 		g.cfg.Logger.Error("storing that this node is no longer a copy failed", "error", err)
 		return
 	}
-	g.why.Store(nil)
+	g.evidence.Store(nil)
 	g.cfg.Logger.Info("this node has caught up and is recorded, so it votes again")
 }
 
 // self returns the description that this process gives in answer to a probe.
 func (g *copyGuard) self(mb *member) process {
 	server, _ := mb.server(g.identity.get().ID)
-	return process{Boot: g.boot, Log: mb.logEnd(), Recorded: server.Address, Copy: g.why.Load() != nil}
+	return process{Boot: g.boot, Log: mb.logEnd(), Recorded: server.Address, Copy: g.evidence.Load() != nil}
 }
 
 // AnswerProbe returns the description of this process, as JSON. id and from are the sender's member id and advertised
@@ -152,7 +152,7 @@ func (g *copyGuard) probe(ctx context.Context, mb *member, id raft.ServerID, at 
 
 // tellCopy tells process p that it is a copy, with why as the evidence. It reports whether p now abstains.
 func (g *copyGuard) tellCopy(ctx context.Context, mb *member, id raft.ServerID, p process, why string) bool {
-	if p.Copy || !p.described() { // p knows already, or runs a version too old to describe itself
+	if p.Copy || !p.hasBootID() { // p knows already, or runs a version too old to describe itself
 		return p.Copy
 	}
 	// p.at is the address at which p has answered. The check below makes sure that the same process answers again.
@@ -177,7 +177,7 @@ func (g *copyGuard) yieldsToTwin(ctx context.Context, mb *member) bool {
 	}
 	// A twin of an old version does not describe its log, so the claims can't be compared. If this process is in
 	// touch with the leader, the leader has chosen it.
-	if !twin.described() && mb.inTouch() {
+	if !twin.hasBootID() && mb.inTouch() {
 		return false
 	}
 	g.markCopy(mb, twinEvidence(recorded))

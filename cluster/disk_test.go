@@ -36,7 +36,7 @@ func (s *sim) asked(name string, except ...*simNode) (token uint64, took time.Du
 	s.t.Helper()
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
 		for _, n := range s.nodes {
-			if n.lead.reading.Load() == nil {
+			if n.lead.clockReading.Load() == nil {
 				continue
 			}
 			ctx, cancel := context.WithTimeout(s.t.Context(), time.Second)

@@ -38,7 +38,7 @@ const (
 // After such a failure the node abstains for a while: it votes, but asks for no votes.
 //
 // The rule takes leadFacts, and returns a verdict. In both, a string describes a fault or a reason, and is "" if
-// there is none. The hooks in rafthooks.go set appendError, ownTerm and deposedIn.
+// there is none. The hooks in rafthooks.go set appendError, candidacyTerm and deposedTerm.
 type eligibility struct {
 	cfg       *Config
 	identity  *identity
@@ -50,8 +50,8 @@ type eligibility struct {
 	differingLists listFindings            // nodes whose member list differs from the leader's
 	appendError    atomic.Pointer[error]   // the error of the last append to the log; nil if it succeeded
 	appliedTerm    atomic.Uint64           // the term of the last applied command
-	ownTerm        atomic.Uint64           // the last term in which this node asked for votes
-	deposedIn      atomic.Uint64           // the last term in which this node led, and a follower answered with a later term
+	candidacyTerm  atomic.Uint64           // the last term in which this node asked for votes
+	deposedTerm    atomic.Uint64           // the last term in which this node led, and a follower answered with a later term
 	unreached      atomic.Bool             // no follower reached this node when it last failed, and no vote request has arrived since
 	failed         atomic.Pointer[failure] // the last failure; set before Raft starts, so never nil
 	slowerSince    time.Time               // since when this leader's disk has been much slower; only isMuchSlower uses it
@@ -79,7 +79,7 @@ func (e *eligibility) abstain(term uint64, why string) {
 // A proven leader without a known fault is spared, because it may just have been cut off for a moment. A leader
 // that was deposed by a rival's later term is spared too, or an unhealthy rival would get every turn.
 func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
-	spared := led >= provenElections*e.cfg.Election || e.deposedIn.Load() == term
+	spared := led >= provenElections*e.cfg.Election || e.deposedTerm.Load() == term
 	why := e.appendProblem()
 	// Abstain if appends fail. Otherwise abstain unless the node is spared, or this term's failure is already
 	// recorded.
@@ -99,12 +99,12 @@ func (e *eligibility) noteRestart(store *storage.Store, address []byte) {
 }
 
 // verdict applies the rule to the facts that are known without asking other nodes. Those are not enough for
-// verdict.giveWay, the reason to hand over, so call whyGiveWay for that.
+// verdict.whyHandOver, so call the method whyHandOver for that.
 func (e *eligibility) verdict() verdict { return e.facts().decide() }
 
-// whyGiveWay returns why this node should hand over if it leads, or "". Only the hand-over loop (yieldWhenDue) may
+// whyHandOver returns why this node should hand over if it leads, or "". Only the hand-over loop (handOverWhenDue) may
 // call it, because it changes slowerSince without a lock.
-func (e *eligibility) whyGiveWay(ctx context.Context, mb *member) string {
+func (e *eligibility) whyHandOver(ctx context.Context, mb *member) string {
 	f := e.facts()
 	f.muchSlower = e.isMuchSlower(mb)
 	// If no follower reaches either address of this leader, no successor can ask for its vote. So find out whether
@@ -112,17 +112,17 @@ func (e *eligibility) whyGiveWay(ctx context.Context, mb *member) string {
 	if f.apiUnreached != "" && f.raftUnreached != "" {
 		f.voteNeeded = !e.followersHaveMajority(ctx, mb)
 	}
-	return f.decide().giveWay
+	return f.decide().whyHandOver
 }
 
 // followersHaveMajority reports whether the followers could elect a leader without this node's vote. It asks
 // them, because this leader can't tell a voter that is down from one that is only cut off from the leader.
 func (e *eligibility) followersHaveMajority(ctx context.Context, mb *member) bool {
 	self := e.identity.get().ID
-	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) } // its last heartbeat has not failed
-	guess := mb.majorityWithout(self, healthy)                               // used if no follower can say, as in older versions
+	answers := func(id raft.ServerID) bool { return mb.answersHeartbeats(string(id)) }
+	guess := mb.majorityWithout(self, answers) // used if no follower can say, as in older versions
 	for _, s := range mb.configuration().Servers {
-		if s.Suffrage != raft.Voter || string(s.ID) == self || !healthy(s.ID) {
+		if s.Suffrage != raft.Voter || string(s.ID) == self || !answers(s.ID) {
 			continue
 		}
 		follower, err := e.copies.probe(ctx, mb, s.ID, s.Address)
@@ -166,14 +166,14 @@ func (e *eligibility) facts() leadFacts {
 func (e *eligibility) electionFacts(mb *member) electionFacts {
 	failed := *e.failed.Load()
 	return electionFacts{
-		failed:      failed,
-		sinceFailed: time.Since(failed.at),
-		isCandidate: mb.raft.State() == raft.Candidate,
-		currentTerm: mb.raft.CurrentTerm(),
-		appliedTerm: e.appliedTerm.Load(),
-		ownTerm:     e.ownTerm.Load(),
-		idle:        mb.backoff.Idle(), // no leader and no new term for so long that nobody else seems able to win
-		unreached:   e.unreached.Load(),
+		failed:        failed,
+		sinceFailed:   time.Since(failed.at),
+		isCandidate:   mb.raft.State() == raft.Candidate,
+		currentTerm:   mb.raft.CurrentTerm(),
+		appliedTerm:   e.appliedTerm.Load(),
+		candidacyTerm: e.candidacyTerm.Load(),
+		idle:          mb.backoff.Idle(), // no leader and no new term for so long that nobody else seems able to win
+		unreached:     e.unreached.Load(),
 	}
 }
 

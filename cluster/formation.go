@@ -28,8 +28,8 @@ import (
 //
 // It also defines PeerStatus, and the request to join, which members later use to update their records.
 
-// formEvery is how often a node without a cluster polls its peers.
-const formEvery = 250 * time.Millisecond
+// findClusterEvery is how often a node without a cluster polls its peers.
+const findClusterEvery = 250 * time.Millisecond
 
 // PeerStatus is how a node describes itself to other nodes, over HTTP at PeerStatusPath. Nodes use it to form a
 // cluster before Raft runs, and later to check each other's health.
@@ -97,11 +97,11 @@ func (n *Node) PeerStatus() PeerStatus { return n.report.PeerStatus() }
 
 func (rp *reporter) PeerStatus() PeerStatus {
 	id, s := rp.identity.get(), rp.Status()
-	verdict := rp.rule.verdict() // the leadership rule's reasons why this node should not lead; each is "" if none
+	verdict := rp.rule.verdict()
 	status := PeerStatus{
 		Name: id.Name, ID: id.ID, RaftAddr: rp.cfg.advertiseRaft(), HTTPAddr: rp.cfg.HTTPAddr,
 		ClusterID: id.ClusterID, Index: s.Index, LastContactMS: s.LastContact.Milliseconds(),
-		Unfit: verdict.notTakeOver != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
+		Unfit: verdict.whyNotTakeOver != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
 		FormerClusterID: rp.identity.formerClusterID, FormerID: rp.identity.formerID, ReplacedBy: s.ReplacedBy,
 	}
 	if s.Removed {
@@ -144,7 +144,7 @@ type registrar struct {
 	addresses *addresses
 	join      func(context.Context, *fsmpb.Node) error // membership.Join, for when this node is the leader itself
 
-	recordedAt atomic.Uint64 // the leader's index when it last accepted this node's record; a copy must catch up to it
+	recordedAtIndex atomic.Uint64 // the leader's index when it last accepted this node's record; a copy must catch up to it
 }
 
 // findCluster polls the peers until this node belongs to a cluster. If a peer has a cluster, this node joins it,
@@ -160,7 +160,7 @@ func (n *Node) findCluster(ctx context.Context) {
 	}
 	lastLogged := ""
 	for {
-		id, why := n.registrar.formOnce(ctx)
+		id, why := n.registrar.findClusterOnce(ctx)
 		if id.ClusterID != "" {
 			if err := n.enter(id); err != nil {
 				n.cfg.Logger.Error("entering the cluster failed", "error", err)
@@ -168,12 +168,12 @@ func (n *Node) findCluster(ctx context.Context) {
 			}
 			return
 		}
-		n.report.forming.Store(&why) // for the status
+		n.report.whyNoCluster.Store(&why)
 		if why != lastLogged {
 			n.cfg.Logger.Info("waiting for a cluster", "why", why)
 			lastLogged = why
 		}
-		if !await.Sleep(ctx, formEvery) {
+		if !await.Sleep(ctx, findClusterEvery) {
 			return
 		}
 	}
@@ -185,13 +185,13 @@ func (n *Node) enter(id datadir.Identity) error {
 		return err
 	}
 	n.cfg.Logger.Info("entered a cluster", "cluster", id.ClusterID, "id", id.ID, "formed_it", len(id.Bootstrap) > 0)
-	return n.joinOnceResolved() // starts Raft as soon as the names in its Raft addresses resolve
+	return n.startRaftOnceResolved()
 }
 
-// formOnce is one round of findCluster. If the node can enter a cluster now, it returns the node's identity with
+// findClusterOnce is one round of findCluster. If the node can enter a cluster now, it returns the node's identity with
 // ClusterID set, and also Bootstrap if this node forms the cluster. Otherwise why says what the node is waiting
 // for.
-func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why string) {
+func (rg *registrar) findClusterOnce(ctx context.Context) (id datadir.Identity, why string) {
 	id = rg.identity.get()
 	answers, missing := rg.peers.askAll(ctx, rg.cfg.Peers)
 	peerHasCluster := false
@@ -339,7 +339,7 @@ func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	answer, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
 	if resp.StatusCode == http.StatusOK {
 		index, _ := strconv.ParseUint(resp.Header.Get(indexHeader), 10, 64) // 0 if the header is missing
-		rg.recordedAt.Store(index)
+		rg.recordedAtIndex.Store(index)
 		return nil
 	}
 	var problem struct{ Code, Title, Detail string }

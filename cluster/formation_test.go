@@ -72,7 +72,7 @@ func TestP9_Formation(t *testing.T) {
 			if tt.dead {
 				n.cfg.Peers = append(n.cfg.Peers, "http://"+freeAddrs(t, 1)[0])
 			}
-			id, why := n.registrar.formOnce(t.Context())
+			id, why := n.registrar.findClusterOnce(t.Context())
 			switch {
 			case tt.cluster == "new":
 				if id.ClusterID == "" || len(id.Bootstrap) != tt.expect {
@@ -103,7 +103,7 @@ func TestANodeThatCannotReachItselfSaysSo(t *testing.T) {
 		defer n.close()
 		n.identity.id = datadir.Identity{Name: "a", ID: "a-id"}
 
-		id, why := n.registrar.formOnce(t.Context())
+		id, why := n.registrar.findClusterOnce(t.Context())
 
 		if id.ClusterID != "" {
 			t.Errorf("formed %+v", id)
@@ -137,7 +137,7 @@ func TestNobodyFormsASecondCluster(t *testing.T) {
 			defer n.close()
 			n.identity.id = datadir.Identity{Name: "a", ID: "a-id"}
 			n.cfg.Peers = append(peers, peer(t, n.PeerStatus(), &joined))
-			id, why := n.registrar.formOnce(t.Context())
+			id, why := n.registrar.findClusterOnce(t.Context())
 			if len(id.Bootstrap) > 0 || id.ClusterID != "" && id.ClusterID != "X" {
 				t.Fatalf("formed %+v (%s)", id, why)
 			}

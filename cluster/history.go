@@ -45,7 +45,7 @@ const historyDiskReserve = 128 << 20
 func (n *Node) newHistory() *history.Store {
 	hasRoom := func() bool {
 		free := n.quotas.diskFreeBytes.Load() // nil if unknown
-		return free == nil || *free >= historyDiskReserve+n.machine.LastSnapshot.Load()
+		return free == nil || *free >= historyDiskReserve+n.machine.LastSnapshotBytes.Load()
 	}
 	s := history.New(filepath.Join(n.cfg.DataDir, "history"), n.cfg.MaxHistoryBytes, hasRoom, n.cfg.Logger.Named("history"))
 	n.metrics.registry.MustRegister(

@@ -31,8 +31,8 @@ const (
 	// renewalIntake is how long the leader waits after a pause of its process before it lets leases expire.
 	// Renewals that arrived during the pause are processed in that time.
 	renewalIntake = 100 * time.Millisecond
-	// advancesAtOnce is how many Advances may be in flight.
-	advancesAtOnce = 16
+	// maxAdvancesInFlight is how many Advances may be in flight.
+	maxAdvancesInFlight = 16
 	// leaderRetry is the delay before the leader retries a step that failed.
 	leaderRetry = 50 * time.Millisecond
 )
@@ -41,17 +41,17 @@ const (
 // client asks for: a Tick moves the cluster clock, and an Advance also removes expired holders and old records,
 // and grants a lease to the next waiter.
 //
-// Two facts in lead matter here. lead.ready holds the term in which this node is ready as leader, or 0. lead.reading
-// is the cluster clock's value at the last commit, from which the current value is computed. It is nil unless this
-// node leads, and without it nothing can be proposed.
+// Two facts in lead matter here. lead.ready holds the term in which this node is ready as leader, or 0.
+// lead.clockReading is the cluster clock's value at the last commit, from which the current value is computed. It is
+// nil unless this node leads, and without it nothing can be proposed.
 type leaderWork struct {
-	cfg         *Config
-	machine     *machine.Machine
-	lead        *leadership
-	rule        *eligibility
-	proposer    *proposer
-	waits       *waits.Waits                   // tracks the acquires in progress, and cancels abandoned ones
-	tendMembers func(context.Context, *member) // the loop that finishes removals and promotions of members
+	cfg             *Config
+	machine         *machine.Machine
+	lead            *leadership
+	rule            *eligibility
+	proposer        *proposer
+	waits           *waits.Waits                   // tracks the acquires in progress, and cancels abandoned ones
+	maintainMembers func(context.Context, *member) // the loop that finishes removals and promotions of members
 }
 
 // followLeadership runs serve whenever Raft reports that this node leads, and stops it at the next report. It
@@ -68,8 +68,8 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 			// regained.
 			stop()
 			w.lead.ready.set(0)
-			w.lead.reading.Store(nil)
-			w.proposer.gate.TurnAway(ErrNoLeader) // fails the proposals that wait at the gate
+			w.lead.clockReading.Store(nil)
+			w.proposer.gate.FailWaiters(ErrNoLeader)
 			w.waits.Reset()
 			if !leads {
 				stop = func() {}
@@ -85,8 +85,8 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 
 // serve does the leader's work until ctx is done, which happens when the term ends.
 func (w *leaderWork) serve(ctx context.Context, mb *member) {
-	pauses := w.lead.pauses.count.Load() // how often this process was paused so far, for example by SIGSTOP
-	for !w.takeOffice(ctx, mb) {
+	pauses := w.lead.pauses.count.Load()
+	for !w.becomeReady(ctx, mb) {
 		if !await.Sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
 			return
 		}
@@ -94,26 +94,26 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 	w.cfg.Logger.Info("leading", "term", w.lead.ready.term())
 	w.waits.Begin()
 	var wg sync.WaitGroup
-	wg.Go(func() { w.tendMembers(ctx, mb) })
-	wg.Go(func() { w.waits.Tend(ctx) })
+	wg.Go(func() { w.maintainMembers(ctx, mb) })
+	wg.Go(func() { w.waits.CancelAbandoned(ctx) })
 	w.keepTime(ctx, mb, pauses)
 	wg.Wait()
 }
 
-// takeOffice makes a new leader ready, and reports whether that succeeded. It first waits until all entries of
+// becomeReady makes a new leader ready, and reports whether that succeeded. It first waits until all entries of
 // earlier terms are applied, so that the cluster clock continues from their time (P8), and reads miss nothing.
 // Then it starts the clock, and proposes a first Tick.
-func (w *leaderWork) takeOffice(ctx context.Context, mb *member) bool {
+func (w *leaderWork) becomeReady(ctx context.Context, mb *member) bool {
 	term := mb.raft.CurrentTerm()
 	// Fail during a hand-over or resignation (leaving), if the barrier fails, or if the term has changed meanwhile.
 	// The barrier returns once all earlier entries are applied.
-	if w.lead.leaving.Load() > 0 || awaitRaft(ctx, nil, mb.raft.Barrier(gate.Bound)) != nil || mb.raft.CurrentTerm() != term {
+	if w.lead.steppingDown.Load() > 0 || awaitRaft(ctx, nil, mb.raft.Barrier(gate.Bound)) != nil || mb.raft.CurrentTerm() != term {
 		return false
 	}
-	if r := w.lead.reading.Load(); r == nil || r.Term != term { // the clock was not started in this term yet
+	if r := w.lead.clockReading.Load(); r == nil || r.Term != term { // the clock was not started in this term yet
 		var clockMS uint64
 		w.machine.View(func(s *fsm.State) { clockMS = s.ClockMS() })
-		w.lead.reading.Store(clock.Start(clockMS, term, w.lead.clock))
+		w.lead.clockReading.Store(clock.Start(clockMS, term, w.lead.clock))
 		if _, err := w.proposer.propose(ctx, time.Now(), w.machine.Tick()); err != nil {
 			return false
 		}
@@ -146,7 +146,7 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member, pausesSeen uint64
 		next, wait := w.dueNext(lastTick, lastRemoval)
 		for next != nil {
 			// Check before each Advance whether the process was paused again.
-			if next.GetAdvance() != nil && w.lead.pauses.since(pausesSeen) {
+			if next.GetAdvance() != nil && w.lead.pauses.pausedSince(pausesSeen) {
 				wait = leaderRetry // expire nothing until the outer loop has handled the pause
 				break
 			}
@@ -170,7 +170,7 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member, pausesSeen uint64
 func (w *leaderWork) proposeDue(ctx context.Context, c *fsmpb.Command) error {
 	count := 1
 	if c.GetAdvance() != nil {
-		w.machine.View(func(s *fsm.State) { count = min(max(s.GrantableCount(), 1), advancesAtOnce) })
+		w.machine.View(func(s *fsm.State) { count = min(max(s.GrantableCount(), 1), maxAdvancesInFlight) })
 	}
 	errs := make([]error, count)
 	var wg sync.WaitGroup
@@ -189,7 +189,7 @@ func advance() *fsmpb.Command {
 // dueNext returns the command that the leader must propose now. If none is due, it returns nil and the time until
 // the next check.
 func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, time.Duration) {
-	r := w.lead.reading.Load()
+	r := w.lead.clockReading.Load()
 	if r == nil {
 		return nil, leaderRetry
 	}

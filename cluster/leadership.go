@@ -16,13 +16,13 @@ import (
 // leader to be ready (see readiness). Proposals need a reading of the cluster clock: its value at the last commit, to
 // which the time since then is added.
 type leadership struct {
-	life    *lifecycle
-	ready   *readiness
-	pauses  *pauses
-	leaving atomic.Int32 // above 0 during a hand-over or resignation, when no new command may enter the log
+	life         *lifecycle
+	ready        *readiness
+	pauses       *pauses
+	steppingDown atomic.Int32 // above 0 during a hand-over or resignation, when no new command may enter the log
 
-	reading atomic.Pointer[clock.Reading] // the cluster clock at the last commit; nil unless this node leads
-	clock   func() time.Time              // the monotonic clock, which simulations replace
+	clockReading atomic.Pointer[clock.Reading] // the cluster clock at the last commit; nil unless this node leads
+	clock        func() time.Time              // the monotonic clock, which simulations replace
 }
 
 func newLeadership(life *lifecycle, leaderLease time.Duration) *leadership {
@@ -47,8 +47,8 @@ func (p *pauses) watch(ctx context.Context, paused func()) {
 	for ticks := time.Tick(p.bound / 4); await.Next(ctx, ticks); {
 		now := time.Since(p.start)
 		if now-time.Duration(p.stamp.Load()) >= p.bound {
-			// Count before stamp is updated. Otherwise p.since could see a fresh stamp with the old count, and miss
-			// this pause.
+			// Count before stamp is updated. Otherwise p.pausedSince could see a fresh stamp with the old count, and
+			// miss this pause.
 			p.count.Add(1)
 			paused()
 		}
@@ -62,8 +62,8 @@ func (p *pauses) running() bool {
 	return time.Since(p.start)-time.Duration(p.stamp.Load()) < p.bound
 }
 
-// since reports whether there has been a pause since p.count had the given value.
-func (p *pauses) since(count uint64) bool { return !p.running() || p.count.Load() != count }
+// pausedSince reports whether there has been a pause since p.count had the given value.
+func (p *pauses) pausedSince(count uint64) bool { return !p.running() || p.count.Load() != count }
 
 // readiness holds the term in which this node is ready as leader: it has applied everything that was committed
 // before that term.
@@ -124,11 +124,11 @@ func (l *leadership) awaitReady(ctx context.Context) (term uint64, err error) {
 // reading, so this keeps the clock going.
 func (l *leadership) committed(term uint64) bool {
 	for {
-		r := l.reading.Load()
+		r := l.clockReading.Load()
 		if r == nil || r.Term != term {
 			return false
 		}
-		if l.reading.CompareAndSwap(r, r.Rebase()) {
+		if l.clockReading.CompareAndSwap(r, r.Rebase()) {
 			return true
 		}
 	}

@@ -30,28 +30,28 @@ type leadFacts struct {
 // electionFacts decide whether a node that has failed as leader still abstains, that is, lets the others stand
 // for election first.
 type electionFacts struct {
-	failed      failure // the term and the reason of its last failure as leader; term is 0 if there was none
-	sinceFailed time.Duration
-	isCandidate bool
-	currentTerm uint64
-	appliedTerm uint64 // the term of the last applied command
-	ownTerm     uint64 // the last term in which this node asked for votes
-	idle        bool   // no other node seems able to win: for a long time, there was no leader and no new term
-	unreached   bool   // vote requests don't reach this node, so it would not notice the others' elections
+	failed        failure // the term and the reason of its last failure as leader; term is 0 if there was none
+	sinceFailed   time.Duration
+	isCandidate   bool
+	currentTerm   uint64
+	appliedTerm   uint64 // the term of the last applied command
+	candidacyTerm uint64 // the last term in which this node asked for votes
+	idle          bool   // no other node seems able to win: for a long time, there was no leader and no new term
+	unreached     bool   // vote requests don't reach this node, so it would not notice the others' elections
 }
 
 // A verdict says what a node must do or avoid. Each field holds the reason, and is "" if it does not apply.
 //
-// Two cases are handled outside the rule: watchCommits makes a leader resign that can't commit, and the transport
+// Two cases are handled outside the rule: resignWhenStalled makes a leader resign that can't commit, and the transport
 // keeps a copy from standing and voting.
 type verdict struct {
-	giveWay     string // why it must hand over if it leads
-	notStand    string // why it must not stand for election; it still votes
-	notTakeOver string // why no leader may choose it as its successor
+	whyHandOver    string // why it must hand over if it leads
+	whyNotStand    string // why it must not stand for election; it still votes
+	whyNotTakeOver string // why no leader may choose it as its successor
 
-	runningOut string // why it will soon fail anyway, so that even a successor of unknown health is better
-	problem    string // why it may not take over, for the status; leaves out runningOut, which is shown separately
-	abstention string // why it abstains after a failure as leader; one possible reason for notStand
+	whyFailingSoon string // why it will soon fail anyway, so that even a successor of unknown health is better
+	problem        string // why it may not take over, for the status; leaves out whyFailingSoon, which is shown separately
+	abstention     string // why it abstains after a failure as leader; one possible reason for whyNotStand
 }
 
 // decide applies the rule. Where several faults apply, the verdict names one of them: cmp.Or returns its first
@@ -59,41 +59,41 @@ type verdict struct {
 func (f leadFacts) decide() (v verdict) {
 	// With these faults, the log and the Raft connections still work for a while. Handing over in that time
 	// avoids a failover.
-	v.runningOut = cmp.Or(f.diskFull, f.certificateExpires)
+	v.whyFailingSoon = cmp.Or(f.diskFull, f.certificateExpires)
 
 	// raftUnreached is left out on purpose: as a follower, this node would get no entries. An unreachable API counts
 	// only if the others can elect a successor without this node's vote.
-	v.giveWay = cmp.Or(v.runningOut, f.addressRefused)
+	v.whyHandOver = cmp.Or(v.whyFailingSoon, f.addressRefused)
 	if !f.voteNeeded {
-		v.giveWay = cmp.Or(v.giveWay, f.apiUnreached)
+		v.whyHandOver = cmp.Or(v.whyHandOver, f.apiUnreached)
 	}
 	if f.muchSlower {
-		v.giveWay = cmp.Or(v.giveWay, "its disk is much slower than its followers'")
+		v.whyHandOver = cmp.Or(v.whyHandOver, "its disk is much slower than its followers'")
 	}
 
 	v.abstention = f.election.abstentionProblem()
-	v.notStand = v.abstention
+	v.whyNotStand = v.abstention
 	if f.logFull {
-		v.notStand = v.runningOut // which is diskFull here
+		v.whyNotStand = v.whyFailingSoon // which is diskFull here
 	}
 
 	v.problem = cmp.Or(f.isCopy, f.appendFails, f.apiUnreached, f.raftUnreached, f.addressRefused)
 	if f.otherMemberList {
-		v.problem = otherMembersProblem // a fixed text, with advice
+		v.problem = otherMembersProblem
 	}
-	v.notTakeOver = cmp.Or(v.problem, v.runningOut)
+	v.whyNotTakeOver = cmp.Or(v.problem, v.whyFailingSoon)
 	return v
 }
 
 // abstentionProblem returns why a candidate abstains, or "". After a failure as leader, it abstains until a later
-// leader has committed a command, but at most for a minute (maxAbstention).
+// leader has committed a command, but at most for maxAbstention.
 func (f electionFacts) abstentionProblem() string {
 	if !f.isCandidate || f.failed.term == 0 || f.appliedTerm > f.failed.term || f.sinceFailed > maxAbstention {
 		return ""
 	}
 	// A node that has started the current term itself keeps standing. On slow disks it needs several terms to
 	// win, and must not wait again after each.
-	standsAlready := f.ownTerm > f.failed.term && f.ownTerm == f.currentTerm
+	standsAlready := f.candidacyTerm > f.failed.term && f.candidacyTerm == f.currentTerm
 	// A node also stops abstaining if no other node seems able to win, provided that it would notice their elections.
 	if f.idle && !f.unreached || standsAlready {
 		return ""

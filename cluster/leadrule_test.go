@@ -9,7 +9,7 @@ import (
 func justFailed() electionFacts {
 	return electionFacts{
 		failed: failure{term: 5, why: "it failed"}, sinceFailed: time.Second,
-		isCandidate: true, currentTerm: 6, appliedTerm: 5, ownTerm: 5,
+		isCandidate: true, currentTerm: 6, appliedTerm: 5, candidacyTerm: 5,
 	}
 }
 
@@ -36,7 +36,7 @@ func TestP8_WhoMayLead(t *testing.T) {
 		"is a copy (the transport's part)": {leadFacts{isCopy: "x"}, does{stands: true}},
 	} {
 		v := tt.facts.decide()
-		got := does{handsOver: v.giveWay != "", stands: v.notStand == "", takesOver: v.notTakeOver == ""}
+		got := does{handsOver: v.whyHandOver != "", stands: v.whyNotStand == "", takesOver: v.whyNotTakeOver == ""}
 		if got != tt.want {
 			t.Errorf("a node that %s: got %+v, want %+v", name, got, tt.want)
 		}
@@ -56,8 +56,8 @@ func TestP8_WhenAnAbstentionEnds(t *testing.T) {
 		"the others are idle":       {func(f *electionFacts) { f.idle = true }, false},
 		"it can't see their terms":  {func(f *electionFacts) { f.idle, f.unreached = true, true }, true},
 		"no term has begun yet":     {func(f *electionFacts) { f.currentTerm = 5 }, true},
-		"it has begun this term":    {func(f *electionFacts) { f.ownTerm = 6 }, false},
-		"another has begun since":   {func(f *electionFacts) { f.ownTerm, f.currentTerm = 6, 7 }, true},
+		"it has begun this term":    {func(f *electionFacts) { f.candidacyTerm = 6 }, false},
+		"another has begun since":   {func(f *electionFacts) { f.candidacyTerm, f.currentTerm = 6, 7 }, true},
 	} {
 		f := justFailed()
 		tt.change(&f)

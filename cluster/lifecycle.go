@@ -37,7 +37,7 @@ func (l *lifecycle) whyStopped() error {
 		return why
 	}
 	if l.removed.Load() {
-		return errRemovedSelf // tells the operator to wipe the node; wraps ErrNoLeader
+		return errRemovedSelf
 	}
 	return nil
 }
@@ -171,9 +171,9 @@ func (m *member) leads(term uint64) bool {
 	return m.raft.State() == raft.Leader && m.raft.CurrentTerm() == term
 }
 
-// healthy reports whether the node with this id answers this leader's heartbeats: it is false if the last one has
-// failed. On a node that does not lead, it is always true.
-func (m *member) healthy(id string) bool {
+// answersHeartbeats reports whether the node with this id answers this leader's heartbeats: it is false if the last one
+// has failed. On a node that does not lead, it is always true.
+func (m *member) answersHeartbeats(id string) bool {
 	return m.raft.State() != raft.Leader || !m.transport.IsSilent(raft.ServerID(id), m.raft.CurrentTerm())
 }
 
@@ -185,7 +185,7 @@ func (m *member) rpcHeader(id string) raft.RPCHeader {
 	}
 }
 
-// inTouch reports whether this node leads, or has heard from the leader within the last second (tendEvery).
+// inTouch reports whether this node leads, or has heard from the leader within memberCheckEvery.
 func (m *member) inTouch() bool {
-	return m.raft.State() == raft.Leader || time.Since(m.raft.LastContact()) < tendEvery
+	return m.raft.State() == raft.Leader || time.Since(m.raft.LastContact()) < memberCheckEvery
 }

@@ -116,7 +116,7 @@ func TestALeaderThatMustGoPassesOverAStalledFollower(t *testing.T) {
 		"removal":  func(l *simNode) { _ = l.Remove(l.s.t.Context(), l.cfg.Name, true) },
 		"shutdown": func(l *simNode) { l.transfers.handOverBeforeStop(l.life.member.Load()) },
 		"full disk": func(l *simNode) {
-			for tried := map[string]int{}; len(tried) < 2 && l.Status().IsLeader && l.transfers.yield(l.s.t.Context(), l.life.member.Load(), "full", tried); {
+			for tried := map[string]int{}; len(tried) < 2 && l.Status().IsLeader && l.transfers.tryHandOver(l.s.t.Context(), l.life.member.Load(), "full", tried); {
 			}
 		},
 	} {
@@ -269,7 +269,7 @@ func TestP14_ADivergentFollowerCatchesUpFromASnapshot(t *testing.T) {
 				time.Sleep(time.Second)
 				l.mustAcquire("db", time.Minute)
 				s.sameEverywhere()
-				if got := old.machine.Restored.Load(); got != 1 {
+				if got := old.machine.SnapshotsLoaded.Load(); got != 1 {
 					t.Errorf("it has installed %d snapshots, want 1", got)
 				}
 				if entry := new(raft.Log); old.store.GetLog(at, entry) == nil && entry.Term == oldTerm {

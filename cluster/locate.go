@@ -20,7 +20,7 @@ import (
 // depend on it.
 const takeOverAfter = 10 * time.Second
 
-// forgetEvery is how often forgetOutdated runs.
+// forgetEvery is how often forgetOutdatedLocations runs.
 const forgetEvery = 250 * time.Millisecond
 
 // locator finds members that have moved to another address, and decides which process speaks for a member when
@@ -50,10 +50,10 @@ func newLocator(cfg *Config, life *lifecycle, copies *copyGuard) *locator {
 
 // A location is the result of probing the addresses that a member may have.
 type location struct {
-	answers  []process                    // the processes that answered, in the order of the addresses
-	failures map[raft.ServerAddress]error // the error for each address that did not answer
-	speaker  *process                     // one of answers; nil if none may speak for the member
-	stale    error                        // set if even the best answer is an outdated copy; wraps peers.ErrStaleCopy
+	answers      []process                    // the processes that answered, in the order of the addresses
+	failures     map[raft.ServerAddress]error // the error for each address that did not answer
+	speaker      *process                     // one of answers; nil if none may speak for the member
+	outdatedCopy error                        // set if even the best answer is an outdated copy; wraps peers.ErrStaleCopy
 }
 
 // answerAt returns the process that answered at an address, or the error of the probe.
@@ -77,7 +77,7 @@ func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints 
 	}
 	best := found.answers[0]
 	for _, p := range found.answers {
-		if p.outranks(best) { // p has a newer log, or an equal one and only best is a known copy
+		if p.outranks(best) {
 			best = p
 		}
 	}
@@ -87,13 +87,13 @@ func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints 
 		}
 	}
 	// Even the best process is a copy if it lacks entries that the member has had, so tell it that.
-	if why := known.staleness(best); why != "" {
+	if why := known.whyOutdated(best); why != "" {
 		abstains := lo.copies.tellCopy(ctx, mb, s.ID, best, why)
 		// At the recorded address, such a copy is still the speaker. Elsewhere it is refused, unless it now abstains
 		// and this node may bring it up to date.
 		if best.at != s.Address && !(abstains && lo.mayCatchUp(mb, s.ID, best.at == routes[s.ID])) {
 			mb.transport.SetRoute(s.ID, "") // "" clears the route
-			found.stale = fmt.Errorf("%w answers at %s: %s", peers.ErrStaleCopy, best.at, why)
+			found.outdatedCopy = fmt.Errorf("%w answers at %s: %s", peers.ErrStaleCopy, best.at, why)
 			return found
 		}
 	}
@@ -144,8 +144,8 @@ func knowledgeOf(mb *member, id raft.ServerID) (k knowledge) {
 	return k
 }
 
-// staleness returns the evidence that process p lacks entries that the member has had, or "" if there is none.
-func (k knowledge) staleness(p process) string {
+// whyOutdated returns the evidence that process p lacks entries that the member has had, or "" if there is none.
+func (k knowledge) whyOutdated(p process) string {
 	s, acknowledged := k.server, k.acknowledged
 	unknown := transport.NoAddress(s.ID) // the placeholder of a member whose address another has taken
 	// missedMove is true if the member has moved to s.Address, and p has missed that: p neither answers at that
@@ -153,7 +153,7 @@ func (k knowledge) staleness(p process) string {
 	// empty or the placeholder.
 	missedMove := s.Address != "" && p.at != s.Address && p.Recorded != s.Address && p.Recorded != "" && p.Recorded != unknown && s.Address != unknown
 	switch {
-	case !p.described(): // an old version, which does not report its log
+	case !p.hasBootID(): // an old version, which does not report its log
 		return ""
 	case p.Copy:
 		return "it was found to be a copy, and has not caught up since"
@@ -201,14 +201,14 @@ func (lo *locator) choose(mb *member, s raft.Server, p process, formerRoute raft
 	lo.speakers[s.ID] = p.advertised
 }
 
-// forgetOutdated runs until ctx is done, and drops the routes of former members. While a leader is known, it also
-// forgets the chosen speakers. So in the next election, a candidate at a new address is checked again: the real
+// forgetOutdatedLocations runs until ctx is done, and drops the routes of former members. While a leader is known, it
+// also forgets the chosen speakers. So in the next election, a candidate at a new address is checked again: the real
 // member may have come back by then.
-func (lo *locator) forgetOutdated(ctx context.Context, mb *member) {
+func (lo *locator) forgetOutdatedLocations(ctx context.Context, mb *member) {
 	for await.Sleep(ctx, forgetEvery) {
 		routes, _ := mb.transport.Routes()
 		for id := range routes {
-			if _, member := mb.server(string(id)); !member {
+			if _, isMember := mb.server(string(id)); !isMember {
 				mb.transport.SetRoute(id, "") // "" clears the route
 			}
 		}
@@ -231,9 +231,9 @@ func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, don
 		done(errors.New("this node is starting"))
 		return
 	}
-	s, member := mb.server(string(id))
+	s, isMember := mb.server(string(id))
 	lo.mu.Lock()
-	allowed := !member || from == s.Address || from == lo.speakers[id] // Raft itself decides about non-members
+	allowed := !isMember || from == s.Address || from == lo.speakers[id] // Raft itself decides about non-members
 	busy := lo.checking[id]
 	if !allowed {
 		lo.checking[id] = true
@@ -266,8 +266,8 @@ type electionGuard struct {
 // not.
 func (l location) speaksAt(advertised raft.ServerAddress) error {
 	switch {
-	case l.stale != nil:
-		return l.stale
+	case l.outdatedCopy != nil:
+		return l.outdatedCopy
 	case l.speaker == nil:
 		return fmt.Errorf("it does not answer at %s: %w", advertised, l.failures[advertised])
 	case l.speaker.advertised != advertised:

@@ -26,7 +26,7 @@ func (ms *membership) recordedFormat() (format uint32) {
 // formatInUse returns the newest log format that the cluster may have used: the recorded one, or the one that all
 // members understand, if that is newer.
 func (ms *membership) formatInUse(mb *member) uint32 {
-	_, lowest := oldestMember(ms.machine, mb) // the newest format that every member understands
+	_, lowest := oldestMember(ms.machine, mb)
 	return max(ms.recordedFormat(), min(lowest, fsm.Understands))
 }
 
@@ -42,7 +42,7 @@ func (ms *membership) recordFormat(ctx context.Context) bool {
 	}
 	c := &fsmpb.Command{Op: &fsmpb.Command_UseFormat{UseFormat: &fsmpb.UseFormat{Format: fsm.Understands}}}
 	if r, err := ms.propose(ctx, time.Now(), c); err != nil || r.Outcome.Code != fsmpb.Code_CODE_OK {
-		return false // the leader tries again every second (tendMembers)
+		return false // the leader tries again every second (maintainMembers)
 	}
 	ms.cfg.Logger.Info("recorded the log format: older versions can no longer run in this cluster", "format", fsm.Understands)
 	return true
@@ -64,12 +64,12 @@ func (ms *membership) checkFormat(ctx context.Context, node *fsmpb.Node) error {
 		node.Understands = format
 	}
 	if node.Understands >= format {
-		ms.tooOld.forget(node.Name) // tooOld lists the refused nodes for the status
+		ms.tooOld.forget(node.Name)
 		return nil
 	}
 	refusal := &tooOldError{version: node.Version, understands: node.Understands, format: format}
 	ms.tooOld.add(node, refusal)
-	if _, member := mb.server(node.Id); member {
+	if _, isMember := mb.server(node.Id); isMember {
 		ms.stopOlderNodes(ctx, format)
 	}
 	return refusal

@@ -102,10 +102,10 @@ func (f *listFindings) has(id string, own memberList) bool {
 	return found && !ownAtFinding.differs(own)
 }
 
-// checkFollowersList compares this leader's member list with that of the follower at url, which has just given
+// followerListMayDiffer compares this leader's member list with that of the follower at url, which has just given
 // answer. It reports whether the lists may differ. It records a finding only if the same difference remains after
 // the follower has received all entries that the leader has now.
-func (ro *roster) checkFollowersList(ctx context.Context, mb *member, url string, answer PeerStatus) (mayDiffer bool) {
+func (ro *roster) followerListMayDiffer(ctx context.Context, mb *member, url string, answer PeerStatus) (mayDiffer bool) {
 	term := mb.raft.CurrentTerm()
 	own := mb.memberList()
 	last := mb.raft.LastIndex()
@@ -151,13 +151,13 @@ func (ro *roster) markDifferingLists(mb *member, members []Member) {
 	}
 }
 
-// checkOwnList compares this node's member list with its leader's, and returns once they are equal. If they still
+// checkOwnMemberList compares this node's member list with its leader's, and returns once they are equal. If they still
 // differ after this node has caught up, it records a finding against itself. This matters under a leader of an
 // older version, which compares no lists, but does not hand over to a follower that reports a problem.
-func (ro *roster) checkOwnList(ctx context.Context, mb *member) {
+func (ro *roster) checkOwnMemberList(ctx context.Context, mb *member) {
 	self := ro.identity.get().ID
 	// Check immediately, and then with pauses that grow by 50 ms up to a second.
-	for pause := time.Duration(0); await.Sleep(ctx, pause); pause = min(pause+catchUpPollEvery, tendEvery) {
+	for pause := time.Duration(0); await.Sleep(ctx, pause); pause = min(pause+catchUpPollEvery, memberCheckEvery) {
 		status := ro.report.Status()
 		if status.IsLeader {
 			ro.report.rule.differingLists.clear(self)

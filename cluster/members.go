@@ -22,16 +22,15 @@ import (
 )
 
 // This file admits, promotes and lists members. Some names that it uses:
-//   - mb.healthy(id) is false if this node leads, and its last heartbeat to that member has failed.
 //   - awaitRaft waits for a Raft future. Its nil argument is an optional channel that ends the wait.
 //   - In Raft's AddVoter, AddNonvoter and RemoveServer, the 0 means "whatever the current configuration is", and
 //     gate.Bound is how long to wait for Raft to accept the change. For an existing member, the first two update the
 //     address.
 
 const (
-	// tendEvery is the interval of the periodic membership checks: the leader looks for members to promote, and
+	// memberCheckEvery is the interval of the periodic membership checks: the leader looks for members to promote, and
 	// each node checks that its own record is correct.
-	tendEvery = time.Second
+	memberCheckEvery = time.Second
 	// activeWithin is how recently a member must have answered an append to count as running, and not as just
 	// crashed.
 	activeWithin = 250 * time.Millisecond
@@ -61,8 +60,8 @@ type membership struct {
 	tooOld tooOldNodes // the nodes that were refused for their log format, for the status
 }
 
-// registered reports whether the state has a member record equal to want.
-func registered(m *machine.Machine, want *fsmpb.Node) bool {
+// hasRecord reports whether the state has a member record equal to want.
+func hasRecord(m *machine.Machine, want *fsmpb.Node) bool {
 	var record *fsmpb.Node
 	m.View(func(s *fsm.State) { record, _ = s.Node(want.Name) })
 	return record != nil && record.Id == want.Id && record.RaftAddr == want.RaftAddr && record.HttpAddr == want.HttpAddr &&
@@ -95,11 +94,11 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 	if err := ms.proveAddresses(ctx, node); err != nil {
 		return err
 	}
-	done, err := ms.lockMembership(ctx) // done unlocks
+	unlock, err := ms.lockMembership(ctx)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer unlock()
 	if err := ms.awaitRecords(ctx); err != nil { // the term may have changed meanwhile
 		return err
 	}
@@ -119,8 +118,8 @@ func (ms *membership) awaitRecords(ctx context.Context) error {
 func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node) error {
 	formerIDs, displaced := ms.predecessors(mb, node)
 	for _, id := range formerIDs {
-		// Only members get heartbeats, so healthy says nothing about an id that has left the configuration.
-		if _, member := mb.server(id); member && (mb.healthy(id) || ms.isStartingFounder(ctx, id)) {
+		// Only members get heartbeats, so answersHeartbeats says nothing about an id that has left the configuration.
+		if _, isMember := mb.server(id); isMember && (mb.answersHeartbeats(id) || ms.isStartingFounder(ctx, id)) {
 			return ErrNameInUse
 		}
 	}
@@ -128,7 +127,7 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 	// join, was wiped again, and has since become a voter under a newer id. Its delayed first request must not remove
 	// that voter.
 	if slices.ContainsFunc(formerIDs, mb.votes) {
-		if _, err := ms.answersAPI(ctx, node); err != nil {
+		if _, err := ms.checkAPIAnswers(ctx, node); err != nil {
 			return err
 		}
 	}
@@ -159,14 +158,14 @@ func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formerIDs []st
 			formerIDs = append(formerIDs, m.Id)
 		}
 	}
-	_, member := mb.server(node.Id)
-	if !member { // a member must stay able to update its record, even if it shares its name with a founder
+	_, isMember := mb.server(node.Id)
+	if !isMember { // a member must stay able to update its record, even if it shares its name with a founder
 		formerIDs = append(formerIDs, ms.unrecordedFounders(mb, node.Name)...)
 	}
 	for _, s := range mb.configuration().Servers {
 		switch id := string(s.ID); {
 		case string(s.Address) != node.RaftAddr || id == node.Id || slices.Contains(formerIDs, id): // no new conflict
-		case member || len(formerIDs) > 0: // the node is known by its id or name, so s is a different node
+		case isMember || len(formerIDs) > 0: // the node is known by its id or name, so s is a different node
 			displaced = s
 		default:
 			formerIDs = append(formerIDs, id)
@@ -178,11 +177,11 @@ func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formerIDs []st
 // displace frees a Raft address for node, by giving its former owner, other, a placeholder address. other keeps
 // its vote, and gets its real address when it next registers.
 func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node, other raft.Server) error {
-	if _, member := mb.server(node.Id); member {
-		if err := ms.answersRaft(mb, raft.ServerID(node.Id), other.Address); err != nil { // node must answer at that address
+	if _, isMember := mb.server(node.Id); isMember {
+		if err := ms.checkRaftAnswers(mb, raft.ServerID(node.Id), other.Address); err != nil {
 			return err
 		}
-	} else if mb.healthy(string(other.ID)) { // a new node runs no Raft yet, so it can't prove the address
+	} else if mb.answersHeartbeats(string(other.ID)) { // a new node runs no Raft yet, so it can't prove the address
 		return ErrNameInUse
 	}
 	ms.cfg.Logger.Info("a node has taken over another member's Raft address", "name", node.Name, "address", other.Address, "former_owner", other.ID)
@@ -210,7 +209,7 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 			commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: m.Name, Id: m.Id}}})
 		}
 	}
-	if !registered(ms.machine, node) {
+	if !hasRecord(ms.machine, node) {
 		commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: ms.identity.get().ClusterID}}})
 	}
 	for _, c := range commands {
@@ -237,18 +236,18 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 	return awaitRaft(ctx, nil, mb.raft.AddNonvoter(raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr), 0, gate.Bound))
 }
 
-// tendMembers runs on the leader until ctx is done. It finishes removals and promotions, including those that an
+// maintainMembers runs on the leader until ctx is done. It finishes removals and promotions, including those that an
 // earlier leader began, and records the log format once all members understand it.
-func (ms *membership) tendMembers(ctx context.Context, mb *member) {
-	for await.Sleep(ctx, tendEvery) {
-		done, err := ms.lockMembership(ctx)
+func (ms *membership) maintainMembers(ctx context.Context, mb *member) {
+	for await.Sleep(ctx, memberCheckEvery) {
+		unlock, err := ms.lockMembership(ctx)
 		if err != nil {
 			return
 		}
 		ms.finishRemovals(ctx, mb)
 		ms.promote(ctx, mb)
 		ms.recordFormat(ctx)
-		done()
+		unlock()
 	}
 }
 
@@ -260,7 +259,7 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 			continue
 		}
 		record := ms.machine.Member(string(s.ID))
-		if !record.GetVoter() || !mb.healthy(record.Id) { // waiting for an unresponsive node would delay other changes
+		if !record.GetVoter() || !mb.answersHeartbeats(record.Id) { // waiting for an unresponsive node would delay other changes
 			continue
 		}
 		leaderIndex := ms.report.Status().Index // read first, so that the request's round trip doesn't count as lag
@@ -268,7 +267,7 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 		// Skip the node unless its API answers as this member, it does not consider itself removed, it is at most 100
 		// entries (transport.CaughtUp) behind, and it answers at its Raft address.
 		if err != nil || status.ID != record.Id || status.Removed || status.Index+transport.CaughtUp < leaderIndex ||
-			ms.answersRaft(mb, s.ID, s.Address) != nil {
+			ms.checkRaftAnswers(mb, s.ID, s.Address) != nil {
 			continue
 		}
 		if err := awaitRaft(ctx, nil, mb.raft.AddVoter(s.ID, s.Address, 0, gate.Bound)); err != nil {
@@ -385,7 +384,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			// loss of another.
 			list[i].Healthy = s.ID != "" && !answer.Unfit && !answer.NoLeaderYet && answer.LastContactMS <= recently.Milliseconds() &&
 				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, recently))
-			if status.IsLeader && ro.checkFollowersList(ctx, mb, url, answer) { // true if its member list may differ
+			if status.IsLeader && ro.followerListMayDiffer(ctx, mb, url, answer) {
 				list[i].Unfit = true
 			}
 		})
@@ -402,7 +401,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 // member. answer and err are the result of asking its API. It returns "" if the member receives no entries
 // either.
 func apiProblem(mb *member, clusterID string, node *fsmpb.Node, answer PeerStatus, err error) string {
-	if !mb.healthy(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), activeWithin) || errors.Is(err, context.Canceled) {
+	if !mb.answersHeartbeats(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), activeWithin) || errors.Is(err, context.Canceled) {
 		return ""
 	}
 	if err == nil {
@@ -418,7 +417,7 @@ func apiProblem(mb *member, clusterID string, node *fsmpb.Node, answer PeerStatu
 // Otherwise it returns "".
 func raftProblem(mb *member, s raft.Server, answer PeerStatus) string {
 	// It is no problem yet if the member has heard from a leader within the last two seconds (UnreachableAfter).
-	if mb.healthy(answer.ID) || answer.LastContactMS < peers.UnreachableAfter.Milliseconds() {
+	if mb.answersHeartbeats(answer.ID) || answer.LastContactMS < peers.UnreachableAfter.Milliseconds() {
 		return ""
 	}
 	return fmt.Sprintf("its API answers, but the leader does not reach its Raft address %s. Check its --advertise-raft, its Raft certificate and the firewall", s.Address)
@@ -435,7 +434,7 @@ func (ro *roster) aliveVoters(ctx context.Context, mb *member, enough func(map[s
 	for since := time.Now(); ; {
 		alive := map[string]Member{}
 		for _, m := range ro.Members(ctx) {
-			if m.Voter && (m.ID == self || m.Healthy && mb.healthy(m.ID)) {
+			if m.Voter && (m.ID == self || m.Healthy && mb.answersHeartbeats(m.ID)) {
 				alive[m.ID] = m
 			}
 		}

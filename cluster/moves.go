@@ -22,9 +22,9 @@ import (
 // twinEvidence returns the reason for such a refusal as text.
 
 const (
-	// moverTimeout is how long the leader waits for a moved node to catch up, within one request to record that node.
+	// catchUpTimeout is how long the leader waits for a moved node to catch up, within one request to record that node.
 	// After that, the node has to retry.
-	moverTimeout = 2 * time.Second
+	catchUpTimeout = 2 * time.Second
 	// catchUpPollEvery is how often a node's progress is checked during such a wait.
 	catchUpPollEvery = 50 * time.Millisecond
 )
@@ -45,9 +45,9 @@ func (ms *membership) proveAddresses(ctx context.Context, node *fsmpb.Node) erro
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return ErrNoLeader
 	}
-	server, member := mb.server(node.Id)
+	server, isMember := mb.server(node.Id)
 	switch {
-	case !member || registered(ms.machine, node) && string(server.Address) == node.RaftAddr: // new, or unchanged
+	case !isMember || hasRecord(ms.machine, node) && string(server.Address) == node.RaftAddr: // new, or unchanged
 		return nil
 	case node.Id == ms.identity.get().ID:
 		return ms.proveLeaderAddresses(ctx, mb, server, node)
@@ -86,23 +86,23 @@ func (ms *membership) proveFollowerAddresses(ctx context.Context, mb *member, se
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
-	case found.stale != nil: // even the best process that answered is an outdated copy
-		return fmt.Errorf("%w: %w. It takes over once the member has been silent for %s", ErrNameInUse, found.stale, takeOverAfter)
+	case found.outdatedCopy != nil:
+		return fmt.Errorf("%w: %w. It takes over once the member has been silent for %s", ErrNameInUse, found.outdatedCopy, takeOverAfter)
 	case found.speaker != nil && !found.speaker.is(requester): // a twin has the better claim
 		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(found.speaker.at))
 	}
-	status, err := ms.answersAPI(ctx, node)
+	status, err := ms.checkAPIAnswers(ctx, node)
 	if err != nil {
 		return err
 	}
 	if at == server.Address {
 		return ms.checkSameProcess(ctx, node, status, requester)
 	}
-	return ms.awaitMover(ctx, node, status)
+	return ms.awaitCatchUp(ctx, node, status)
 }
 
-// answersAPI checks that the API at node.HttpAddr describes itself as that node, and returns its answer.
-func (ms *membership) answersAPI(ctx context.Context, node *fsmpb.Node) (PeerStatus, error) {
+// checkAPIAnswers checks that the API at node.HttpAddr describes itself as that node, and returns its answer.
+func (ms *membership) checkAPIAnswers(ctx context.Context, node *fsmpb.Node) (PeerStatus, error) {
 	status, err := ms.peers.ask(ctx, ms.cfg.url(node.HttpAddr))
 	if err != nil {
 		return status, fmt.Errorf("%w: %w", ErrUnproven, err)
@@ -125,9 +125,9 @@ func (ms *membership) checkSameProcess(ctx context.Context, node *fsmpb.Node, at
 		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(atRaft.at))
 	}
 	recorded := ms.machine.Member(node.Id).GetHttpAddr()
-	// If the process has a boot id (described), the comparison above is proof. Without one, there is more to check
+	// If the process has a boot id, the comparison above is proof. Without one, there is more to check
 	// only if a recorded API address is about to change.
-	if atRaft.described() || recorded == "" || recorded == node.HttpAddr {
+	if atRaft.hasBootID() || recorded == "" || recorded == node.HttpAddr {
 		return nil
 	}
 	// Older versions have no boot id. So ask at the recorded API address. If a process with this id answers there,
@@ -138,16 +138,16 @@ func (ms *membership) checkSameProcess(ctx context.Context, node *fsmpb.Node, at
 	return nil
 }
 
-// awaitMover waits until a member at a new Raft address has applied everything that this leader has applied now.
+// awaitCatchUp waits until a member at a new Raft address has applied everything that this leader has applied now.
 // The entries reach it through the route that locate has set. status is the member's latest answer. After
-// moverTimeout, it returns ErrCatchingUp.
-func (ms *membership) awaitMover(ctx context.Context, node *fsmpb.Node, status PeerStatus) (err error) {
+// catchUpTimeout, it returns ErrCatchingUp.
+func (ms *membership) awaitCatchUp(ctx context.Context, node *fsmpb.Node, status PeerStatus) (err error) {
 	target := ms.report.Status().Index
 	for began := time.Now(); status.Index < target; {
-		if time.Since(began) >= moverTimeout || !await.Sleep(ctx, catchUpPollEvery) {
+		if time.Since(began) >= catchUpTimeout || !await.Sleep(ctx, catchUpPollEvery) {
 			return fmt.Errorf("%w: it has applied entry %d of %d", ErrCatchingUp, status.Index, target)
 		}
-		if status, err = ms.answersAPI(ctx, node); err != nil {
+		if status, err = ms.checkAPIAnswers(ctx, node); err != nil {
 			return err
 		}
 	}
@@ -166,7 +166,7 @@ func (ms *membership) proveLeaderAddresses(ctx context.Context, mb *member, serv
 		return nil
 	}
 	if ms.machine.Member(node.Id).GetHttpAddr() != node.HttpAddr {
-		status, err := ms.answersAPI(ctx, node)
+		status, err := ms.checkAPIAnswers(ctx, node)
 		if err != nil {
 			return err
 		}
@@ -187,8 +187,8 @@ func (ms *membership) proveLeaderAddresses(ctx context.Context, mb *member, serv
 	return nil
 }
 
-// answersRaft checks that the node at a Raft address has this id.
-func (ms *membership) answersRaft(mb *member, id raft.ServerID, at raft.ServerAddress) error {
+// checkRaftAnswers checks that the node at a Raft address has this id.
+func (ms *membership) checkRaftAnswers(mb *member, id raft.ServerID, at raft.ServerAddress) error {
 	if err := mb.transport.Identify(id, at); err != nil {
 		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
 	}

@@ -98,7 +98,7 @@ func Open(cfg Config) (*Node, error) {
 	// Open the history of past holders. A node without a cluster has no log, so it discards any old history.
 	writeHistory := n.machine.History.Open(n.identity.id.ClusterID == "")
 	n.wg.Go(func() { writeHistory(n.life.closed) })
-	n.start()
+	n.startLoopsBeforeRaft()
 	cfg.warnOfOpenPort()
 	if n.identity.id.Removed {
 		n.life.removed.Store(true)
@@ -109,7 +109,7 @@ func Open(cfg Config) (*Node, error) {
 		n.wg.Go(func() { n.findCluster(n.life.closed) })
 		return n, nil
 	}
-	if err := n.rejoin(); err != nil { // starts Raft, now or once the node's host names resolve
+	if err := n.restartRaft(); err != nil {
 		n.Close()
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func Open(cfg Config) (*Node, error) {
 // newNode creates a node and wires its parts, but starts nothing. The node calls the other nodes' APIs through
 // network.
 func newNode(settings Config, network http.RoundTripper) *Node {
-	settings.Logger = logpace.New(settings.Logger) // leaves out repeated warnings
+	settings.Logger = logpace.New(settings.Logger)
 	n := &Node{cfg: settings.withFittedTimeouts(), metrics: newMetrics(), identity: &identity{}, life: &lifecycle{}}
 	cfg, id, life := &n.cfg, n.identity, n.life
 	life.closed, n.close = context.WithCancel(context.Background())
@@ -138,17 +138,17 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 			waiting.NoteGrant(grant.Cancel, grant.Token, grant.Waited)
 		}
 		return led
-	}, cfg.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers), n.newHistory()) // broken exits the process
+	}, cfg.fatal, feed.New(cfg.WatchHistory, cfg.MaxWatchers), n.newHistory())
 	p := &proposer{cfg: cfg, life: life, machine: m, lead: lead, gate: gate.New(gate.Slots), schema: ownSchema(), commitSeconds: n.metrics.commit}
 	waiting = waits.New(cfg.WaiterGrace, m.View, p.submit)
-	p.deliver = waiting.Deliver
+	p.noteDecisions = waiting.NoteDecisions
 	n.machine, n.lead, n.proposer, n.waits = m, lead, p, waiting
 
 	// The first argument is the batcher's priority at the gate. Renewals share the highest one with the leader's
 	// Ticks. The second argument joins several commands into one.
-	n.renewals = batch.New(gate.Leader, batch.JoinRenewals, p.gate, p.passToRaft, &p.inFlight, p.appendGap)
-	n.writes = batch.New(gate.Write, batch.JoinWrites, p.gate, p.passToRaft, &p.inFlight, p.appendGap)
-	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.passToRaft, &p.inFlight, p.appendGap)
+	n.renewals = batch.New(gate.Leader, batch.JoinRenewals, p.gate, p.passToRaft, &p.inFlightBytes, p.appendGap)
+	n.writes = batch.New(gate.Write, batch.JoinWrites, p.gate, p.passToRaft, &p.inFlightBytes, p.appendGap)
+	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.passToRaft, &p.inFlightBytes, p.appendGap)
 	n.reader = &reader{life: life, machine: m, lead: lead, timeout: cfg.peerTimeout()}
 	n.quotas = &quotas{cfg: cfg, machine: m}
 	notices := new(notices)
@@ -182,20 +182,20 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	}
 	n.restores = &restores{
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, propose: p.propose, room: n.quotas.room, askPeer: n.peers.ask,
-		wall: time.Now, backups: make(chan struct{}, backupsAtOnce),
+		wallClock: time.Now, backups: make(chan struct{}, backupsAtOnce),
 	}
-	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages), m.Times)
+	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages), m.LeaseTimes)
 	return n
 }
 
-// start starts the background goroutines that can run before Raft does.
-func (n *Node) start() {
+// startLoopsBeforeRaft starts the background goroutines that can run before Raft does.
+func (n *Node) startLoopsBeforeRaft() {
 	n.wg.Go(func() { n.lead.pauses.watch(n.life.closed, n.metrics.pauses.Inc) })
 	n.wg.Go(func() { n.renewals.Run(n.life.closed) })
 	n.wg.Go(func() { n.writes.Run(n.life.closed) })
 	n.wg.Go(func() { n.releases.Run(n.life.closed) })
 	n.wg.Go(func() { n.monitor.Run(n.life.closed) })
-	n.wg.Go(func() { tendWatches(n.life.closed, n.machine.Feed, n.checkWatchLag) })
+	n.wg.Go(func() { serveWatches(n.life.closed, n.machine.Feed, n.checkWatchLag) })
 	if n.cfg.MeasureMemory != nil {
 		n.wg.Go(func() { n.quotas.watchMemory(n.life.closed) })
 	}
@@ -252,20 +252,20 @@ func (n *Node) openParts() (*parts, error) {
 	}, nil
 }
 
-// join opens the store and the Raft port, and starts Raft. The node's identity must already name a cluster.
-func (n *Node) join() error {
+// startRaft opens the store and the Raft port, and starts Raft. The node's identity must already name a cluster.
+func (n *Node) startRaft() error {
 	p, err := n.openParts()
 	if err != nil {
 		return err
 	}
-	if err := n.run(p); err != nil {
+	if err := n.startRaftOn(p); err != nil {
 		return errors.Join(err, p.close())
 	}
 	return nil
 }
 
-// run starts Raft on p, and then the background loops that need Raft. From then on, life.member is set.
-func (n *Node) run(p *parts) error {
+// startRaftOn starts Raft on p, and then the background loops that need Raft. From then on, life.member is set.
+func (n *Node) startRaftOn(p *parts) error {
 	notify := make(chan bool, 16)
 	conf := n.raftConfig(notify)
 	// Raft may count an entry as committed before this node's disk has it. So before the state machine applies
@@ -321,7 +321,7 @@ func (n *Node) run(p *parts) error {
 	}
 	mb := &member{raft: r, transport: raftTransport, store: p.store, notify: notify, backoff: election.NewBackoff(r), close: p.close}
 	n.life.member.Store(mb)
-	n.observe(mb) // subscribes to Raft's events
+	n.observeRaft(mb)
 	n.startLeadingLoops(mb)
 	n.startMembershipLoops(mb)
 	n.startStorageLoops(mb)
@@ -331,19 +331,19 @@ func (n *Node) run(p *parts) error {
 // startLeadingLoops starts the loops that follow elections, do the leader's work, and make an unfit leader resign
 // or hand over.
 func (n *Node) startLeadingLoops(mb *member) {
-	work := &leaderWork{cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
-	n.wg.Go(func() { mb.backoff.Run(n.life.serving) }) // lengthens the election timeout while elections fail
+	work := &leaderWork{cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits, maintainMembers: n.members.maintainMembers}
+	n.wg.Go(func() { mb.backoff.Run(n.life.serving) })
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
 	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
-	n.wg.Go(func() { work.watchCommits(n.life.serving, mb, n.identity.get().ID) }) // resigns if nothing commits
-	n.wg.Go(func() { n.transfers.yieldWhenDue(n.life.serving, mb) })               // hands over if the leadership rule says so
+	n.wg.Go(func() { work.resignWhenStalled(n.life.serving, mb, n.identity.get().ID) })
+	n.wg.Go(func() { n.transfers.handOverWhenDue(n.life.serving, mb) })
 }
 
 // startMembershipLoops starts the loops that track who the members are, and at which addresses.
 func (n *Node) startMembershipLoops(mb *member) {
-	n.wg.Go(func() { n.locator.forgetOutdated(n.life.serving, mb) })                    // drops outdated routes
-	n.wg.Go(func() { n.roster.checkOwnList(n.life.serving, mb) })                       // compares its member list with the leader's
-	n.wg.Go(func() { n.copies.askWitnesses(n.life.serving, mb, n.peers.ShortTimeout) }) // finds out whether this node is a copy
+	n.wg.Go(func() { n.locator.forgetOutdatedLocations(n.life.serving, mb) })
+	n.wg.Go(func() { n.roster.checkOwnMemberList(n.life.serving, mb) })
+	n.wg.Go(func() { n.copies.watchForTwin(n.life.serving, mb, n.peers.ShortTimeout) })
 	n.wg.Go(func() { n.stopRaftIfReplaced(n.life.serving, mb) })
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.serving, mb) })

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// noticeLife is how long a notice is shown after its cause was last seen. A lasting cause is seen again and
+// noticeTTL is how long a notice is shown after its cause was last seen. A lasting cause is seen again and
 // again, because nodes repeat their probes and registrations about once a second.
-const noticeLife = 10 * time.Second
+const noticeTTL = 10 * time.Second
 
 // notices holds short-lived warnings about members, this node included, which the status shows as Member.Problem.
 // An example is that a copy of the member is running. Each member has at most one notice.
@@ -29,7 +29,7 @@ func (n *notices) set(id, text string) {
 	if n.byID == nil {
 		n.byID = map[string]notice{}
 	}
-	maps.DeleteFunc(n.byID, func(_ string, old notice) bool { return time.Since(old.at) > noticeLife })
+	maps.DeleteFunc(n.byID, func(_ string, old notice) bool { return time.Since(old.at) > noticeTTL })
 	n.byID[id] = notice{text[:min(len(text), maxReasonBytes)], time.Now()} // long texts are cut off
 }
 
@@ -43,7 +43,7 @@ func (n *notices) clear(id string) {
 func (n *notices) get(id string) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if found := n.byID[id]; time.Since(found.at) <= noticeLife {
+	if found := n.byID[id]; time.Since(found.at) <= noticeTTL {
 		return found.text
 	}
 	return ""

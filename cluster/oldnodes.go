@@ -14,10 +14,10 @@ import (
 const (
 	// maxTooOld is how many refused nodes the status names at most.
 	maxTooOld = 16
-	// tooOldLife is how long the status names a node after it was refused. A refused node that is not a member keeps
+	// tooOldTTL is how long the status names a node after it was refused. A refused node that is not a member keeps
 	// running and retries every second, so it stays listed. A refused member exits at the first entry that it does
-	// not understand, and can't retry. So it is listed for as long as it is down, even beyond tooOldLife.
-	tooOldLife = 10 * time.Second
+	// not understand, and can't retry. So it is listed for as long as it is down, even beyond tooOldTTL.
+	tooOldTTL = 10 * time.Second
 )
 
 // tooOldNodes remembers, for the status, the nodes that this leader has refused because they don't understand the
@@ -66,9 +66,9 @@ func (t *tooOldNodes) problems(mb *member) (problems []string) {
 	t.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(nodes)) {
 		n := nodes[name]
-		_, member := mb.server(n.id)
-		down := member && !mb.healthy(n.id) // this leader's heartbeats to it fail
-		if down || time.Since(n.refused) < tooOldLife {
+		_, isMember := mb.server(n.id)
+		down := isMember && !mb.answersHeartbeats(n.id)
+		if down || time.Since(n.refused) < tooOldTTL {
 			problems = append(problems, name+" is refused: "+n.why.Error())
 		}
 	}

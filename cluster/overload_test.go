@@ -366,7 +366,7 @@ func TestP7_AReleaseFindsRoomBesideWrites(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		token := l.mustAcquire("db", time.Hour).Token
-		l.proposer.inFlight.Add(l.cfg.MaxInFlightBytes)
+		l.proposer.inFlightBytes.Add(l.cfg.MaxInFlightBytes)
 		if o, err := l.put("k", token, "v"); !errors.Is(err, ErrOverloaded) {
 			t.Errorf("a write: %v %v, want ErrOverloaded", o, err)
 		}
@@ -374,10 +374,10 @@ func TestP7_AReleaseFindsRoomBesideWrites(t *testing.T) {
 		if err != nil || !r.Outcome.Released {
 			t.Errorf("a release: %v %v", r.Outcome, err)
 		}
-		l.proposer.inFlight.Add(l.cfg.MaxInFlightBytes)
+		l.proposer.inFlightBytes.Add(l.cfg.MaxInFlightBytes)
 		if _, err := l.Release(context.Background(), time.Now(), &fsmpb.Release{Name: "db", Token: token}); !errors.Is(err, ErrOverloaded) {
 			t.Errorf("a release where twice the limit is in flight: %v", err)
 		}
-		l.proposer.inFlight.Add(-2 * l.cfg.MaxInFlightBytes)
+		l.proposer.inFlightBytes.Add(-2 * l.cfg.MaxInFlightBytes)
 	})
 }

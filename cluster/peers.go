@@ -47,7 +47,7 @@ func (rp *reporter) peerView() peers.View {
 			ID: id, Name: cmp.Or(rp.machine.Member(id).GetName(), id), URL: rp.recordedURL(id), RaftAddr: string(server.Address),
 			// A member is missing from its recorded address if it has a route to another, or this leader's heartbeats
 			// to it fail.
-			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != "" || !mb.healthy(id),
+			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != "" || !mb.answersHeartbeats(id),
 		})
 	}
 	return view
@@ -87,8 +87,8 @@ func (lo *locator) probeVoter(ctx context.Context, id, address string) error {
 // circle, by telling the transport where the members are until the addresses are recorded.
 func (lo *locator) locateMember(ctx context.Context, id string, advertised []string) error {
 	mb := lo.life.member.Load()
-	server, member := mb.server(id)
-	if !member {
+	server, isMember := mb.server(id)
+	if !isMember {
 		return nil
 	}
 	routes, heard := mb.transport.Routes()          // heard: the address that each candidate gave as its own
@@ -102,16 +102,16 @@ func (lo *locator) locateMember(ctx context.Context, id string, advertised []str
 		mb.transport.SetRoute(server.ID, "") // "" clears the route
 		return nil
 	}
-	// If no speaker is found, return the first reason that applies: an outdated copy has answered (stale), the probe
+	// If no speaker is found, return the first reason that applies: an outdated copy has answered, the probe
 	// of the advertised address has failed, or that of the recorded address has.
 	found := lo.locate(ctx, mb, server, hints...)
 	switch {
 	case found.speaker != nil:
 		return nil
 	case len(advertised) > 0:
-		return cmp.Or(found.stale, found.failures[raft.ServerAddress(advertised[0])], found.failures[server.Address])
+		return cmp.Or(found.outdatedCopy, found.failures[raft.ServerAddress(advertised[0])], found.failures[server.Address])
 	}
-	return cmp.Or(found.stale, found.failures[server.Address])
+	return cmp.Or(found.outdatedCopy, found.failures[server.Address])
 }
 
 // peerAPI asks other nodes for their PeerStatus.

@@ -59,19 +59,19 @@ type process struct {
 	Twin *process `json:"twin,omitempty"` // set if the probe asked for the sender's twin (FindTwin), and one was found
 }
 
-// described reports whether the process has filled in the exported fields, which versions up to 0.2.0 don't.
-func (p process) described() bool { return p.Boot != "" }
+// hasBootID reports whether the process has described itself. Versions up to 0.2.0 leave all exported fields empty.
+func (p process) hasBootID() bool { return p.Boot != "" }
 
 // is reports whether two answers came from the same process. Without boot ids, it compares the advertised
 // addresses.
 func (p process) is(other process) bool {
-	return p.Boot == other.Boot && (p.described() || p.advertised == other.advertised)
+	return p.Boot == other.Boot && (p.hasBootID() || p.advertised == other.advertised)
 }
 
 // outranks reports whether p has a better claim to the member's id than other: its log is newer, or the logs are
 // equal and only other is known to be a copy. It returns false if either has not described itself.
 func (p process) outranks(other process) bool {
-	if !p.described() || !other.described() {
+	if !p.hasBootID() || !other.hasBootID() {
 		return false
 	}
 	return p.Log.newerThan(other.Log) || p.Log == other.Log && other.Copy && !p.Copy

@@ -24,8 +24,8 @@ import (
 //
 // The gate limits how many commands Raft has at a time, and admits them by priority (gate.Class).
 //
-// The stamp comes from lead.reading, the leader's reading of the cluster clock, which is nil unless this node leads.
-// The result of a proposal is a batch.Verdict: an outcome with its index, or an error.
+// The stamp comes from lead.clockReading, the leader's reading of the cluster clock, which is nil unless this node
+// leads. The result of a proposal is a batch.Verdict: an outcome with its index, or an error.
 type proposer struct {
 	cfg           *Config
 	life          *lifecycle
@@ -33,12 +33,12 @@ type proposer struct {
 	lead          *leadership
 	gate          *gate.Gate
 	schema        schema                                                        // which log format each command needs
-	deliver       func(decided []fsm.Decision, index uint64, stamped time.Time) // answers the waiters whose wait an entry has ended
+	noteDecisions func(decided []fsm.Decision, index uint64, stamped time.Time) // answers the waiters whose wait an entry has ended
 	commitSeconds prometheus.Observer
 
-	inFlight atomic.Int64  // bytes of the commands that wait at the gate, or for Raft's answer
-	begun    atomic.Uint64 // how many proposals have ever passed the gate; for detecting a stalled leader
-	atRaft   atomic.Int64  // how many of those still wait for Raft's answer
+	inFlightBytes atomic.Int64  // the size of the commands that wait at the gate, or for Raft's answer
+	begun         atomic.Uint64 // how many proposals have ever passed the gate; for detecting a stalled leader
+	atRaft        atomic.Int64  // how many of those still wait for Raft's answer
 }
 
 // proposeFunc is the type of proposer.propose, for the parts that need nothing else of the proposer.
@@ -61,12 +61,12 @@ func (pr *proposer) inFlightLimit(c gate.Class) int64 {
 // byte, each with a protobuf tag of 1 byte.
 const stampBytes = 2*(1+10) + 2
 
-// reserve adds the size of a command to inFlight, or returns ErrOverloaded. The caller must subtract size when
+// reserve adds the size of a command to inFlightBytes, or returns ErrOverloaded. The caller must subtract size when
 // the command ends. Commands count while they wait at the gate, too, or that queue could grow without limit.
 func (pr *proposer) reserve(c *fsmpb.Command) (size int64, err error) {
 	size = int64(proto.Size(c)) + stampBytes
-	if pr.inFlight.Add(size) > pr.inFlightLimit(gate.ClassOf(c)) {
-		pr.inFlight.Add(-size)
+	if pr.inFlightBytes.Add(size) > pr.inFlightLimit(gate.ClassOf(c)) {
+		pr.inFlightBytes.Add(-size)
 		return 0, ErrOverloaded
 	}
 	return size, nil
@@ -78,7 +78,7 @@ func (pr *proposer) mayPropose(c *fsmpb.Command) error {
 		return ErrShuttingDown
 	}
 	mb := pr.life.member.Load()
-	if mb == nil || pr.lead.reading.Load() == nil || pr.life.stopped() {
+	if mb == nil || pr.lead.clockReading.Load() == nil || pr.life.stopped() {
 		return ErrNoLeader
 	}
 	return pr.understoodByAll(mb, c)
@@ -95,13 +95,13 @@ func (pr *proposer) propose(ctx context.Context, received time.Time, c *fsmpb.Co
 	if err != nil {
 		return none, err
 	}
-	if err := pr.gate.Enter(ctx, gate.ClassOf(c), gate.Bound); err != nil { // waits for at most gate.Bound
-		pr.inFlight.Add(-size)
+	if err := pr.gate.Enter(ctx, gate.ClassOf(c), gate.Bound); err != nil {
+		pr.inFlightBytes.Add(-size)
 		return none, err
 	}
 	done := make(chan batch.Verdict, 1)
 	pr.passToRaft(c, func(v batch.Verdict) {
-		pr.inFlight.Add(-size)
+		pr.inFlightBytes.Add(-size)
 		done <- v
 	})
 	return pr.await(ctx, received, done)
@@ -118,8 +118,8 @@ func (pr *proposer) passToRaft(c *fsmpb.Command, ended func(batch.Verdict)) {
 		pr.gate.Leave()
 		ended(v)
 	}
-	r := pr.lead.reading.Load()                 // loaded only now, because the wait at the gate may have been long
-	if r == nil || pr.lead.leaving.Load() > 0 { // leaving: a hand-over or resignation is in progress
+	r := pr.lead.clockReading.Load() // loaded only now, because the wait at the gate may have been long
+	if r == nil || pr.lead.steppingDown.Load() > 0 {
 		end(batch.Verdict{Err: ErrNoLeader})
 		return
 	}
@@ -148,7 +148,7 @@ func (pr *proposer) passToRaft(c *fsmpb.Command, ended func(batch.Verdict)) {
 			return
 		}
 		if len(applied.Decided) > 0 {
-			pr.deliver(applied.Decided, applied.Index, stamped)
+			pr.noteDecisions(applied.Decided, applied.Index, stamped)
 		}
 		pr.commitSeconds.Observe(time.Since(stamped).Seconds())
 		end(batch.Verdict{Outcome: applied.Outcome, Index: applied.Index, Stamped: stamped})
@@ -225,8 +225,8 @@ func (pr *proposer) proposeShared(ctx context.Context, received time.Time, batch
 	// If the proposal can still be withdrawn, it has never reached Raft. Its outcome is then known: nothing was
 	// applied.
 	if err != nil && batcher.Withdraw(proposal) {
-		pr.inFlight.Add(-size)
-		err = gate.GivenUp(ctx) // an error that means that nothing was applied
+		pr.inFlightBytes.Add(-size)
+		err = gate.GivenUp(ctx)
 		if pr.life.closing.Load() {
 			err = ErrShuttingDown
 		}

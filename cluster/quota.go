@@ -224,7 +224,7 @@ func (q *quotas) memoryUse(s *fsm.State) (used, limit uint64) {
 	if limit == 0 {
 		return 0, 0
 	}
-	b, keyBytesNow, snapshots := &q.memory, keyBytes(s), q.machine.Restored.Load()
+	b, keyBytesNow, snapshots := &q.memory, keyBytes(s), q.machine.SnapshotsLoaded.Load()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// Start a new baseline after a new measurement, or after a Raft snapshot has replaced the state.

@@ -25,21 +25,21 @@ type ruledTransport struct {
 }
 
 func (t ruledTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if why := t.rule.verdict().notStand; why != "" { // why this node must not stand for election
+	if why := t.rule.verdict().whyNotStand; why != "" {
 		return errors.New(why)
 	}
 	return t.Transport.RequestPreVote(id, to, args, resp)
 }
 
 func (t ruledTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	t.rule.ownTerm.Store(args.Term)
+	t.rule.candidacyTerm.Store(args.Term)
 	return t.Transport.RequestVote(id, to, args, resp)
 }
 
 func (t ruledTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.Transport.AppendEntries(id, to, args, resp)
 	if err == nil && resp.Term > args.Term {
-		t.rule.deposedIn.Store(args.Term)
+		t.rule.deposedTerm.Store(args.Term)
 	}
 	return err
 }
@@ -53,18 +53,18 @@ type ruledLog struct {
 func (l ruledLog) StoreLogs(entries []*raft.Log) error {
 	err := l.Store.StoreLogs(entries)
 	if err == nil || l.Full() != nil { // the rule has a separate fact for a full disk
-		l.rule.appendError.Store(nil) // no append error
+		l.rule.appendError.Store(nil)
 	} else {
 		l.rule.appendError.Store(new(err))
 	}
 	return err
 }
 
-// observe registers a callback for Raft's events. Raft normally sends events to a channel, after asking a filter
+// observeRaft registers a callback for Raft's events. Raft normally sends events to a channel, after asking a filter
 // function. Here the filter is the callback: it does the work and returns false, and the channel is nil. Raft calls
 // it synchronously, so changes of state arrive on Raft's main goroutine, in order with Raft's own reports of
 // leadership on mb.notify. The callback must never block.
-func (n *Node) observe(mb *member) {
+func (n *Node) observeRaft(mb *member) {
 	var ledTerm uint64 // the term in which this node leads; 0 if it does not lead
 	var won time.Time  // when it won that term
 	mb.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {

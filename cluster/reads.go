@@ -43,12 +43,12 @@ func (q *reader) read(ctx context.Context, visit func(*fsm.State)) (ReadInfo, er
 		return ReadInfo{}, ErrShuttingDown
 	}
 	mb := q.life.member.Load()
-	if mb == nil || mb.raft.State() != raft.Leader { // mb is nil until the node has a cluster
+	if mb == nil || mb.raft.State() != raft.Leader {
 		return ReadInfo{}, ErrNoLeader
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
-	term, err := q.lead.awaitReady(ctx) // waits until all entries of earlier terms are applied
+	term, err := q.lead.awaitReady(ctx)
 	if err != nil {
 		return ReadInfo{}, err
 	}

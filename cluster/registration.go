@@ -20,12 +20,11 @@ func (rg *registrar) register(ctx context.Context, mb *member) {
 	const problem = "the cluster does not record this node's addresses and version, so it is not ready"
 	log := problemLog{at: time.Now()} // limits repeated warnings; quiet at first, while the node's API may be starting
 
-	// Check every second (tendEvery), but more often until the first success, because other nodes wait for this
+	// Check every memberCheckEvery, but more often until the first success, because other nodes wait for this
 	// record.
-	pause := tendEvery / 4
+	pause := memberCheckEvery / 4
 	for {
 		err := rg.registerOnce(ctx, mb)
-		// A joinRefusal is a definite no from a peer, as opposed to a peer that is down or busy.
 		refusal, refused := errors.AsType[joinRefusal](err)
 		// "Unproven" means that this node did not answer at its advertised addresses. It arrives as a code from
 		// another leader, or as ErrUnproven if this node leads. Note it, so that the node reports it and avoids
@@ -39,7 +38,7 @@ func (rg *registrar) register(ctx context.Context, mb *member) {
 			rg.leave(mb) // stops Raft for good
 			return
 		case err == nil:
-			pause = tendEvery
+			pause = memberCheckEvery
 			rg.addresses.unrecorded.Store(nil) // clears any noted refusal
 		case refused && !rg.recorded(mb) && log.due([]string{problem}):
 			rg.cfg.Logger.Warn(problem, "why", err)
@@ -53,8 +52,8 @@ func (rg *registrar) register(ctx context.Context, mb *member) {
 // recorded reports whether this node's record and its address in Raft's configuration are up to date.
 func (rg *registrar) recorded(mb *member) bool {
 	self := rg.cfg.ownRecord(rg.identity.get())
-	server, member := mb.server(self.Id)
-	return registered(rg.machine, self) && member && string(server.Address) == self.RaftAddr
+	server, isMember := mb.server(self.Id)
+	return hasRecord(rg.machine, self) && isMember && string(server.Address) == self.RaftAddr
 }
 
 // registerOnce is one round of register. There is nothing to ask if the record is correct, the node has heard from
@@ -83,10 +82,10 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 		return err
 	}
 	// This node is marked as a copy, but the leader has accepted its record, and has answered with its own index
-	// (recordedAt). Clear the mark once this node has applied the log up to that index. The leader sends those
+	// (recordedAtIndex). Clear the mark once this node has applied the log up to that index. The leader sends those
 	// entries only to the process that it treats as the member.
-	index := rg.recordedAt.Load()
-	if index > 0 && await.Until(ctx, tendEvery, func() bool { return rg.machine.Index.Load() >= index }) {
+	index := rg.recordedAtIndex.Load()
+	if index > 0 && await.Until(ctx, memberCheckEvery, func() bool { return rg.machine.Index.Load() >= index }) {
 		copies.markMember(mb)
 	}
 	return nil

@@ -27,8 +27,8 @@ var (
 )
 
 // lockMembership waits until no other change of members runs, and takes the lock for one. So what a change has
-// checked still holds when it is made. Unless there is an error, the caller must call done to unlock.
-func (ms *membership) lockMembership(ctx context.Context) (done func(), err error) {
+// checked still holds when it is made. Unless there is an error, the caller must call unlock.
+func (ms *membership) lockMembership(ctx context.Context) (unlock func(), err error) {
 	select {
 	case ms.changing <- struct{}{}:
 		return func() { <-ms.changing }, nil
@@ -52,13 +52,13 @@ func (n *Node) Remove(ctx context.Context, name string, force bool) error {
 
 // Remove removes the node from the Raft configuration, and then deletes its record from the state. The record
 // maps the node's name to its Raft id, so if Remove is interrupted between the steps, a retry can still find the
-// node. Without a retry, the leader's tendMembers loop deletes the leftover record.
+// node. Without a retry, the leader's maintainMembers loop deletes the leftover record.
 func (ms *membership) Remove(ctx context.Context, name string, force bool) error {
-	done, err := ms.lockMembership(ctx)
+	unlock, err := ms.lockMembership(ctx)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer unlock()
 	var node *fsmpb.Node
 	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(name) }); err != nil { // a linearizable read
 		return err // only a read has failed, so nothing has changed
@@ -79,7 +79,7 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 		}
 		return ErrHandedOver
 	}
-	if _, member := mb.server(node.Id); member {
+	if _, isMember := mb.server(node.Id); isMember {
 		ms.cfg.Logger.Info("removing a member", "name", name, "id", node.Id, "forced", force)
 		// The 0 means "whatever the current configuration is". gate.Bound limits the wait for Raft to accept the
 		// change.

@@ -94,7 +94,7 @@ func (n *Node) Unclaim(c *fsmpb.Acquire, attempt uint64) {
 
 // howAttemptEnded classifies the result of an acquire attempt for Waits.Detach. Answered means that there is a
 // grant, and the client is still waiting for it.
-func howAttemptEnded(ctx context.Context, o *fsmpb.Outcome, err error) waits.Leaving {
+func howAttemptEnded(ctx context.Context, o *fsmpb.Outcome, err error) waits.Ending {
 	switch {
 	case errors.Is(err, ErrOutcomeUnknown):
 		return waits.Unanswered

@@ -92,19 +92,19 @@ func (c *Config) advertisedAPI() ownAddress { return ownAddress{"--advertise-htt
 // awaitNames waits until all addresses are usable, and returns false if the node is closed first. Meanwhile,
 // Node.Ready reports the name that it is waiting for.
 func (n *Node) awaitNames(addresses ...ownAddress) bool {
-	defer n.report.unresolved.Store(nil)
+	defer n.report.resolveError.Store(nil)
 	for _, a := range addresses {
-		if !a.await(n.life.closed, n.cfg.Logger, func(err error) { n.report.unresolved.Store(&err) }) {
+		if !a.await(n.life.closed, n.cfg.Logger, func(err error) { n.report.resolveError.Store(&err) }) {
 			return false
 		}
 	}
 	return true
 }
 
-// rejoin starts Raft on a node whose data directory already belongs to a cluster. If a Raft address does not
+// restartRaft starts Raft on a node whose data directory already belongs to a cluster. If a Raft address does not
 // resolve yet, it returns nil, and starts Raft later in the background. For the API's name it only logs a
 // warning, because the node's vote counts without that name.
-func (n *Node) rejoin() error {
+func (n *Node) restartRaft() error {
 	n.wg.Go(func() {
 		if err := n.cfg.advertisedAPI().usable(n.life.closed); err != nil && n.life.closed.Err() == nil {
 			n.cfg.Logger.Warn("the advertised name does not resolve here: other nodes need it to forward requests", "error", err)
@@ -115,24 +115,24 @@ func (n *Node) rejoin() error {
 		err = errors.Join(err, a.usableSoon(n.life.closed))
 	}
 	if err == nil {
-		// join starts Raft. Unless it fails because of a name, its result is final.
-		if err = n.join(); !isUnresolved(err) {
+		// Unless startRaft fails because of a name, its result is final.
+		if err = n.startRaft(); !isUnresolved(err) {
 			return err
 		}
 	}
 	n.wg.Go(func() {
-		if err := n.joinOnceResolved(); err != nil {
-			n.cfg.broken(err) // exits the process
+		if err := n.startRaftOnceResolved(); err != nil {
+			n.cfg.fatal(err)
 		}
 	})
 	return nil
 }
 
-// joinOnceResolved waits until the node's Raft addresses resolve, and then starts Raft. It also returns nil if
+// startRaftOnceResolved waits until the node's Raft addresses resolve, and then starts Raft. It also returns nil if
 // the node is closed while it waits.
-func (n *Node) joinOnceResolved() error {
+func (n *Node) startRaftOnceResolved() error {
 	for n.awaitNames(n.cfg.raftAddresses()...) {
-		err := n.join()
+		err := n.startRaft()
 		if !isUnresolved(err) { // a name can fail again, since name servers may disagree for a while
 			return err
 		}

@@ -80,7 +80,7 @@ type restores struct {
 	room      func() Room // this node's free memory, quota and disk space
 	askPeer   func(ctx context.Context, url string) (PeerStatus, error)
 	diskFree  backup.FreeSpace // nil means to ask the file system
-	wall      func() time.Time // the wall clock
+	wallClock func() time.Time
 	restoring oneRestore
 	backups   chan struct{} // a semaphore, with one element for each backup that is being written
 }
@@ -118,7 +118,7 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 	c := &fsmpb.RestoreCommit{
 		Id: stagingID, Keys: header.Keys, Checksum: spool.Backup.Checksum, BackupIndex: header.Index,
 		// SinceMs is the wall clock for the jump, in milliseconds since 2020.
-		SinceMs: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), Above: o.Above, Request: o.Request,
+		SinceMs: fsm.SinceJumpEpochMS(rs.wallClock().UnixMilli()), Above: o.Above, Request: o.Request,
 	}
 	rs.machine.View(func(s *fsm.State) { c.Base = s.Base() }) // the offset of public indexes before the jump
 	r, err := rs.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
@@ -143,7 +143,7 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 // its index.
 func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *RestoreOptions, result *Restored) error {
 	mb := rs.life.member.Load()
-	if mb == nil || rs.lead.reading.Load() == nil || rs.lead.ready.term() == 0 { // not a ready leader
+	if mb == nil || rs.lead.clockReading.Load() == nil || rs.lead.ready.term() == 0 { // not a ready leader
 		return ErrNoLeader
 	}
 	header := spool.Backup.Header
@@ -152,7 +152,7 @@ func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *Rest
 	var tooFar error // why the index can't make the jump; nil if it can
 	rs.machine.View(func(st *fsm.State) {
 		decided, counts = st.Decided("", o.Request), st.Counts() // restores are remembered under the principal ""
-		jump := fsm.Jump{SinceMS: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), BackupIndex: header.Index, Above: o.Above, Confirmed: o.ConfirmJump}
+		jump := fsm.Jump{SinceMS: fsm.SinceJumpEpochMS(rs.wallClock().UnixMilli()), BackupIndex: header.Index, Above: o.Above, Confirmed: o.ConfirmJump}
 		_, tooFar = jump.To(st.Index())
 	})
 	if decided != nil { // checked first: a retry must learn the outcome even if it would now be refused
@@ -279,7 +279,7 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 	}
 	var snapshot *fsm.Snapshot
 	rs.machine.ViewExclusive(func(s *fsm.State) { snapshot = s.Snapshot() })
-	return backup.New(snapshot, id, rs.wall(), func() { <-rs.backups }), nil
+	return backup.New(snapshot, id, rs.wallClock(), func() { <-rs.backups }), nil
 }
 
 // Spool verifies an uploaded backup, and saves it in a temporary file (see backup.NewSpool). The file is in the

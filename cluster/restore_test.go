@@ -139,7 +139,7 @@ func TestP1_P5_RestoreAfterALoss(t *testing.T) {
 	for round := range 2 {
 		inSim(t, func(t *testing.T, s *sim) {
 			l := s.leader()
-			l.restores.wall = func() time.Time { return time.Date(2026, 7, 1, 12, 0, round, 0, time.UTC) }
+			l.restores.wallClock = func() time.Time { return time.Date(2026, 7, 1, 12, 0, round, 0, time.UTC) }
 			for range 1 + round { // and the second time once more, into the same one
 				l.mustRestore(backup, RestoreOptions{})
 			}
@@ -438,11 +438,11 @@ func TestP15_RestoresThatAreRefused(t *testing.T) {
 		if _, err := l.restore(t.Context(), saved, RestoreOptions{Above: fsm.MaxToken/2 + 2}); !errors.Is(err, fsm.ErrJumpUnconfirmed) {
 			t.Errorf("half of all numbers used up without a confirmation: %v", err)
 		}
-		l.restores.wall = func() time.Time { return time.Date(2090, 1, 2, 0, 0, 0, 0, time.UTC) }
+		l.restores.wallClock = func() time.Time { return time.Date(2090, 1, 2, 0, 0, 0, 0, time.UTC) }
 		if _, err := l.restore(t.Context(), saved, RestoreOptions{}); !errors.Is(err, fsm.ErrClockWrong) || !strings.Contains(err.Error(), "2090") {
 			t.Errorf("in 2090: %v", err)
 		}
-		l.restores.wall = time.Now
+		l.restores.wallClock = time.Now
 		for _, n := range s.nodes {
 			if n != l {
 				if _, err := n.restore(t.Context(), saved, RestoreOptions{}); !errors.Is(err, ErrNoLeader) {

@@ -65,7 +65,7 @@ func (rs *restores) roomOf(ctx context.Context, mb *member, m *fsmpb.Node) *Room
 		if err == nil && status.ID == m.Id && status.Condition != nil { // old versions send no Condition
 			return &status.Condition.Room
 		}
-		if err == nil || try == roomAttempts || !mb.healthy(m.Id) {
+		if err == nil || try == roomAttempts || !mb.answersHeartbeats(m.Id) {
 			rs.cfg.Logger.Warn("cannot check whether the backup fits on a member: it does not answer, or runs an older version", "name", m.Name, "error", err)
 			return nil
 		}

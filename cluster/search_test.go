@@ -130,8 +130,8 @@ func TestP9_OneNodeIsNotCountedForTwo(t *testing.T) {
 		l.mustAcquire("db", time.Minute)
 		time.Sleep(5 * time.Second)
 		mb, term := l.life.member.Load(), l.Status().Term
-		if got := mb.transport.Matched(raft.ServerID(down.id), term); got > index || mb.healthy(down.id) {
-			t.Errorf("the node that is down since entry %d has acknowledged %d; healthy: %v", index, got, mb.healthy(down.id))
+		if got := mb.transport.Matched(raft.ServerID(down.id), term); got > index || mb.answersHeartbeats(down.id) {
+			t.Errorf("the node that is down since entry %d has acknowledged %d; healthy: %v", index, got, mb.answersHeartbeats(down.id))
 		}
 	})
 }

@@ -66,7 +66,7 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	if s.schema != nil {
 		n.proposer.schema = *s.schema
 	}
-	n.start() // the background loops that don't need Raft
+	n.startLoopsBeforeRaft()
 	store := storage.New(s.Logs, s.Stable, s.Snapshots, s.HasRoom, storage.Options{Exit: cfg.Exit, Log: n.cfg.Logger, DiskFull: n.metrics.diskFull})
 	stopWatching := store.Watch(cfg.DiskBound, cfg.Exit) // calls Exit if a write to the log hangs
 	p := &parts{store: store, transport: s.Transport, close: func() error { defer stopWatching(); return store.Close() }}
@@ -74,11 +74,11 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	for id, addr := range s.Voters {
 		p.bootstrap = append(p.bootstrap, datadir.Server{ID: id, Addr: addr})
 	}
-	if err := n.run(p); err != nil { // starts Raft on these parts
+	if err := n.startRaftOn(p); err != nil {
 		return nil, errors.Join(err, n.Close(), p.close())
 	}
 	mb := n.life.member.Load()
-	// Keep the node's member record up to date. n.run starts this loop only for a node with a data directory.
+	// Keep the node's member record up to date. n.startRaftOn starts this loop only for a node with a data directory.
 	n.wg.Go(func() { n.registrar.register(n.life.serving, mb) })
 	return n, nil
 }

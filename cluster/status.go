@@ -31,9 +31,9 @@ type reporter struct {
 	rule      *eligibility // whether this node may lead
 	files     *lostFiles   // whether files of the data directory were deleted
 
-	replayed   atomic.Bool            // caughtUp has returned true, which it then always does
-	unresolved atomic.Pointer[error]  // why one of the node's own host names is not usable yet; nil unless it waits for one
-	forming    atomic.Pointer[string] // why the node has no cluster yet; nil until it has asked its peers
+	hasCaughtUp  atomic.Bool            // caughtUp has returned true, which it then always does
+	resolveError atomic.Pointer[error]  // why one of the node's own host names is not usable yet; nil unless it waits for one
+	whyNoCluster atomic.Pointer[string] // nil until it has asked its peers
 }
 
 // Status is what a node knows about itself and the cluster without asking other nodes.
@@ -146,9 +146,9 @@ func (rp *reporter) startProblems() (problems []string) {
 	if rp.life.member.Load() != nil || rp.life.removed.Load() {
 		return nil
 	}
-	if why := rp.unresolved.Load(); why != nil {
+	if why := rp.resolveError.Load(); why != nil {
 		problems = append(problems, fmt.Sprintf("waiting for a name to resolve (%v). Check its spelling and your DNS", *why))
-	} else if why := rp.forming.Load(); why != nil {
+	} else if why := rp.whyNoCluster.Load(); why != nil {
 		problems = append(problems, *why)
 	}
 	return append(problems, rp.conditionWithProblems().Problems...)
@@ -169,7 +169,7 @@ var ErrCatchingUp = errors.New("this node is still catching up with the log")
 // caughtUp reports whether this node has applied everything that was committed when it first heard from a leader
 // after its start. Until then, its state may be older than what it served before the restart.
 func (rp *reporter) caughtUp() bool {
-	if rp.replayed.Load() {
+	if rp.hasCaughtUp.Load() {
 		return true
 	}
 	mb := rp.life.member.Load()
@@ -182,7 +182,7 @@ func (rp *reporter) caughtUp() bool {
 	if target == 0 || !rp.hasApplied(mb, target) {
 		return false
 	}
-	rp.replayed.Store(true)
+	rp.hasCaughtUp.Store(true)
 	return true
 }
 
@@ -253,7 +253,7 @@ func (rp *reporter) Ready() error {
 	case rp.life.stopped():
 		return rp.life.whyStopped()
 	case mb == nil:
-		if why := rp.unresolved.Load(); why != nil {
+		if why := rp.resolveError.Load(); why != nil {
 			return fmt.Errorf("waiting for a name to resolve: %w", *why)
 		}
 		return errors.New("not a member of a cluster yet")
@@ -265,7 +265,7 @@ func (rp *reporter) Ready() error {
 		// An operator who replaces nodes one by one, and waits for each to be ready, must not lose the majority.
 		return errors.New("a member without a vote yet")
 	// The node's member record is missing or outdated. A simulated node, which has no data directory, needs none.
-	case rp.identity.dir != nil && !registered(rp.machine, rp.cfg.ownRecord(rp.identity.get())):
+	case rp.identity.dir != nil && !hasRecord(rp.machine, rp.cfg.ownRecord(rp.identity.get())):
 		if s.LeaderID == "" { // it can't register without a leader
 			return errors.New("no leader is known")
 		}
@@ -292,9 +292,9 @@ func (rp *reporter) Ready() error {
 }
 
 // clockIsStopped reports whether the cluster clock has stopped although something has a deadline. The clock stops
-// when this leader has seen no commit for two seconds (clock.Standstill).
+// when this leader has seen no commit for clock.Standstill.
 func (rp *reporter) clockIsStopped() bool {
-	r := rp.lead.reading.Load() // the clock at the last commit; nil unless this node leads
+	r := rp.lead.clockReading.Load() // the clock at the last commit; nil unless this node leads
 	hasDeadline := false
 	rp.machine.View(func(s *fsm.State) { hasDeadline = s.HasDeadline() })
 	return hasDeadline && r != nil && r.Age() > clock.Standstill

@@ -17,15 +17,14 @@ import (
 )
 
 // This file hands leadership over to another voter. That happens on request (Transfer), when the leadership rule
-// demands it (yieldWhenDue), and when the leader stops (handOverBeforeStop). All three use stepDownFor.
+// demands it (handOverWhenDue), and when the leader stops (handOverBeforeStop). All three use stepDownFor.
 
 const (
 	// handOverCheckEvery is how often a node checks whether the rule wants it to hand over.
 	handOverCheckEvery = 250 * time.Millisecond
-	// An attempt to hand over may pause proposals, so the backoff between attempts doubles from yieldRetry to
-	// yieldRetryMax. That maximum still lets an unreachable leader hand over within ten seconds (P8). ("Yield" means
-	// a hand-over that the leadership rule demands.)
-	yieldRetry, yieldRetryMax = time.Second, 8 * time.Second
+	// An attempt to hand over may pause proposals, so the backoff between attempts doubles from handOverRetry to
+	// handOverRetryMax. That maximum still lets an unreachable leader hand over within ten seconds (P8).
+	handOverRetry, handOverRetryMax = time.Second, 8 * time.Second
 )
 
 // ErrNotEligible means that a node can't be given leadership now, because it has no vote or is not healthy.
@@ -43,11 +42,11 @@ func (n *Node) Transfer(ctx context.Context, to string) (leader string, err erro
 }
 
 func (ms *membership) Transfer(ctx context.Context, to string) (leader string, err error) {
-	done, err := ms.lockMembership(ctx) // excludes changes of members; done unlocks
+	unlock, err := ms.lockMembership(ctx)
 	if err != nil {
 		return "", err
 	}
-	defer done()
+	defer unlock()
 	var node *fsmpb.Node
 	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(to) }); err != nil { // a linearizable read
 		return "", err
@@ -91,33 +90,32 @@ type transfers struct {
 	atRaft   func() int64 // returns how many proposals Raft has not answered yet
 }
 
-// yieldWhenDue runs until ctx is done, and hands leadership over whenever the rule in leadrule.go says so. If no
+// handOverWhenDue runs until ctx is done, and hands leadership over whenever the rule in leadrule.go says so. If no
 // other node can take over, this node keeps leading.
-func (tr *transfers) yieldWhenDue(ctx context.Context, mb *member) {
+func (tr *transfers) handOverWhenDue(ctx context.Context, mb *member) {
 	tried := map[string]int{} // attempts so far, by the successor's id
-	for backoff := yieldRetry; await.Sleep(ctx, handOverCheckEvery); {
-		why := tr.rule.whyGiveWay(ctx, mb) // "" if this node may go on leading
+	for backoff := handOverRetry; await.Sleep(ctx, handOverCheckEvery); {
+		why := tr.rule.whyHandOver(ctx, mb)
 		switch {
 		case why == "":
-			backoff = yieldRetry
+			backoff = handOverRetry
 			clear(tried)
 		case mb.raft.State() != raft.Leader: // keep the backoff, or unfit nodes would pass leadership round quickly
-		case tr.yield(ctx, mb, why, tried):
+		case tr.tryHandOver(ctx, mb, why, tried):
 			await.Sleep(ctx, backoff)
-			backoff = min(2*backoff, yieldRetryMax)
+			backoff = min(2*backoff, handOverRetryMax)
 		default:
-			await.Sleep(ctx, yieldRetry)
+			await.Sleep(ctx, handOverRetry)
 		}
 	}
 }
 
-// yield makes one attempt to hand over for the reason why, and reports whether it found a successor to ask. It
+// tryHandOver makes one attempt to hand over for the reason why, and reports whether it found a successor to ask. It
 // accepts a successor of unknown health only if this leader will soon fail anyway.
-func (tr *transfers) yield(ctx context.Context, mb *member, why string, tried map[string]int) (asked bool) {
+func (tr *transfers) tryHandOver(ctx context.Context, mb *member, why string, tried map[string]int) (asked bool) {
 	term := mb.raft.CurrentTerm()
 	to, ok := tr.successor(ctx, mb, tried)
-	// runningOut is set if this leader's disk is full, or its certificate is about to expire.
-	if !ok || !to.Healthy && tr.rule.verdict().runningOut == "" {
+	if !ok || !to.Healthy && tr.rule.verdict().whyFailingSoon == "" {
 		return false
 	}
 	tried[to.ID]++
@@ -166,7 +164,7 @@ func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string
 	stepsAfterSelf := func(m Member) int { return (position(m.ID) - position(self) + len(servers)) % len(servers) }
 	// Keep the other voters that are fit to lead, are in Raft's configuration, and answer heartbeats.
 	list = slices.DeleteFunc(list, func(m Member) bool {
-		return !m.Voter || m.Unfit || m.ID == self || position(m.ID) < 0 || !mb.healthy(m.ID)
+		return !m.Voter || m.Unfit || m.ID == self || position(m.ID) < 0 || !mb.answersHeartbeats(m.ID)
 	})
 	if len(list) == 0 {
 		return Member{}, false
@@ -211,9 +209,8 @@ func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) err
 	successorHas := func(index uint64) bool { return mb.transport.Matched(raft.ServerID(to.ID), term) >= index }
 	ready := await.Until(ctx, tr.cfg.Election, func() bool { return successorHas(last) || !mb.leads(term) })
 	if ready {
-		// New proposals are refused while the counter leaving is above 0.
-		defer tr.lead.leaving.Add(-1)
-		if tr.lead.leaving.Add(1) > 1 {
+		defer tr.lead.steppingDown.Add(-1)
+		if tr.lead.steppingDown.Add(1) > 1 {
 			return ErrNoLeader // another hand-over, or a resignation, is already in progress
 		}
 		// Give the proposals in flight time to finish, so that they get a definite answer. Go on even if they
@@ -267,7 +264,7 @@ func (tr *transfers) handOverBeforeStop(mb *member) {
 				return
 			}
 		}
-		if !await.Sleep(ctx, leaderRetry) { // a short pause before the next attempt
+		if !await.Sleep(ctx, leaderRetry) {
 			tr.cfg.Logger.Warn("no other node took over leadership before this one stopped")
 			return
 		}

@@ -158,7 +158,7 @@ func TestP10_RemovalThatIsCutOff(t *testing.T) {
 			default:
 				t.Fatalf("round %d: %v", round, err)
 			}
-			time.Sleep(3 * tendEvery)
+			time.Sleep(3 * memberCheckEvery)
 			if next = s.leader(); next == victim {
 				if _, err := victim.Transfer(t.Context(), ""); err != nil {
 					t.Fatal(err)
@@ -179,7 +179,7 @@ func TestP10_RemovalThatIsCutOff(t *testing.T) {
 				if i > 100 {
 					t.Fatalf("round %d: not promoted", round)
 				}
-				time.Sleep(tendEvery / 4)
+				time.Sleep(memberCheckEvery / 4)
 			}
 		}
 		t.Logf("%v", seen)
@@ -247,7 +247,7 @@ func TestRemovalIsFinishedByTheNextLeader(t *testing.T) {
 		if _, err := l.Transfer(t.Context(), next.cfg.Name); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(3 * tendEvery)
+		time.Sleep(3 * memberCheckEvery)
 		var names []string
 		next.machine.View(func(st *fsm.State) {
 			for _, m := range st.Nodes() {

@@ -70,9 +70,9 @@ func (n *Node) EventsSince(t time.Time, renewals bool) (from uint64, kept time.T
 	return n.machine.Feed.Since(t, renewals)
 }
 
-// tendWatches runs until ctx is done. It wakes the watchers when there are new events, and closes all watches
+// serveWatches runs until ctx is done. It wakes the watchers when there are new events, and closes all watches
 // whenever checkLag fails.
-func tendWatches(ctx context.Context, events *feed.Feed, checkLag func() error) {
+func serveWatches(ctx context.Context, events *feed.Feed, checkLag func() error) {
 	lagTicks := time.Tick(lagCheckEvery)
 	for {
 		select {

@@ -43,10 +43,10 @@ func TestLeadershipWithoutANode(t *testing.T) {
 		t.Error("a follower takes an entry for its own")
 	}
 	first := clock.Start(1000, 2, time.Now)
-	if l.reading.Store(first); l.committed(1) || l.reading.Load() != first {
+	if l.clockReading.Store(first); l.committed(1) || l.clockReading.Load() != first {
 		t.Error("an entry of an earlier term counts")
 	}
-	if !l.committed(2) || l.reading.Load() == first {
+	if !l.committed(2) || l.clockReading.Load() == first {
 		t.Error("an entry of its own term does not count")
 	}
 }

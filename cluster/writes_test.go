@@ -132,7 +132,7 @@ func TestP10_AWithdrawnWriteIsNotInTheEntry(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		left := make(chan error, 1)
-		before := l.proposer.inFlight.Load()
+		before := l.proposer.inFlightBytes.Load()
 		answers := l.together(func() {
 			go func() {
 				_, err := l.Write(ctx, time.Now(), putOf("left", token))
@@ -152,7 +152,7 @@ func TestP10_AWithdrawnWriteIsNotInTheEntry(t *testing.T) {
 		if got := l.entries(token); !slices.Equal(got, []string{"a b"}) {
 			t.Errorf("the entries are of %q", got)
 		}
-		if now := l.proposer.inFlight.Load(); now != before {
+		if now := l.proposer.inFlightBytes.Load(); now != before {
 			t.Errorf("%d bytes are in flight, and were %d", now, before)
 		}
 	})

@@ -22,16 +22,16 @@ const (
 	stuckDiskBounds = 3
 )
 
-// watchCommits runs until ctx is done. It makes a leader resign if it has work but applies nothing, or if its
+// resignWhenStalled runs until ctx is done. It makes a leader resign if it has work but applies nothing, or if its
 // disk hangs. Raft itself keeps a leader as long as its heartbeats are answered, even if its entries don't get
-// through, or one of its goroutines is stuck. watchCommits takes no lock that such a goroutine could hold. self
+// through, or one of its goroutines is stuck. resignWhenStalled takes no lock that such a goroutine could hold. self
 // is this node's id.
-func (w *leaderWork) watchCommits(ctx context.Context, mb *member, self string) {
+func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *member, self string) {
 	interval := max(minStallCheckEvery, w.cfg.Election/2)
 	var term, applied, begun uint64 // as of the previous check: Raft's term, entries applied, proposals begun
 	// stalled counts the checks without progress. w.lead.ready.term() is 0 until this node is ready as leader.
 	for stalled := 0; await.Sleep(ctx, interval); {
-		nowApplied, nowBegun := w.machine.Entries.Load(), w.proposer.begun.Load()
+		nowApplied, nowBegun := w.machine.AppliedEntries.Load(), w.proposer.begun.Load()
 		// A new leader's first entries are Raft's own, which the state machine does not count, and each takes two
 		// flushes. So until the leader is ready, commits count as progress too.
 		if w.lead.ready.term() == 0 {
@@ -87,8 +87,8 @@ func (m *member) anotherMayDoBetter(self string, term uint64, window time.Durati
 // step down. If Raft does not, it is stuck, and the process exits.
 func (w *leaderWork) resign(ctx context.Context, mb *member, term uint64) {
 	w.cfg.Logger.Error("this leader cannot commit, and resigns: check its disk, and that large packets reach the other nodes", "term", term)
-	w.lead.leaving.Add(1) // refuses new proposals
-	defer w.lead.leaving.Add(-1)
+	w.lead.steppingDown.Add(1)
+	defer w.lead.steppingDown.Add(-1)
 	// Let the others stand for election first.
 	w.rule.abstain(term, "it could not commit as leader. Check its disk, and that large packets reach the other nodes")
 	mb.transport.Resign(term, 0) // 0: the transport adds no abstention of its own

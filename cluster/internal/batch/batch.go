@@ -42,10 +42,10 @@ const maxOverlapping = 40
 //
 // In the first two cases, the entry may still linger (see lingerTime).
 type Batcher struct {
-	class    gate.Class // the priority of its entries at the gate
-	gate     *gate.Gate
-	handOver HandOver      // passes an entry's command to Raft
-	bytes    *atomic.Int64 // the size of all unanswered proposals; Propose's caller adds, the Batcher subtracts
+	class         gate.Class // the priority of its entries at the gate
+	gate          *gate.Gate
+	passToRaft    PassToRaft
+	inFlightBytes *atomic.Int64 // the size of all unanswered proposals; Propose's caller adds, the Batcher subtracts
 	// gap returns how soon after one entry the followers can be sent the next. Zero means only after the first is
 	// committed.
 	gap func() time.Duration
@@ -56,7 +56,7 @@ type Batcher struct {
 	mu       sync.Mutex  // guards what follows
 	waiting  []*Proposal // sorted by Urgency.Rank
 	inFlight int         // the number of entries in flight
-	more     bool        // the last entry had no room for all proposals, so the next may begin immediately
+	leftOver bool        // the last entry had no room for all proposals, so the next may begin immediately
 
 	overdueTimer *time.Timer // sets overdue; started when an entry begins, and nil until first needed
 	overdue      bool        // the next entry need not wait any longer for those in flight
@@ -73,12 +73,12 @@ type Urgency struct {
 
 // A Proposal is a command that can share its entry.
 type Proposal struct {
-	command *fsmpb.Command
-	urgency Urgency
-	size    int64          // what it adds to Batcher.bytes
-	Done    chan Verdict   // receives the verdict; has a buffer of one
-	entry   *fsmpb.Command // the joined command that contains this proposal; nil while it waits
-	place   int            // its position in that command
+	command  *fsmpb.Command
+	urgency  Urgency
+	size     int64          // what it adds to Batcher.inFlightBytes
+	Done     chan Verdict   // receives the verdict; has a buffer of one
+	entry    *fsmpb.Command // the joined command that contains this proposal; nil while it waits
+	position int            // its position in that command
 }
 
 // A Verdict is the result of an entry, or of one proposal in it.
@@ -89,14 +89,14 @@ type Verdict struct {
 	Err     error     // if not nil, the other fields are unset
 }
 
-// HandOver passes a command to Raft. The caller must hold a gate slot for it. When the command has succeeded or failed,
-// HandOver frees the slot and then calls ended. (It has nothing to do with a hand-over of leadership.)
-type HandOver func(c *fsmpb.Command, ended func(Verdict))
+// PassToRaft passes a command to Raft. The caller must hold a gate slot for it. When the command has succeeded or
+// failed, PassToRaft frees the slot and then calls ended.
+type PassToRaft func(c *fsmpb.Command, ended func(Verdict))
 
 // New returns a Batcher, whose Run method the caller must run. join is JoinWrites, JoinRenewals or JoinReleases.
 // The fields of Batcher explain the other parameters.
-func New(class gate.Class, join func([]*Proposal) (*fsmpb.Command, int), g *gate.Gate, handOver HandOver, bytes *atomic.Int64, gap func() time.Duration) *Batcher {
-	return &Batcher{class: class, join: join, gate: g, handOver: handOver, bytes: bytes, gap: gap, wake: make(chan struct{}, 1)}
+func New(class gate.Class, join func([]*Proposal) (*fsmpb.Command, int), g *gate.Gate, passToRaft PassToRaft, inFlightBytes *atomic.Int64, gap func() time.Duration) *Batcher {
+	return &Batcher{class: class, join: join, gate: g, passToRaft: passToRaft, inFlightBytes: inFlightBytes, gap: gap, wake: make(chan struct{}, 1)}
 }
 
 // Propose queues a command for an entry. size is what the caller has added to the Batcher's byte counter for it.
@@ -145,7 +145,7 @@ func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.waiting) == 0 || !s.mayBegin() {
-		s.more = false
+		s.leftOver = false
 		return nil, nil, false
 	}
 	s.inFlight++
@@ -154,12 +154,12 @@ func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 	c, n := s.join(s.waiting)
 	taken = s.waiting[:n:n]
 	for i, p := range taken {
-		p.entry, p.place = c, i
+		p.entry, p.position = c, i
 	}
 	s.waiting = slices.Clone(s.waiting[n:])
-	s.more = len(s.waiting) > 0
+	s.leftOver = len(s.waiting) > 0
 	s.restartOverdueTimer(s.delayAfter(c, gap))
-	return taken, c, s.more
+	return taken, c, s.leftOver
 }
 
 // delayAfter returns how long the next entry waits for the entry c before it becomes overdue. Zero means that it waits
@@ -195,7 +195,9 @@ func (s *Batcher) restartOverdueTimer(delay time.Duration) {
 
 // mayBegin reports whether the next entry may begin now. It may if the last entry left proposals over. It also may if
 // it is overdue or no entry is in flight, provided that it doesn't linger. The caller holds mu.
-func (s *Batcher) mayBegin() bool { return s.more || (s.overdue || s.inFlight == 0) && !s.lingers() }
+func (s *Batcher) mayBegin() bool {
+	return s.leftOver || (s.overdue || s.inFlight == 0) && !s.lingers()
+}
 
 // ended records that an entry is no longer in flight, and wakes Run if the next entry may be due.
 func (s *Batcher) ended() {
@@ -239,7 +241,6 @@ func (s *Batcher) Run(ctx context.Context) {
 		case <-s.wake:
 		}
 		for more := s.due(); more; {
-			// Enter waits for a gate slot, for at most the time gate.Bound.
 			more = s.proposeNext(s.gate.Enter(ctx, s.class, gate.Bound))
 		}
 	}
@@ -277,7 +278,7 @@ func (s *Batcher) proposeNext(gateErr error) (more bool) {
 		return more
 	}
 	propose := func() {
-		s.handOver(c, func(v Verdict) {
+		s.passToRaft(c, func(v Verdict) {
 			s.ended()
 			s.answer(taken, v)
 		})
@@ -295,7 +296,7 @@ func (s *Batcher) proposeNext(gateErr error) (more bool) {
 func (s *Batcher) answer(all []*Proposal, v Verdict) {
 	renewals, writes, releases := v.Outcome.GetRenewals(), v.Outcome.GetWrites(), v.Outcome.GetReleases()
 	for i, p := range all {
-		s.bytes.Add(-p.size)
+		s.inFlightBytes.Add(-p.size)
 		switch n := len(p.command.GetRenew().GetRenewals()); {
 		case v.Err != nil: // all proposals get the same error
 		case p.command.GetRelease() != nil:

@@ -27,11 +27,11 @@ func needsIdempotencyKey(w *fsmpb.Write) bool {
 
 // KeyOf returns the idempotency key of the write at a position in an entry: either its own, or the one derived from
 // the entry's. It returns "" if the write needs none.
-func KeyOf(c *fsmpb.Writes, place int) string {
-	if w := c.Writes[place]; !needsIdempotencyKey(w) {
+func KeyOf(c *fsmpb.Writes, position int) string {
+	if w := c.Writes[position]; !needsIdempotencyKey(w) {
 		return w.Request.GetKey()
 	}
-	return fsm.KeyInEntry(c.Key, place, c.UntilMs)
+	return fsm.KeyInEntry(c.Key, position, c.UntilMs)
 }
 
 // JoinWrites joins writes. It stops before a second write to the same stored key: a key's version is the index of the
@@ -90,8 +90,8 @@ func JoinRenewals(waiting []*Proposal) (*fsmpb.Command, int) {
 // Key returns the idempotency key of a write that has been put into an entry, and "" for any other proposal.
 // Call it only after the verdict, or after Withdraw.
 func (p *Proposal) Key() string {
-	if entry := p.entry.GetWrites(); entry != nil { // p.entry is the joined command, and nil while p waits
-		return KeyOf(entry, p.place) // p.place is the write's position in that command
+	if entry := p.entry.GetWrites(); entry != nil {
+		return KeyOf(entry, p.position)
 	}
 	return ""
 }

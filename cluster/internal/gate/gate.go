@@ -24,8 +24,9 @@ const (
 	// Bound is a timeout that callers apply twice: to a proposal's wait at the gate, and then to its wait until Raft
 	// takes it. A proposal that Raft has not taken is definitely not applied.
 	Bound = 2 * time.Second
-	// lowerTurn prevents starvation: of the slots that go to waiters, every 16th goes to a class of lower priority.
-	lowerTurn = 16
+	// lowerClassEvery prevents starvation: of the slots that go to waiters, one in this many goes to a class of lower
+	// priority.
+	lowerClassEvery = 16
 )
 
 // ErrOverloaded means that a proposal got no slot in time.
@@ -60,34 +61,34 @@ func ClassOf(c *fsmpb.Command) Class {
 }
 
 // A Gate hands out a fixed number of slots. While a slot is free, no proposal waits. Otherwise a freed slot goes to the
-// oldest waiter of the highest class. But one slot in 16 goes to the lower classes that have waiters, round-robin and
-// starting with the lowest, so that a steady stream of one class can't starve the others.
+// oldest waiter of the highest class. But one slot in lowerClassEvery goes to the lower classes that have waiters,
+// round-robin and starting with the lowest, so that a steady stream of one class can't starve the others.
 //
 // Its methods may be called from any goroutine. The Gate doesn't limit the number of waiters: the caller limits their
 // total size (cluster.Config.MaxInFlightBytes).
 type Gate struct {
-	mu      sync.Mutex         // guards what follows, and all waiters
-	free    int                // the number of free slots; 0 while any proposal waits
-	closed  error              // the error given to Close; nil while the gate is open
-	waiting [classes]list.List // a queue of *waiter for each class, oldest first
-	handed  uint64             // how many slots have gone to waiters
-	lower   Class              // the class that was served at the lower classes' last turn; at first, no class
+	mu             sync.Mutex         // guards what follows, and all waiters
+	free           int                // the number of free slots; 0 while any proposal waits
+	closed         error              // the error given to Close; nil while the gate is open
+	waiting        [classes]list.List // a queue of *waiter for each class, oldest first
+	slotsPassed    uint64             // how many slots have gone to waiters
+	lastLowerClass Class              // the class that was served at the lower classes' last turn; at first, no class
 }
 
 // waiter is one proposal in a queue.
 type waiter struct {
 	class   Class
-	place   *list.Element // its element in the queue; nil once the wait is decided
+	element *list.Element // its element in the queue; nil once the wait is decided
 	err     error         // the decision: nil if the waiter got a slot
 	decided chan struct{} // closed once the wait is decided
 }
 
 // New returns an open Gate with the given number of slots.
-func New(slots int) *Gate { return &Gate{free: slots, lower: classes} }
+func New(slots int) *Gate { return &Gate{free: slots, lastLowerClass: classes} }
 
 // Enter waits for a slot, which the caller must free with Leave. After an error the caller has no slot, and the proposal
 // has definitely not reached Raft (P10). The error wraps ErrOverloaded if ctx is done or the timeout passes first.
-// Otherwise it is the error given to TurnAway or Close, which must also mean "not applied".
+// Otherwise it is the error given to FailWaiters or Close, which must also mean "not applied".
 func (g *Gate) Enter(ctx context.Context, c Class, timeout time.Duration) error {
 	if ctx.Err() != nil {
 		return GivenUp(ctx)
@@ -139,7 +140,7 @@ func (g *Gate) queue(c Class) (*waiter, error) {
 		return nil, nil
 	}
 	w := &waiter{class: c, decided: make(chan struct{})}
-	w.place = g.waiting[c].PushBack(w)
+	w.element = g.waiting[c].PushBack(w)
 	return w, nil
 }
 
@@ -148,10 +149,10 @@ func (g *Gate) withdraw(w *waiter) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case w.place != nil: // still queued
+	case w.element != nil: // still queued
 		g.decide(w, ErrOverloaded)
 	case w.err == nil: // it got a slot
-		g.pass()
+		g.passSlot()
 	}
 }
 
@@ -159,11 +160,11 @@ func (g *Gate) withdraw(w *waiter) {
 func (g *Gate) Leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.pass()
+	g.passSlot()
 }
 
-// TurnAway fails all current waiters with err. The gate stays open.
-func (g *Gate) TurnAway(err error) {
+// FailWaiters fails all current waiters with err. The gate stays open.
+func (g *Gate) FailWaiters(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for c := range g.waiting {
@@ -178,13 +179,13 @@ func (g *Gate) Close(err error) {
 	g.mu.Lock()
 	g.closed = err
 	g.mu.Unlock()
-	g.TurnAway(err)
+	g.FailWaiters(err)
 }
 
 // The methods below are called with the lock held.
 
-// pass gives a freed slot to the waiter whose turn it is, or counts it as free if there is no waiter.
-func (g *Gate) pass() {
+// passSlot gives a freed slot to the waiter whose turn it is, or counts it as free if there is no waiter.
+func (g *Gate) passSlot() {
 	c := g.next()
 	if c == classes {
 		g.free++
@@ -202,19 +203,19 @@ func (g *Gate) next() Class {
 	if highest == classes {
 		return classes
 	}
-	g.handed++
-	if g.handed%lowerTurn != 0 {
+	g.slotsPassed++
+	if g.slotsPassed%lowerClassEvery != 0 {
 		return highest
 	}
 	// It is the lower classes' turn. They are those numbered above highest. Count down from the class that was served
 	// at their last turn, wrap around to the greatest number, and take the first class that has a waiter.
 	for range classes {
-		g.lower--
-		if g.lower <= highest {
-			g.lower = classes - 1
+		g.lastLowerClass--
+		if g.lastLowerClass <= highest {
+			g.lastLowerClass = classes - 1
 		}
-		if g.waiting[g.lower].Len() > 0 {
-			return g.lower // this equals highest if there is no lower class
+		if g.waiting[g.lastLowerClass].Len() > 0 {
+			return g.lastLowerClass // this equals highest if there is no lower class
 		}
 	}
 	return highest
@@ -224,7 +225,7 @@ func (g *Gate) first(c Class) *waiter { return g.waiting[c].Front().Value.(*wait
 
 // decide takes a waiter out of its queue and wakes it, with a slot if err is nil.
 func (g *Gate) decide(w *waiter, err error) {
-	g.waiting[w.class].Remove(w.place)
-	w.place, w.err = nil, err
+	g.waiting[w.class].Remove(w.element)
+	w.element, w.err = nil, err
 	close(w.decided)
 }

@@ -145,7 +145,7 @@ func TestGateStarvesNoClass(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			l := newLine(t)
 			const rounds = 3
-			for range rounds * lowerTurn * int(classes) {
+			for range rounds * lowerClassEvery * int(classes) {
 				l.wait("above", Leader)
 			}
 			for range rounds {
@@ -157,7 +157,7 @@ func TestGateStarvesNoClass(t *testing.T) {
 			slices.Reverse(want) // the lowest first
 			for range rounds {
 				for _, c := range want {
-					for range lowerTurn - 1 {
+					for range lowerClassEvery - 1 {
 						if got := l.next(); got != "above" {
 							t.Fatalf("class %s went in before its turn", got)
 						}
@@ -196,7 +196,7 @@ func TestP10_GateErrorsAreDefinite(t *testing.T) {
 			}
 		}
 		ended := make(chan error, 2)
-		for _, end := range []func(){func() { l.gate.TurnAway(errTurnedAway) }, func() { l.gate.Close(errClosed) }} {
+		for _, end := range []func(){func() { l.gate.FailWaiters(errTurnedAway) }, func() { l.gate.Close(errClosed) }} {
 			for _, c := range []Class{Leader, Acquire} {
 				go func() { ended <- l.gate.Enter(t.Context(), c, time.Hour) }()
 			}
@@ -249,7 +249,7 @@ func TestGateLosesNoSlot(t *testing.T) {
 					refused.Add(1)
 				}
 				if random.IntN(50) == 0 {
-					g.TurnAway(errTurnedAway)
+					g.FailWaiters(errTurnedAway)
 				}
 				cancel()
 				<-left

@@ -15,12 +15,12 @@ import (
 //
 // Only the goroutine that holds Store.filesLock may use a file.
 type file struct {
-	path    string
-	through uint64 // the file should have all of its records up to this log index
-	size    int64  // its size in bytes when it was last read or written
-	checked bool   // it was intact at that size, so a block can be appended
-	lost    bool   // records are missing, and the file has no marker for them yet
-	dirty   bool   // it has not been flushed since it was written
+	path            string
+	through         uint64 // the file should have all of its records up to this log index
+	size            int64  // its size in bytes when it was last read or written
+	knownIntact     bool   // it was intact at that size, so a block can be appended
+	needsLostMarker bool   // records are missing, and the file has no marker for them yet
+	dirty           bool   // it has not been flushed since it was written
 }
 
 // read returns the file's encoded records. If the file's blocks don't reach the log index f.through, it was damaged or
@@ -30,27 +30,25 @@ func (f *file) read(nowMS int64) (records []byte, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	// unpack stops at the first damaged block. through is the index that the intact blocks reach, and whole is true if
-	// there was no damage.
-	records, through, whole := unpack(data)
-	f.size, f.checked = int64(len(data)), whole && through >= f.through
-	if f.lost = through < f.through; f.lost {
+	records, through, intact := unpack(data)
+	f.size, f.knownIntact = int64(len(data)), intact && through >= f.through
+	if f.needsLostMarker = through < f.through; f.needsLostMarker {
 		records = (&Record{kind: kindLost, Index: f.through, AtMS: nowMS}).append(records)
 	}
 	return records, nil
 }
 
-// write adds encoded records, which make the file complete up to the index through. share is the file's part of the
-// disk budget, in bytes. Normally write appends a block. If the file is damaged, or would outgrow share, write rewrites
-// it, and drops as many records as it takes to fit into three quarters of share. After an error, the new records may or
-// may not be in the file.
-func (f *file) write(records []byte, through uint64, share int64) (rewritten bool, err error) {
+// write adds encoded records, which make the file complete up to the index through. fileBudget is the file's part of
+// the disk budget, in bytes. Normally write appends a block. If the file is damaged, or would outgrow fileBudget, write
+// rewrites it, and drops as many records as it takes to fit into three quarters of fileBudget. After an error, the new
+// records may or may not be in the file.
+func (f *file) write(records []byte, through uint64, fileBudget int64) (rewritten bool, err error) {
 	now := time.Now()
 	if info, err := os.Stat(f.path); err != nil || info.Size() != f.size { // the file is missing, or was changed from outside
-		f.checked = false
+		f.knownIntact = false
 	}
-	// A block can be appended if the file is known to be intact, and stays within share.
-	fits := func() bool { return f.checked && f.size+blockHeader+int64(len(records)) <= share }
+	// A block can be appended if the file is known to be intact, and stays within fileBudget.
+	fits := func() bool { return f.knownIntact && f.size+blockHeader+int64(len(records)) <= fileBudget }
 	var old []byte
 	if !fits() {
 		if old, err = f.read(now.UnixMilli()); err != nil { // this checks the file, so the records may fit after all
@@ -63,13 +61,13 @@ func (f *file) write(records []byte, through uint64, share int64) (rewritten boo
 	}
 	var all []Record
 	decode(append(old, records...), func(r *Record) { all = append(all, *r) })
-	b := block(through, encode(trim(all, int(share*3/4), now)))
+	b := block(through, encode(trim(all, int(fileBudget*3/4), now)))
 	if err := datadir.ReplaceFile(f.path, b); err != nil {
-		f.checked = false
+		f.knownIntact = false
 		_ = os.Remove(f.path + ".tmp") // ReplaceFile's temporary file; if it stays, the next attempt overwrites it
 		return true, err
 	}
-	f.through, f.size, f.checked, f.lost, f.dirty = through, int64(len(b)), true, false, false
+	f.through, f.size, f.knownIntact, f.needsLostMarker, f.dirty = through, int64(len(b)), true, false, false
 	return true, nil
 }
 
@@ -81,7 +79,7 @@ func (f *file) append(b []byte, through uint64) error {
 	}
 	_, err = out.Write(b)
 	if err = errors.Join(err, out.Close()); err != nil {
-		f.checked = false
+		f.knownIntact = false
 		return err
 	}
 	f.through, f.size, f.dirty = through, f.size+int64(len(b)), true

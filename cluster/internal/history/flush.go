@@ -43,7 +43,7 @@ type checkpoint struct {
 // Open continues the history that is in the directory. If discard is set, as for a node that has no Raft log yet, it
 // deletes that history first. It returns a function that the caller must run, which writes the history until ctx is done.
 func (s *Store) Open(discard bool) (run func(ctx context.Context)) {
-	if s.share == 0 { // the disk budget is 0, so no history is kept
+	if s.fileBudget == 0 {
 		return func(context.Context) {}
 	}
 	if discard {
@@ -65,7 +65,7 @@ func (s *Store) Open(discard bool) (run func(ctx context.Context)) {
 		f.path, f.through = filepath.Join(s.dir, fmt.Sprintf("%02d.v1", i)), c.Through[i]
 		if info, err := os.Stat(f.path); err == nil {
 			f.size = info.Size()
-			s.Bytes.Add(f.size) // the total size of the files
+			s.Bytes.Add(f.size)
 		}
 	}
 	s.mu.Lock()
@@ -82,8 +82,8 @@ func (s *Store) Open(discard bool) (run func(ctx context.Context)) {
 // decode reads a checkpoint file. It has the checksummed block format of the other files, with JSON in place of
 // records.
 func (c *checkpoint) decode(data []byte) error {
-	text, _, whole := unpack(data)
-	if !whole {
+	text, _, intact := unpack(data)
+	if !intact {
 		return errors.New(checkpointFile + " is damaged")
 	}
 	return json.Unmarshal(text, c)
@@ -109,7 +109,7 @@ func (s *Store) keepWriting(ctx context.Context) {
 	ticks, failing := time.Tick(flushEvery), false
 	for last := false; !last; {
 		var synced chan struct{}
-		full := s.full // signalled when the buffers are full
+		full := s.buffersFull
 		if failing {
 			full = nil // while writing fails, full buffers trigger no early flush
 		}
@@ -204,16 +204,16 @@ func (s *Store) flushFile(i int) (rewritten bool, err error) {
 	// There is nothing to do if the buffer is empty, the file is within its share of the disk budget, and it has lost
 	// no records through damage. A file with such a loss is rewritten to store a marker, which fixes where the gap
 	// ends.
-	if len(records) == 0 && s.files[i].size <= s.share && !s.files[i].lost {
+	if len(records) == 0 && s.files[i].size <= s.fileBudget && !s.files[i].needsLostMarker {
 		return false, nil
 	}
-	if !s.hasRoom() { // the disk has too little free space
+	if !s.hasRoom() {
 		return false, errNoRoom
 	}
 	if err := s.makeDir(); err != nil {
 		return false, err
 	}
-	if rewritten, err = s.files[i].write(records, through, s.share); err != nil {
+	if rewritten, err = s.files[i].write(records, through, s.fileBudget); err != nil {
 		return rewritten, err
 	}
 	s.mu.Lock()

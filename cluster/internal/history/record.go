@@ -195,7 +195,7 @@ func block(through uint64, records []byte) []byte {
 
 // unpack returns the encoded records of all blocks before the first damaged one, the log index up to which they are
 // complete, and whether the whole file was intact. It overwrites file, whose memory it reuses for the records.
-func unpack(file []byte) (records []byte, through uint64, whole bool) {
+func unpack(file []byte) (records []byte, through uint64, intact bool) {
 	records = file[:0]
 	for len(file) >= blockHeader {
 		end := blockHeader + uint64(binary.LittleEndian.Uint32(file[4:]))

@@ -35,11 +35,11 @@ const (
 // writes them to the files. The Store records nothing before Open. All methods may be called from any goroutine, but
 // Record and Skip only from one at a time.
 type Store struct {
-	dir     string
-	share   int64       // each file's share of the disk budget, in bytes; 0 if no history is kept
-	hasRoom func() bool // reports whether the disk has enough free space
-	log     hclog.Logger
-	writers writers // the leases and holders of recently ended tokens, to name a refusal's writer
+	dir        string
+	fileBudget int64       // each file's share of the disk budget, in bytes; 0 if no history is kept
+	hasRoom    func() bool // reports whether the disk has enough free space
+	log        hclog.Logger
+	writers    writers // the leases and holders of recently ended tokens, to name a refusal's writer
 
 	mu       sync.Mutex       // guards what follows; it is never held during I/O
 	open     bool             // Open has succeeded
@@ -51,10 +51,10 @@ type Store struct {
 	dropping bool             // records are being dropped, so the last gap in missed is still growing
 	restores []restore        // the latest restores, oldest first
 
-	filesLock chan struct{} // a semaphore that guards files
-	files     [allFiles]file
-	full      chan struct{}      // asks for an early flush; has a buffer of one
-	syncs     chan chan struct{} // requests to make the files durable; each channel is closed after the attempt
+	filesLock   chan struct{} // a semaphore that guards files
+	files       [allFiles]file
+	buffersFull chan struct{}      // asks for an early flush; has a buffer of one
+	syncs       chan chan struct{} // requests to make the files durable; each channel is closed after the attempt
 
 	Bytes   atomic.Int64  // the size of the files on disk
 	Dropped atomic.Uint64 // how many records were dropped because the buffers were full
@@ -71,8 +71,8 @@ type restore struct {
 // New returns a Store that keeps at most the given number of bytes in dir. With 0 bytes, it keeps no history.
 func New(dir string, bytes uint64, hasRoom func() bool, log hclog.Logger) *Store {
 	return &Store{
-		dir: dir, share: int64(bytes / (allFiles + 1)), hasRoom: hasRoom, log: log, // one extra share for a file that is being rewritten
-		filesLock: make(chan struct{}, 1), full: make(chan struct{}, 1), syncs: make(chan chan struct{}, 1),
+		dir: dir, fileBudget: int64(bytes / (allFiles + 1)), hasRoom: hasRoom, log: log, // one extra share for a file that is being rewritten
+		filesLock: make(chan struct{}, 1), buffersFull: make(chan struct{}, 1), syncs: make(chan chan struct{}, 1),
 	}
 }
 
@@ -133,7 +133,7 @@ func (s *Store) Record(index uint64, at time.Time, events []fsm.Event) {
 	}
 	s.seen, s.seenMS = index, ms
 	if s.buffered >= flushBytes {
-		await.Signal(s.full)
+		await.Signal(s.buffersFull)
 	}
 }
 

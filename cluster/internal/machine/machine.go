@@ -36,8 +36,8 @@ type Machine struct {
 	// that, because the leader writes its own log in the background. The default, which the node replaces, doesn't
 	// wait.
 	WaitWritten func(index uint64) error
-	// broken makes the node exit. It is called if an entry or snapshot can't be applied, so the state would diverge.
-	broken func(error)
+	// fatal makes the node exit. It is called if an entry or snapshot can't be applied, so the state would diverge.
+	fatal  func(error)
 	Failed atomic.Bool // set after such a failure, or one of WaitWritten; no further entry is applied
 
 	// Wake signals the leader's timer, which proposes the entries that expire leases and move the cluster clock. It is
@@ -47,14 +47,14 @@ type Machine struct {
 	nextExpiry  uint64 // as of the last entry, or MaxUint64 if nothing expires; only Apply and Restore use it
 	hasDeadline bool   // whether anything had a deadline then; only Apply and Restore use it
 
-	Entries      atomic.Uint64 // how many entries were applied since the node started
-	LastSnapshot atomic.Uint64 // the size in bytes of the last Raft snapshot that was taken or loaded
+	AppliedEntries    atomic.Uint64 // how many entries were applied since the node started
+	LastSnapshotBytes atomic.Uint64 // the size of the last Raft snapshot that was taken or loaded
 
-	Restored atomic.Uint64 // how many Raft snapshots were loaded since the node started
+	SnapshotsLoaded atomic.Uint64 // how many Raft snapshots were loaded since the node started
 
-	Feed    *feed.Feed       // the events, for watchers
-	History *history.Store   // records on disk who held each lease, and which writes were refused
-	Times   *leasetime.Meter // measures how long leases are waited for and held
+	Feed       *feed.Feed       // the events, for watchers
+	History    *history.Store   // records on disk who held each lease, and which writes were refused
+	LeaseTimes *leasetime.Meter // measures how long leases are waited for and held
 
 	// Copies of the parts of the state that every request needs, readable without the lock.
 	Index atomic.Uint64                 // the last applied entry's public index (Raft's index plus an offset from restores)
@@ -76,10 +76,10 @@ type Grant struct {
 	Waited bool // the lease went to a waiter from the queue
 }
 
-// New returns a Machine with an empty state. The fields of Machine explain committed and broken.
-func New(committed func(uint64, *Grant) bool, broken func(error), feed *feed.Feed, past *history.Store) *Machine {
+// New returns a Machine with an empty state. The fields of Machine explain committed and fatal.
+func New(committed func(uint64, *Grant) bool, fatal func(error), feed *feed.Feed, past *history.Store) *Machine {
 	return &Machine{
-		replica: fsm.NewReplica(fsm.New()), committed: committed, broken: broken, Feed: feed, History: past, Times: leasetime.New(),
+		replica: fsm.NewReplica(fsm.New()), committed: committed, fatal: fatal, Feed: feed, History: past, LeaseTimes: leasetime.New(),
 		WaitWritten: func(uint64) error { return nil },
 		Wake:        make(chan struct{}, 1), nextExpiry: math.MaxUint64,
 	}
@@ -97,10 +97,10 @@ func (m *Machine) Apply(l *raft.Log) any {
 	a, err := m.apply(l)
 	if err != nil {
 		m.Failed.Store(true)
-		m.broken(fmt.Errorf("entry %d of the log cannot be applied: %w", l.Index, err))
+		m.fatal(fmt.Errorf("entry %d of the log cannot be applied: %w", l.Index, err))
 		return nil
 	}
-	m.Entries.Add(1)
+	m.AppliedEntries.Add(1)
 	return a
 }
 
@@ -118,7 +118,7 @@ func (m *Machine) apply(l *raft.Log) (Applied, error) {
 	index := m.replica.Index()
 	decided := decisions(events)
 	led := m.committed(l.Term, grantOf(index, c, o, decided))
-	m.Times.Record(index, m.replica.ClockMS(), events, led)
+	m.LeaseTimes.Record(index, m.replica.ClockMS(), events, led)
 	m.noteDeadlines()
 	m.Index.Store(index)
 	m.Clock.Store(m.replica.ClockMS())
@@ -222,7 +222,7 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return pendingSnapshot{m.replica.Snapshot(), &m.LastSnapshot, m.History}, nil
+	return pendingSnapshot{m.replica.Snapshot(), &m.LastSnapshotBytes, m.History}, nil
 }
 
 // Restore replaces the state with that of a Raft snapshot.
@@ -234,7 +234,7 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	// retry for ever, or load an older snapshot.
 	if errors.Is(err, fsm.ErrUnsupported) {
 		m.Failed.Store(true)
-		m.broken(fmt.Errorf("a snapshot cannot be used: %w", err))
+		m.fatal(fmt.Errorf("a snapshot cannot be used: %w", err))
 	}
 	if err != nil {
 		return err
@@ -250,10 +250,10 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	// events.
 	m.Feed.Reset(s.Index())
 	m.History.Skip(s.Index())
-	m.Times.Forget()
+	m.LeaseTimes.Forget()
 	m.nodes.Store(new(m.replica.Nodes()))
-	m.Restored.Add(1)
-	m.LastSnapshot.Store(in.n)
+	m.SnapshotsLoaded.Add(1)
+	m.LastSnapshotBytes.Store(in.n)
 	return nil
 }
 
@@ -271,7 +271,7 @@ func (r *countingReader) Read(b []byte) (int, error) {
 // pendingSnapshot implements raft.FSMSnapshot. It writes a view of the state while further entries are applied.
 type pendingSnapshot struct {
 	snapshot *fsm.Snapshot
-	size     *atomic.Uint64 // Persist stores the snapshot's size here; it points to Machine.LastSnapshot
+	size     *atomic.Uint64 // Persist stores the snapshot's size here; it points to Machine.LastSnapshotBytes
 	history  *history.Store
 }
 

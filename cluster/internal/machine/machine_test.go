@@ -24,17 +24,17 @@ func entry(t *testing.T, index, term uint64, c *fsmpb.Command) *raft.Log {
 }
 
 // machineAt is a machine that has applied nothing, and what it ended with.
-func machineAt() (m *Machine, broken *[]string) {
-	broken = new([]string)
-	m = New(func(uint64, *Grant) bool { return false }, func(err error) { *broken = append(*broken, err.Error()) }, feed.New(16, 1), history.New("", 0, nil, nil))
-	return m, broken
+func machineAt() (m *Machine, fatal *[]string) {
+	fatal = new([]string)
+	m = New(func(uint64, *Grant) bool { return false }, func(err error) { *fatal = append(*fatal, err.Error()) }, feed.New(16, 1), history.New("", 0, nil, nil))
+	return m, fatal
 }
 
 // A node that met an entry which it does not know stays before it: it applies
 // nothing more, and takes no snapshot, which Raft would note as being behind that
 // entry, so that a restart would skip it.
 func TestP14_NoSnapshotHidesAnUnknownEntry(t *testing.T) {
-	m, broken := machineAt()
+	m, fatal := machineAt()
 	if _, ok := m.Apply(entry(t, 1, 1, cancelOf("db"))).(Applied); !ok {
 		t.Fatal("an entry of this version was not applied")
 	}
@@ -43,8 +43,8 @@ func TestP14_NoSnapshotHidesAnUnknownEntry(t *testing.T) {
 	}
 	before := m.replica.Digest()
 	m.Apply(&raft.Log{Index: 2, Term: 1, Type: raft.LogCommand, Data: []byte{0xc2, 0x3e, 0x01, 'x'}})
-	if len(*broken) != 1 || !strings.Contains((*broken)[0], "entry 2") || !strings.Contains((*broken)[0], fsm.ErrUnsupported.Error()) {
-		t.Fatalf("it ended with %q", *broken)
+	if len(*fatal) != 1 || !strings.Contains((*fatal)[0], "entry 2") || !strings.Contains((*fatal)[0], fsm.ErrUnsupported.Error()) {
+		t.Fatalf("it ended with %q", *fatal)
 	}
 	if a := m.Apply(entry(t, 3, 1, cancelOf("db"))); a != nil || m.replica.Digest() != before {
 		t.Errorf("it went on with the entry behind: %v", a)
@@ -57,7 +57,7 @@ func TestP14_NoSnapshotHidesAnUnknownEntry(t *testing.T) {
 // A snapshot of a later version ends the node with a message, whoever sent it: the
 // state before it stays, and nothing is read past what is unknown.
 func TestP14_ASnapshotOfALaterVersionStopsTheNode(t *testing.T) {
-	m, broken := machineAt()
+	m, fatal := machineAt()
 	m.Apply(entry(t, 1, 1, cancelOf("db")))
 	before := m.replica.Digest()
 	// A frame with field 1000 of a record.
@@ -65,16 +65,16 @@ func TestP14_ASnapshotOfALaterVersionStopsTheNode(t *testing.T) {
 	if err := m.Restore(readCloser{bytes.NewReader(later)}); !errors.Is(err, fsm.ErrUnsupported) {
 		t.Errorf("restored: %v", err)
 	}
-	if len(*broken) != 1 || !strings.Contains((*broken)[0], fsm.ErrUnsupported.Error()) || m.replica.Digest() != before {
-		t.Errorf("it ended with %q, digest %x, before %x", *broken, m.replica.Digest(), before)
+	if len(*fatal) != 1 || !strings.Contains((*fatal)[0], fsm.ErrUnsupported.Error()) || m.replica.Digest() != before {
+		t.Errorf("it ended with %q, digest %x, before %x", *fatal, m.replica.Digest(), before)
 	}
 	if a := m.Apply(entry(t, 2, 1, cancelOf("db"))); a != nil {
 		t.Errorf("it went on: %v", a)
 	}
 	// One that is only damaged is Raft's to replace.
-	m, broken = machineAt()
-	if err := m.Restore(readCloser{bytes.NewReader(later[:8])}); !errors.Is(err, fsm.ErrBadSnapshot) || len(*broken) != 0 {
-		t.Errorf("a damaged snapshot: %v; it ended with %q", err, *broken)
+	m, fatal = machineAt()
+	if err := m.Restore(readCloser{bytes.NewReader(later[:8])}); !errors.Is(err, fsm.ErrBadSnapshot) || len(*fatal) != 0 {
+		t.Errorf("a damaged snapshot: %v; it ended with %q", err, *fatal)
 	}
 }
 

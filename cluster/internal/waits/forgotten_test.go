@@ -56,7 +56,7 @@ func TestP12_AGrantAtTheEndOfTheGraceIsCancelled(t *testing.T) {
 			q.NoteGrant(w.cancel, 7, false)
 		}
 
-		q.cancelWaiter(context.Background(), w)
+		q.cancelAcquire(context.Background(), w)
 
 		wantCancelledAfterTheGrace(t, q)
 	})
@@ -83,7 +83,7 @@ func TestP12_ACancelThatALateRepeatHasOvertakenIsRepeated(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		q.Tend(ctx)
+		q.CancelAbandoned(ctx)
 
 		if l, _ := state.Lease("db"); l.HasHolders() || len(q.byKey) != 0 {
 			t.Errorf("%d hold the lease and %d requests are remembered, want none", len(l.Holders), len(q.byKey))

@@ -118,14 +118,14 @@ func waitOf(q *Waits, client string) waitState {
 	}
 	return waitState{
 		waitFlags{
-			Exists: true, Abandoned: w.abandoned, Granted: w.token != 0, Waited: w.waited,
-			Answered: w.answered, Expiring: w.expiring, Cancelled: w.cancelled,
+			Exists: true, Abandoned: w.abandoned, Granted: w.token != 0, Waited: w.fromQueue,
+			Answered: w.answered, Expiring: w.inGrace, Cancelled: w.cancelledAttempt,
 		},
-		slices.Sorted(slices.Values(w.claimed)),
+		slices.Sorted(slices.Values(w.claimedAttempts)),
 	}
 }
 
-// compareCancel can't see what cancelWaiter has read, until it proposes.
+// compareCancel can't see what cancelAcquire has read, until it proposes.
 func (d *delivery) compareCancel(client string, want cancelState) error {
 	c := d.cancels[client]
 	if c == nil {

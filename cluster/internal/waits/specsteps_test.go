@@ -22,7 +22,7 @@ type deliveryStep struct {
 }
 
 // delivery takes the steps of Delivery.tla with the real state machine, and real Waits for each node.
-// It calls them as cluster.Node and Tend do, but one step at a time and without timers.
+// It calls them as cluster.Node and CancelAbandoned do, but one step at a time and without timers.
 type delivery struct {
 	state    *fsm.State
 	nodes    map[string]*Waits
@@ -39,7 +39,7 @@ type specAttempt struct {
 	number, index       uint64 // of its entry
 }
 
-// A specCancel runs cancelWaiter as a coroutine, which pauses after its first read and in its proposal.
+// A specCancel runs cancelAcquire as a coroutine, which pauses after its first read and in its proposal.
 type specCancel struct {
 	wait    *Wait
 	stage   string
@@ -175,7 +175,7 @@ func (d *delivery) apply(c *fsmpb.Command) *fsmpb.Outcome {
 			decided = append(decided, *e.Decided)
 		}
 	}
-	q.Deliver(decided, index, time.Time{})
+	q.NoteDecisions(decided, index, time.Time{})
 	for i, a := range d.attempts {
 		if a.stage != "queued" {
 			continue
@@ -215,7 +215,7 @@ func (d *delivery) beginCancel(client string, w *Wait) {
 	c := &specCancel{wait: w, stage: "due"}
 	resume, stop := iter.Pull(func(pause func(string) bool) {
 		c.pause = pause
-		q.cancelWaiter(ctx, w)
+		q.cancelAcquire(ctx, w)
 	})
 	c.resume = resume
 	c.stop = func() {

@@ -51,28 +51,28 @@ type Waits struct {
 	departures []departure      // the scheduled cancellations, earliest first
 	notBefore  time.Time        // no grace ends before this time, so that clients can find a new leader
 	ended      chan struct{}    // closed when the term is over
-	wake       chan struct{}    // tells Tend of a new departure; has a buffer of one
+	wake       chan struct{}    // tells CancelAbandoned of a new departure; has a buffer of one
 }
 
 // A Wait is one acquire, with all of its attempts that have reached this leader. Waits.mu guards its fields.
 type Wait struct {
-	key       string        // see waitKey
-	cancel    *fsmpb.Cancel // identifies the acquire in a Cancel; has no attempt number
-	attached  int           // how many attempts are attached
-	expiring  bool          // no attempt is attached, and the grace is running
-	until     time.Time     // when that grace ends
-	decided   *Decision     // the latest outcome that the acquire got while queued; nil if there is none
-	changed   chan struct{} // closed at the next decision
-	abandoned bool          // an attempt ended unanswered or went to an earlier leader, so a waiter may be left
-	answered  bool          // an attempt was answered with the lease, or the lease was renewed
-	token     uint64        // the grant's token if this leader has applied it in its term, else 0
-	waited    bool          // the grant came from the queue
-	cancelled uint64        // the latest attempt for which a Cancel was proposed; 0 if there is none
-	claimed   []uint64      // the numbers of the attempts for which a forwarding node has claimed the grant
+	key              string        // see waitKey
+	cancel           *fsmpb.Cancel // identifies the acquire in a Cancel; has no attempt number
+	attached         int           // how many attempts are attached
+	inGrace          bool          // no attempt is attached, and the grace is running
+	until            time.Time     // when that grace ends
+	decided          *Decision     // the latest outcome that the acquire got while queued; nil if there is none
+	changed          chan struct{} // closed at the next decision
+	abandoned        bool          // an attempt ended unanswered or went to an earlier leader, so a waiter may be left
+	answered         bool          // an attempt was answered with the lease, or the lease was renewed
+	token            uint64        // the grant's token if this leader has applied it in its term, else 0
+	fromQueue        bool          // the grant came from the queue
+	cancelledAttempt uint64        // the latest attempt for which a Cancel was proposed; 0 if there is none
+	claimedAttempts  []uint64      // those for which a forwarding node has claimed the grant
 }
 
 // delivered reports whether a client has been answered with the lease, or is being answered.
-func (w *Wait) delivered() bool { return w.answered || len(w.claimed) > 0 }
+func (w *Wait) delivered() bool { return w.answered || len(w.claimedAttempts) > 0 }
 
 // A departure schedules the cancellation of an acquire whose last attempt has detached. It no longer applies if an
 // attempt has attached since.
@@ -112,7 +112,7 @@ func (q *Waits) Reset() {
 			continue
 		}
 		w.token = 0
-		w.waited = false
+		w.fromQueue = false
 		w.abandoned = false
 		w.decided = nil
 	}
@@ -144,7 +144,7 @@ func (q *Waits) Attach(c *fsmpb.Acquire) (*Wait, <-chan struct{}) {
 		w = q.add(&fsmpb.Cancel{Name: c.Name, Principal: c.Principal, Request: c.Request})
 	}
 	w.attached++
-	w.expiring = false
+	w.inGrace = false
 	return w, q.ended
 }
 
@@ -159,14 +159,14 @@ func (q *Waits) remove(w *Wait) {
 	delete(q.byToken, w.token)
 }
 
-// Leaving tells Detach how an attempt ended.
-type Leaving uint8
+// Ending tells Detach how an attempt ended.
+type Ending uint8
 
 const (
-	Refused    Leaving = iota // it was refused or not accepted, so this attempt left nothing to cancel
-	Answered                  // its client was answered with the lease
-	Unanswered                // its client has disconnected, or the outcome is unknown
-	PassedOn                  // the lease was sent to the node that forwarded the attempt; see Claim
+	Refused    Ending = iota // it was refused or not accepted, so this attempt left nothing to cancel
+	Answered                 // its client was answered with the lease
+	Unanswered               // its client has disconnected, or the outcome is unknown
+	PassedOn                 // the lease was sent to the node that forwarded the attempt; see Claim
 )
 
 // Detach ends an attempt. If it was the last one attached, the grace begins for an acquire that may still have a waiter
@@ -174,20 +174,20 @@ const (
 //
 // unclaimed is true if the attempt was PassedOn with a grant from the queue that is not yet delivered. That grant will
 // be cancelled unless the forwarding node claims it.
-func (q *Waits) Detach(w *Wait, how Leaving) (unclaimed bool) {
+func (q *Waits) Detach(w *Wait, ending Ending) (unclaimed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w.attached--
-	if how == PassedOn {
+	if ending == PassedOn {
 		// A grant from the queue that is not yet delivered counts as unanswered until it is claimed. Any other grant
 		// that was passed on counts as answered.
-		how = Answered
-		if unclaimed = w.waited && !w.delivered(); unclaimed {
-			how = Unanswered
+		ending = Answered
+		if unclaimed = w.fromQueue && !w.delivered(); unclaimed {
+			ending = Unanswered
 		}
 	}
-	w.abandoned = w.abandoned || how == Unanswered
-	w.answered = w.answered || how == Answered
+	w.abandoned = w.abandoned || ending == Unanswered
+	w.answered = w.answered || ending == Answered
 	switch {
 	case w.attached > 0: // other attempts are still attached
 	case (w.abandoned || w.token != 0) && !w.delivered(): // a waiter or a grant may be left, and no client has the lease
@@ -207,10 +207,10 @@ func (q *Waits) Claim(c *fsmpb.Acquire, attempt uint64) bool {
 	w := q.byKey[waitKey(c.Principal, c.Request)]
 	// Refuse if the acquire is unknown, has no grant from the queue, or a Cancel was proposed for this or a later
 	// attempt.
-	if w == nil || !w.waited || attempt <= w.cancelled {
+	if w == nil || !w.fromQueue || attempt <= w.cancelledAttempt {
 		return false
 	}
-	w.claimed = append(w.claimed, attempt)
+	w.claimedAttempts = append(w.claimedAttempts, attempt)
 	return true
 }
 
@@ -219,10 +219,10 @@ func (q *Waits) Unclaim(c *fsmpb.Acquire, attempt uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w := q.byKey[waitKey(c.Principal, c.Request)]
-	if w == nil || !slices.Contains(w.claimed, attempt) {
+	if w == nil || !slices.Contains(w.claimedAttempts, attempt) {
 		return
 	}
-	w.claimed = slices.DeleteFunc(w.claimed, func(a uint64) bool { return a == attempt })
+	w.claimedAttempts = slices.DeleteFunc(w.claimedAttempts, func(a uint64) bool { return a == attempt })
 	if w.attached == 0 && !w.delivered() {
 		q.startGrace(w)
 	}
@@ -239,7 +239,7 @@ func (q *Waits) Renewing(renewals []*fsmpb.Renewal) bool {
 		if w == nil {
 			continue
 		}
-		if w.cancelled != 0 && !w.delivered() {
+		if w.cancelledAttempt != 0 && !w.delivered() {
 			return false
 		}
 		w.answered = true
@@ -249,7 +249,7 @@ func (q *Waits) Renewing(renewals []*fsmpb.Renewal) bool {
 
 // startGrace schedules the cancellation of an acquire that has no attached attempt. The caller holds mu.
 func (q *Waits) startGrace(w *Wait) {
-	w.expiring, w.until = true, time.Now().Add(q.grace)
+	w.inGrace, w.until = true, time.Now().Add(q.grace)
 	if w.until.Before(q.notBefore) {
 		w.until = q.notBefore
 	}
@@ -257,28 +257,27 @@ func (q *Waits) startGrace(w *Wait) {
 	await.Signal(q.wake)
 }
 
-// NoteGrant records a grant of this leader's term. waited says whether it came from the queue. NoteGrant is called while
-// the entry is applied, before any client can know of it. If no attempt is attached, the grace begins.
-func (q *Waits) NoteGrant(c *fsmpb.Cancel, token uint64, waited bool) {
+// NoteGrant records a grant of this leader's term. fromQueue says whether it came from the queue. NoteGrant is called
+// while the entry is applied, before any client can know of it. If no attempt is attached, the grace begins.
+func (q *Waits) NoteGrant(c *fsmpb.Cancel, token uint64, fromQueue bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w := q.byKey[waitKey(c.Principal, c.Request)]
 	if w == nil {
 		w = q.add(c)
 	}
-	if w.attached == 0 && !w.expiring {
+	if w.attached == 0 && !w.inGrace {
 		q.startGrace(w)
 	}
 	delete(q.byToken, w.token)
 	q.byToken[token] = w
 	w.token = token
-	w.waited = waited
+	w.fromQueue = fromQueue
 }
 
-// Deliver gives the decisions of an entry to the attempts that wait for them (see DecisionAfter). Despite its name, it
-// does not make a grant count as delivered, because no client has been answered yet. It may be called later than
-// NoteGrant, and for entries out of order.
-func (q *Waits) Deliver(decided []fsm.Decision, index uint64, stamped time.Time) {
+// NoteDecisions gives the decisions of an entry to the attempts that wait for them (see DecisionAfter). It may be
+// called later than NoteGrant, and for entries out of order.
+func (q *Waits) NoteDecisions(decided []fsm.Decision, index uint64, stamped time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, d := range decided {
@@ -315,12 +314,12 @@ func (q *Waits) expired() (due []*Wait, next time.Duration) {
 			return due, left
 		}
 		q.departures = q.departures[1:]
-		if d.w.expiring && d.w.until.Equal(d.until) { // otherwise an attempt has attached since this departure
-			d.w.expiring = false
+		if d.w.inGrace && d.w.until.Equal(d.until) { // otherwise an attempt has attached since this departure
+			d.w.inGrace = false
 			due = append(due, d.w)
 		}
 	}
-	return due, NewLeaderGrace // no departure is left, so any delay will do: a new one wakes Tend
+	return due, NewLeaderGrace // no departure is left, so any delay will do: a new one wakes CancelAbandoned
 }
 
 // adopt creates a Wait for a waiter that an earlier leader queued, and returns it to be cancelled. If the waiter already
@@ -352,7 +351,7 @@ func (q *Waits) mayCancel(w *Wait, attempt uint64, queued bool) bool {
 	defer q.mu.Unlock()
 	may := q.byKey[w.key] == w && w.attached == 0 && !w.delivered() && (queued || w.token != 0)
 	if may {
-		w.cancelled = max(w.cancelled, attempt)
+		w.cancelledAttempt = max(w.cancelledAttempt, attempt)
 	}
 	return may
 }
@@ -361,14 +360,14 @@ func (q *Waits) mayCancel(w *Wait, attempt uint64, queued bool) bool {
 func (q *Waits) forget(w *Wait) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if w.attached == 0 && !w.expiring && q.byKey[w.key] == w {
+	if w.attached == 0 && !w.inGrace && q.byKey[w.key] == w {
 		q.remove(w)
 	}
 }
 
-// Tend cancels the acquires whose grace has ended, until ctx is done. It runs for one term of leadership. Once, after
-// clients have had the time to find this leader, it also cancels the abandoned waiters of earlier leaders.
-func (q *Waits) Tend(ctx context.Context) {
+// CancelAbandoned cancels the acquires whose grace has ended, until ctx is done. It runs for one term of leadership.
+// Once, after clients have had the time to find this leader, it also cancels the abandoned waiters of earlier leaders.
+func (q *Waits) CancelAbandoned(ctx context.Context) {
 	inherited := time.NewTimer(max(NewLeaderGrace, q.grace)) // fires once, for the waiters of earlier leaders
 	defer inherited.Stop()
 	timer := time.NewTimer(0)
@@ -410,7 +409,7 @@ func (q *Waits) Withdraw(ctx context.Context, c *fsmpb.Cancel) {
 		attached := w != nil && w.attached > 0
 		q.mu.Unlock()
 		if w != nil && !attached {
-			q.cancelWaiter(ctx, w)
+			q.cancelAcquire(ctx, w)
 		}
 		if !attached || !await.Sleep(ctx, detachPollEvery) {
 			return
@@ -425,17 +424,17 @@ func (q *Waits) cancelAll(ctx context.Context, due []*Wait) {
 	for _, w := range due {
 		semaphore <- struct{}{}
 		wg.Go(func() {
-			q.cancelWaiter(ctx, w)
+			q.cancelAcquire(ctx, w)
 			<-semaphore
 		})
 	}
 	wg.Wait()
 }
 
-// cancelWaiter cancels an acquire's waiter or grant, if mayCancel allows it, and retries until the Cancel is committed or
-// ctx is done. The order of its checks matters: it first reads the latest attempt's number, and then checks that no
+// cancelAcquire cancels an acquire's waiter or grant, if mayCancel allows it, and retries until the Cancel is committed
+// or ctx is done. The order of its checks matters: it first reads the latest attempt's number, and then checks that no
 // attempt is attached. An attempt that attaches after that gets a greater number, so the Cancel does nothing to it.
-func (q *Waits) cancelWaiter(ctx context.Context, w *Wait) {
+func (q *Waits) cancelAcquire(ctx context.Context, w *Wait) {
 	defer q.forget(w)
 	for {
 		var attempt uint64
@@ -460,20 +459,20 @@ func (q *Waits) cancelWaiter(ctx context.Context, w *Wait) {
 
 // repeatIfOvertaken restarts the grace if a Cancel did nothing. That happens as follows: a client retries and
 // disconnects, and the grace ends while the retry's entry is still in flight. The Cancel then names the attempt before
-// the retry, but is applied after the retry. cancelled is the attempt that the Cancel named.
-func (q *Waits) repeatIfOvertaken(w *Wait, cancelled uint64) {
+// the retry, but is applied after the retry.
+func (q *Waits) repeatIfOvertaken(w *Wait, cancelledAttempt uint64) {
 	var latest uint64
 	var remains bool
 	q.view(func(s *fsm.State) { latest, _, remains = s.Attempt(w.cancel.Principal, w.cancel.Request) })
 	// There is nothing to repeat if the acquire is no longer queued or granted, or if the Cancel named its latest
 	// attempt.
-	if !remains || latest == cancelled {
+	if !remains || latest == cancelledAttempt {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// The Wait must still be tracked, with no attached attempt, no running grace and no delivered grant.
-	if q.byKey[w.key] == w && w.attached == 0 && !w.expiring && !w.delivered() {
+	if q.byKey[w.key] == w && w.attached == 0 && !w.inGrace && !w.delivered() {
 		q.startGrace(w)
 	}
 }

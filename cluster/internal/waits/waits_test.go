@@ -107,7 +107,7 @@ func TestInheritedWaitersAreCancelledAndForgotten(t *testing.T) {
 		q.Attach(acquireOf("alive"))
 		ctx, cancel := context.WithTimeout(t.Context(), 2*NewLeaderGrace)
 		defer cancel()
-		q.Tend(ctx)
+		q.CancelAbandoned(ctx)
 		if ws := state.Waiters("db", 3); len(ws) != 1 || ws[0].Acquire.Holder != "alive" || len(q.byKey) != 1 {
 			t.Errorf("%v wait and %d requests are remembered, want only the one that came back", ws, len(q.byKey))
 		}
