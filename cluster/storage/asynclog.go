@@ -105,7 +105,7 @@ func (w *write) wait() error {
 }
 
 func newAsyncLog(logs raft.LogStore, stable raft.StableStore, hasRoom func([]*raft.Log) bool, exit func(string)) *AsyncLog {
-	term, _ := stable.GetUint64([]byte(termKey)) // termKey is Raft's key for the current term; 0 if none is stored
+	term, _ := stable.GetUint64([]byte(termKey)) // 0 if no term is stored
 	return &AsyncLog{LogStore: logs, StableStore: stable, hasRoom: hasRoom, exit: exit, term: term}
 }
 
@@ -123,8 +123,8 @@ func (l *AsyncLog) Lead(term uint64) {
 // background writes. Only Raft's main goroutine calls it.
 func (l *AsyncLog) StoreLogs(logs []*raft.Log) error {
 	// If a background write is running, wait for it, so that Raft collects more entries for its next append. Only if
-	// that write is slow, queue the entries behind it. blocking(math.MaxUint64) returns the running write.
-	for w := l.blocking(math.MaxUint64); w != nil; w = l.blocking(math.MaxUint64) {
+	// that write is slow, queue the entries behind it. writeToAwait(math.MaxUint64) returns the running write.
+	for w := l.writeToAwait(math.MaxUint64); w != nil; w = l.writeToAwait(math.MaxUint64) {
 		if w.isSlow() && l.enqueue(logs) {
 			return nil
 		}
@@ -210,9 +210,9 @@ func (l *AsyncLog) mayWriteInBackground(logs []*raft.Log) bool {
 // waitAll waits until all background writes have finished, or one has failed.
 func (l *AsyncLog) waitAll() error { return l.WaitWritten(math.MaxUint64) }
 
-// blocking returns the write that a caller must wait for before the entry at index can be on disk. It returns nil if
-// that entry is already on disk, or no write is pending.
-func (l *AsyncLog) blocking(index uint64) *write {
+// writeToAwait returns the write that a caller must wait for before the entry at index can be on disk. It returns nil
+// if that entry is already on disk, or no write is pending.
+func (l *AsyncLog) writeToAwait(index uint64) *write {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if l.pending == nil || index < l.pending.first() {
@@ -224,7 +224,7 @@ func (l *AsyncLog) blocking(index uint64) *write {
 // WaitWritten waits for the background writes of all entries up to index. An error means that a write has failed, so
 // the entry at index will never be written on this node.
 func (l *AsyncLog) WaitWritten(index uint64) error {
-	for w := l.blocking(index); w != nil; w = l.blocking(index) {
+	for w := l.writeToAwait(index); w != nil; w = l.writeToAwait(index) {
 		if err := w.wait(); err != nil {
 			return err
 		}
@@ -236,7 +236,7 @@ func (l *AsyncLog) WaitWritten(index uint64) error {
 // is when this node has written it. If the local write is slow, WaitDurable also returns once storedByFollowers
 // reports that a majority without this node has the entry, because the local copy is then not needed.
 func (l *AsyncLog) WaitDurable(index uint64, storedByFollowers func(index, term uint64) bool) error {
-	for w := l.blocking(index); w != nil; w = l.blocking(index) {
+	for w := l.writeToAwait(index); w != nil; w = l.writeToAwait(index) {
 		if w.isSlow() && storedByFollowers(index, w.logs[0].Term) {
 			l.mu.Lock()
 			l.replicated = max(l.replicated, index)

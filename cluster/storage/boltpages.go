@@ -97,18 +97,18 @@ func walkPages(f io.ReaderAt, size int64) error {
 
 // walkTree checks that the file is long enough, and then checks every page that is reachable from meta.
 func walkTree(f io.ReaderAt, size int64, meta boltMeta) error {
-	if pagesInFile := size / meta.pageSize; int64(meta.pages) > pagesInFile {
-		return fmt.Errorf("it has %d pages, and %d are in use: it was cut short", pagesInFile, meta.pages)
+	if pagesInFile := size / meta.pageSize; int64(meta.pagesInUse) > pagesInFile {
+		return fmt.Errorf("it has %d pages, and %d are in use: it was cut short", pagesInFile, meta.pagesInUse)
 	}
-	w := &pageWalk{f: f, pageSize: meta.pageSize, pages: meta.pages, seen: make([]bool, meta.pages)}
+	w := &pageWalk{f: f, pageSize: meta.pageSize, pagesInUse: meta.pagesInUse, visited: make([]bool, meta.pagesInUse)}
 	// Start with the root page, at depth 0.
-	return w.tree(&bucketWalk{isRoot: true}, meta.root, 0)
+	return w.checkTree(&bucketWalk{isRoot: true}, meta.root, 0)
 }
 
 // boltMeta holds the fields of a meta page that the check needs.
 type boltMeta struct {
-	pageSize          int64
-	root, pages, txid uint64 // the root page's number, the number of pages in use, and the transaction id
+	pageSize               int64
+	root, pagesInUse, txid uint64 // root is the root page's number, and txid the transaction id
 }
 
 // readMeta reads meta page id (0 or 1), and verifies its checksum.
@@ -125,15 +125,15 @@ func readMeta(f io.ReaderAt, id, pageSize int64) (boltMeta, error) {
 	if u32(b) != boltMagic || u32(b[4:]) != boltVersion || u64(b[56:]) != h.Sum64() {
 		return boltMeta{}, fmt.Errorf("meta page %d has a wrong checksum", id)
 	}
-	return boltMeta{pageSize: int64(u32(b[8:])), root: u64(b[16:]), pages: u64(b[40:]), txid: u64(b[48:])}, nil
+	return boltMeta{pageSize: int64(u32(b[8:])), root: u64(b[16:]), pagesInUse: u64(b[40:]), txid: u64(b[48:])}, nil
 }
 
 // pageWalk is a depth-first walk through all pages of a file.
 type pageWalk struct {
-	f        io.ReaderAt
-	pageSize int64
-	pages    uint64 // the number of pages in use
-	seen     []bool // by page number: whether the walk has visited the page
+	f          io.ReaderAt
+	pageSize   int64
+	pagesInUse uint64
+	visited    []bool // by page number
 }
 
 // bucketWalk is the state of the walk within one bucket.
@@ -161,16 +161,16 @@ func (bucket *bucketWalk) inOrder(key []byte, branch bool) bool {
 // settingsBucket is the bucket in which raft-boltdb keeps the values of its stable store.
 const settingsBucket = "conf"
 
-// settings returns all keys that a node stores in settingsBucket. Their values are the current term, the term of the
+// settingKeys returns all keys that a node stores in settingsBucket. Their values are the current term, the term of the
 // last vote, the candidate of that vote, the id of the log's owner, and the list of the journal's files. Any other
 // key in that bucket is the result of damage, which would silently hide one of these settings.
-func settings() []string {
-	return []string{termKey, "LastVoteTerm", "LastVoteCand", string(logOwner), string(journalList)}
+func settingKeys() []string {
+	return []string{termKey, "LastVoteTerm", "LastVoteCand", string(logOwnerKey), string(journalListKey)}
 }
 
-// tree checks page id and all pages below it.
-func (w *pageWalk) tree(bucket *bucketWalk, id uint64, depth int) error {
-	b, err := w.page(id)
+// checkTree checks page id and all pages below it.
+func (w *pageWalk) checkTree(bucket *bucketWalk, id uint64, depth int) error {
+	b, err := w.readPage(id)
 	if err != nil {
 		return err
 	}
@@ -185,13 +185,13 @@ func (w *pageWalk) tree(bucket *bucketWalk, id uint64, depth int) error {
 	if bucket.isSettings && len(elements) == 0 {
 		return fmt.Errorf("page %d has lost its settings", id)
 	}
-	return w.elements(bucket, elements, depth)
+	return w.checkElements(bucket, elements, depth)
 }
 
-// page reads page id, including its overflow pages, and marks them as visited.
-func (w *pageWalk) page(id uint64) ([]byte, error) {
-	if id < 2 || id >= w.pages { // pages 0 and 1 are the meta pages
-		return nil, fmt.Errorf("it refers to page %d of %d", id, w.pages)
+// readPage reads page id, including its overflow pages, and marks them as visited.
+func (w *pageWalk) readPage(id uint64) ([]byte, error) {
+	if id < 2 || id >= w.pagesInUse { // pages 0 and 1 are the meta pages
+		return nil, fmt.Errorf("it refers to page %d of %d", id, w.pagesInUse)
 	}
 	head := make([]byte, boltPageHead)
 	if _, err := w.f.ReadAt(head, int64(id)*w.pageSize); err != nil {
@@ -199,14 +199,14 @@ func (w *pageWalk) page(id uint64) ([]byte, error) {
 	}
 	overflow := uint64(u32(head[12:]))
 	// The header must have this page's number, and the overflow pages must be among the pages in use.
-	if u64(head) != id || overflow >= w.pages-id {
+	if u64(head) != id || overflow >= w.pagesInUse-id {
 		return nil, fmt.Errorf("what is at page %d is none, or another", id)
 	}
 	for p := id; p <= id+overflow; p++ {
-		if w.seen[p] {
+		if w.visited[p] {
 			return nil, fmt.Errorf("page %d is in use twice", p)
 		}
-		w.seen[p] = true
+		w.visited[p] = true
 	}
 	b := make([]byte, int64(overflow+1)*w.pageSize)
 	if _, err := w.f.ReadAt(b, int64(id)*w.pageSize); err != nil {
@@ -215,20 +215,20 @@ func (w *pageWalk) page(id uint64) ([]byte, error) {
 	return b, nil
 }
 
-// elements checks the elements of a page, and the pages and buckets that they point to.
-func (w *pageWalk) elements(bucket *bucketWalk, elements []element, depth int) error {
+// checkElements checks the elements of a page, and the pages and buckets that they point to.
+func (w *pageWalk) checkElements(bucket *bucketWalk, elements []element, depth int) error {
 	for _, e := range elements {
 		var err error
 		switch {
 		case !bucket.inOrder(e.key, e.branch):
 			err = fmt.Errorf("the key %q is out of order", e.key)
 		case e.branch:
-			err = w.tree(bucket, e.page, depth+1)
+			err = w.checkTree(bucket, e.page, depth+1)
 		case bucket.isRoot && e.flags == boltBucketLeaf:
-			err = w.bucket(string(e.key), e.value, depth+1)
+			err = w.checkBucket(string(e.key), e.value, depth+1)
 		case bucket.isRoot || e.flags != 0: // the root bucket may contain only buckets, and other buckets only values
 			err = fmt.Errorf("%q is of the wrong kind", e.key)
-		case bucket.isSettings && !slices.Contains(settings(), string(e.key)):
+		case bucket.isSettings && !slices.Contains(settingKeys(), string(e.key)):
 			err = fmt.Errorf("%q is nothing that a node stores", e.key)
 		}
 		if err != nil {
@@ -238,16 +238,16 @@ func (w *pageWalk) elements(bucket *bucketWalk, elements []element, depth int) e
 	return nil
 }
 
-// bucket checks the bucket that a leaf element's value describes. The value begins with the number of the bucket's
+// checkBucket checks the bucket that a leaf element's value describes. The value begins with the number of the bucket's
 // root page. For a small bucket, that number is 0, and the bucket's only page follows inline, within the value.
-func (w *pageWalk) bucket(name string, value []byte, depth int) error {
+func (w *pageWalk) checkBucket(name string, value []byte, depth int) error {
 	if len(value) < boltBucketHead {
 		return fmt.Errorf("bucket %q is cut off", name)
 	}
 	bucket := &bucketWalk{isSettings: name == settingsBucket}
 	root, inline := u64(value), value[boltBucketHead:]
 	if root != 0 && len(inline) == 0 {
-		return w.tree(bucket, root, depth)
+		return w.checkTree(bucket, root, depth)
 	}
 	elements, used, err := readElements(inline)
 	if err != nil {
@@ -260,7 +260,7 @@ func (w *pageWalk) bucket(name string, value []byte, depth int) error {
 	if used != len(inline) {
 		return fmt.Errorf("bucket %q has %d bytes, and its elements take %d", name, len(inline), used)
 	}
-	return w.elements(bucket, elements, depth)
+	return w.checkElements(bucket, elements, depth)
 }
 
 // element is one item of a page: a key with a child page (in a branch), or a key with a value (in a leaf).

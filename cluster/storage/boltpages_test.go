@@ -94,7 +94,7 @@ func lostSetting(path string, values map[string][]byte) error {
 		return err
 	}
 	defer bolt.Close()
-	if _, err := getValue(bolt, logOwner); err != nil {
+	if _, err := getValue(bolt, logOwnerKey); err != nil {
 		return nil
 	}
 	for key, want := range values {
@@ -117,7 +117,7 @@ func lostSetting(path string, values map[string][]byte) error {
 // Each bit of raft.db's structure flips in turn. What checkPages lets through, bbolt must open
 // without a panic, and with all of its values.
 func TestP9_EveryFlippedBitInTheStructureOfRaftDB(t *testing.T) {
-	neverVoted := []string{string(logOwner), termKey, string(journalList)}
+	neverVoted := []string{string(logOwnerKey), termKey, string(journalListKey)}
 	page := os.Getpagesize()
 	for name, c := range map[string]struct {
 		keys      []string
@@ -125,17 +125,17 @@ func TestP9_EveryFlippedBitInTheStructureOfRaftDB(t *testing.T) {
 		ownPages  bool // else the settings are in the root page
 		branches  int
 	}{
-		"a node that has not voted": {keys: neverVoted, listBytes: 2 * listedBytes},
-		"a node that has voted":     {keys: settings(), listBytes: 2 * listedBytes},
-		"a list that needs a page":  {keys: settings(), listBytes: page / 2, ownPages: true},
-		"a list that needs several": {keys: settings(), listBytes: page + page/2, ownPages: true, branches: 1},
+		"a node that has not voted": {keys: neverVoted, listBytes: 2 * listItemBytes},
+		"a node that has voted":     {keys: settingKeys(), listBytes: 2 * listItemBytes},
+		"a list that needs a page":  {keys: settingKeys(), listBytes: page / 2, ownPages: true},
+		"a list that needs several": {keys: settingKeys(), listBytes: page + page/2, ownPages: true, branches: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			values := make(map[string][]byte)
 			for _, key := range c.keys {
 				values[key] = []byte("of " + key)
 			}
-			values[string(journalList)] = bytes.Repeat([]byte{7}, c.listBytes)
+			values[string(journalListKey)] = bytes.Repeat([]byte{7}, c.listBytes)
 			path := madeSettings(t, c.keys, values)
 			if err := checkPages(path); err != nil {
 				t.Fatalf("it is whole: %v", err)
@@ -285,7 +285,7 @@ func TestPagesOfAnotherSizeAreNoDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = setValue(bolt, logOwner, []byte("id-n1"))
+	err = setValue(bolt, logOwnerKey, []byte("id-n1"))
 	if err := errors.Join(err, bolt.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -296,7 +296,7 @@ func TestPagesOfAnotherSizeAreNoDamage(t *testing.T) {
 
 func TestP9_TheTreeOfTheNewerMetaPageIsChecked(t *testing.T) {
 	size := int64(os.Getpagesize())
-	for _, keys := range [][]string{settings(), settings()[1:]} { // the meta pages take turns
+	for _, keys := range [][]string{settingKeys(), settingKeys()[1:]} { // the meta pages take turns
 		b, err := os.ReadFile(madeSettings(t, keys, nil))
 		must(t, err)
 		file := bytes.NewReader(b)
@@ -319,22 +319,22 @@ func TestP9_ImpossiblePagesAreRefused(t *testing.T) {
 	file[2*size] = 2
 	file[2*size+8] = boltLeaf
 	walk := func() *pageWalk {
-		return &pageWalk{f: bytes.NewReader(file), pageSize: size, pages: 3, seen: make([]bool, 3)}
+		return &pageWalk{f: bytes.NewReader(file), pageSize: size, pagesInUse: 3, visited: make([]bool, 3)}
 	}
 	twice := walk()
-	must(t, twice.tree(&bucketWalk{}, 2, 0))
-	wantError(t, twice.tree(&bucketWalk{}, 2, 0), "in use twice")
-	wantError(t, walk().tree(&bucketWalk{}, 0, 0), "refers to page")
-	wantError(t, walk().tree(&bucketWalk{}, 3, 0), "refers to page")
-	wantError(t, walk().tree(&bucketWalk{}, 2, maxBoltDepth+1), "deeper")
-	wantError(t, walk().tree(&bucketWalk{isSettings: true}, 2, 0), "lost its settings")
-	wantError(t, walk().elements(&bucketWalk{}, []element{{key: []byte("k"), flags: boltBucketLeaf}}, 0), "wrong kind")
+	must(t, twice.checkTree(&bucketWalk{}, 2, 0))
+	wantError(t, twice.checkTree(&bucketWalk{}, 2, 0), "in use twice")
+	wantError(t, walk().checkTree(&bucketWalk{}, 0, 0), "refers to page")
+	wantError(t, walk().checkTree(&bucketWalk{}, 3, 0), "refers to page")
+	wantError(t, walk().checkTree(&bucketWalk{}, 2, maxBoltDepth+1), "deeper")
+	wantError(t, walk().checkTree(&bucketWalk{isSettings: true}, 2, 0), "lost its settings")
+	wantError(t, walk().checkElements(&bucketWalk{}, []element{{key: []byte("k"), flags: boltBucketLeaf}}, 0), "wrong kind")
 
 	bucket := func(root, kind byte, length int) error {
 		value := make([]byte, 64)
 		value[0] = root
 		value[boltBucketHead+8] = kind
-		return walk().bucket("b", value[:length], 0)
+		return walk().checkBucket("b", value[:length], 0)
 	}
 	const whole = boltBucketHead + boltPageHead
 	must(t, bucket(0, boltLeaf, whole))

@@ -17,9 +17,8 @@ import (
 // checkStored also deletes damaged snapshots that are not needed, so that Raft does not see them.
 func checkStored(files *storedFiles) error {
 	stored := &StoredLog{files: files}
-	// Verify the snapshots, and read every entry. Afterwards, stored.snapshot is the newest intact snapshot,
-	// stored.first and stored.last are the log's bounds, and stored.at reads an entry.
-	if err := stored.read(); err != nil {
+	// Loading verifies the snapshots, and reads every entry.
+	if err := stored.load(); err != nil {
 		return adviseWipe(err)
 	}
 	// Check that no entries are missing between the snapshot and the log, and that the current term is not below that
@@ -27,12 +26,12 @@ func checkStored(files *storedFiles) error {
 	log := logcheck.Log{
 		Term: stored.info.CurrentTerm, VotedInTerm: stored.info.VotedInTerm,
 		SnapshotIndex: stored.snapshot.Index, SnapshotTerm: stored.snapshot.Term,
-		First: stored.first, Last: stored.last, Entry: stored.at,
+		First: stored.first, Last: stored.last, Entry: stored.readEntry,
 	}
 	if err := log.Check(); err != nil {
 		return adviseWipe(fmt.Errorf("the log in %s is damaged: %w", files.dir, err))
 	}
-	// None of the damaged snapshots is needed, or stored.read would have failed.
+	// None of the damaged snapshots is needed, or stored.load would have failed.
 	for _, damaged := range stored.snapshot.damaged {
 		if err := os.RemoveAll(damaged.path); err != nil {
 			return fmt.Errorf("delete a damaged snapshot: %w", err)
@@ -42,10 +41,10 @@ func checkStored(files *storedFiles) error {
 }
 
 // adviseWipe takes an error about damaged files, and adds the advice to wipe the data directory. It returns two kinds
-// of error unchanged, because the files may be intact: an I/O or permission error (unreadable), and data that a newer
+// of error unchanged, because the files may be intact: an I/O or permission error, and data that a newer
 // version wrote (fsm.ErrUnsupported).
 func adviseWipe(err error) error {
-	if unreadable(err) || errors.Is(err, fsm.ErrUnsupported) {
+	if isAccessError(err) || errors.Is(err, fsm.ErrUnsupported) {
 		return err
 	}
 	return fmt.Errorf("%w: wipe the data directory, and the node joins again as a new member", err)

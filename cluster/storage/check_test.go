@@ -81,8 +81,8 @@ func TestP9_ImpossibleSettingsAreRefused(t *testing.T) {
 			return setValue(s, []byte("LastVoteTerm"), binary.BigEndian.AppendUint64(nil, 3))
 		},
 		"has 9 bytes":    func(s raft.StableStore) error { return setValue(s, []byte(termKey), make([]byte, 9)) },
-		"read the list":  func(s raft.StableStore) error { return s.Set(journalList, []byte("no checksum")) },
-		"read whose log": func(s raft.StableStore) error { return s.Set(logOwner, []byte("no checksum")) },
+		"read the list":  func(s raft.StableStore) error { return s.Set(journalListKey, []byte("no checksum")) },
+		"read whose log": func(s raft.StableStore) error { return s.Set(logOwnerKey, []byte("no checksum")) },
 	} {
 		dir := newDir(t, "n1")
 		editSettings(t, dir, edit)
@@ -187,10 +187,10 @@ func TestP9_ReplayAppliesTheLogAndSkipsNoUnreadableEntry(t *testing.T) {
 		t.Errorf("the state is at %d, want 2", got.State.Index())
 	}
 
-	must(t, log.files.journal.active.f.Close())
+	must(t, log.files.journal.active.file.Close())
 	_, err = log.Replay()
 	wantError(t, err, "read entry 1")
-	wantError(t, log.read(), "read entry 1")
+	wantError(t, log.load(), "read entry 1")
 }
 
 func TestARestoreBehindAnUnreadableStateIsRefused(t *testing.T) {

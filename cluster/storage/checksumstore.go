@@ -36,7 +36,7 @@ const termKey = "CurrentTerm"
 // Set stores a value with its checksum. If the disk is full, Set returns the error. On any other failure, the process
 // exits. For the term, the process exits on a full disk too, because Raft would panic.
 func (s *checksumStore) Set(key, value []byte) error {
-	err := s.disk.usable() // an error if an earlier failure of the disk was fatal
+	err := s.disk.fatalError()
 	if err == nil {
 		if err = catchPanic(func() error { return setValue(s.bolt, key, value) }); err == nil {
 			// Leave the disk marked as full, if it is: this small write may succeed where an append would not.
@@ -45,7 +45,7 @@ func (s *checksumStore) Set(key, value []byte) error {
 		err = s.disk.noteWrite(err) // marks the disk as full, or exits the process
 	}
 	if string(key) == termKey {
-		s.disk.fail("the term cannot be written", err) // exits the process
+		s.disk.failAndExit("the term cannot be written", err)
 	}
 	return err
 }
@@ -56,7 +56,7 @@ func (s *checksumStore) Get(key []byte) (value []byte, err error) {
 	err = catchPanic(func() (err error) { value, err = getValue(s.bolt, key); return err })
 	// A missing key is the only harmless error. Like Raft, recognize it by its text.
 	if err != nil && err.Error() != raftboltdb.ErrKeyNotFound.Error() {
-		s.disk.fail("the log cannot be read", fmt.Errorf("%s: %w", key, err))
+		s.disk.failAndExit("the log cannot be read", fmt.Errorf("%s: %w", key, err))
 	}
 	return value, err
 }
@@ -72,7 +72,7 @@ func (s *checksumStore) GetUint64(key []byte) (uint64, error) {
 	}
 	if len(b) != 8 {
 		err := fmt.Errorf("%s has %d bytes", key, len(b))
-		s.disk.fail("the log cannot be read", err)
+		s.disk.failAndExit("the log cannot be read", err)
 		return 0, err
 	}
 	return binary.BigEndian.Uint64(b), nil

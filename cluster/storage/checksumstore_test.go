@@ -84,20 +84,20 @@ func TestP9_AnyFlippedBitOfAnEntry(t *testing.T) {
 	b := newJournalBench(t)
 	want := raft.Log{Index: 1, Term: 2, Type: raft.LogConfiguration, Data: []byte("data"), Extensions: []byte("x"), AppendedAt: time.Unix(1, 2)}
 	b.put(t, &want)
-	b.j.keepNewest(1, 1)
+	b.j.shrinkCache(1, 1)
 	var got raft.Log
 	if err := b.j.GetLog(1, &got); err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("got %+v %v, want %+v", got, err, want)
 	}
-	p := b.j.places[0]
-	for at := p.at; at < p.at+p.bytes; at++ {
+	p := b.j.locations[0]
+	for at := p.offset; at < p.offset+p.length; at++ {
 		for bit := range 8 {
 			b.ended = ""
-			b.files.files[p.id].pending[at] ^= 1 << bit
+			b.files.files[p.fileID].pending[at] ^= 1 << bit
 			if err := b.j.GetLog(1, new(raft.Log)); err == nil || !strings.Contains(b.ended, "differs from its checksum") {
 				t.Errorf("with bit %d of byte %d flipped: %v, ended %q", bit, at, err, b.ended)
 			}
-			b.files.files[p.id].pending[at] ^= 1 << bit
+			b.files.files[p.fileID].pending[at] ^= 1 << bit
 		}
 	}
 }

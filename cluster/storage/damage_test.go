@@ -112,7 +112,7 @@ func TestP9_AnyFlippedBit(t *testing.T) {
 		case "raft.db":
 			places = valuePlaces(t, path, settingsBucket)
 		case "raft.journal1":
-			places = []int{journalPage + recordHeadSize}
+			places = []int{journalPage + recordHeaderSize}
 		}
 		for i := range flips {
 			at := rng.IntN(len(whole))
@@ -215,7 +215,7 @@ func TestP9_ADamagedDirectory(t *testing.T) {
 		"journal: cut short":         {write("raft.journal1", cut(page)), "bytes instead of"},
 		"journal: all zero":          {write("raft.journal1", zero(0, 1<<40)), "is another's"},
 		"journal: a record is zero":  {write("raft.journal1", zero(2*page, 3*page)), "cannot be read"},
-		"journal: a record flipped":  {write("raft.journal1", flip(2*page+recordHeadSize+1)), "cannot be read"},
+		"journal: a record flipped":  {write("raft.journal1", flip(2*page+recordHeaderSize+1)), "cannot be read"},
 		"journal: the first flipped": {write("raft.journal1", flip(9)), "is another's"},
 		"snapshot: state flipped":    {write(snapshot+"/state.bin", flip(20)), "checksum differs"},
 		"snapshot: state cut short":  {write(snapshot+"/state.bin", cut(1)), "bytes instead of"},

@@ -43,7 +43,7 @@ func openDir(t *testing.T, dir, name string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.journal.making.Wait() // or the scheduler would decide which file gets the first entries
+	s.journal.preparing.Wait() // or the scheduler would decide which file gets the first entries
 	return s, nil
 }
 

@@ -20,7 +20,7 @@ func TestP9_NoRoomForWhatReplacesTheEndOfTheLog(t *testing.T) {
 	store := &failingStore{InmemStore: logs}
 	s := watchStore(store, store)
 	var ended string
-	s.fail = func(what string, _ error) { ended = what }
+	s.failAndExit = func(what string, _ error) { ended = what }
 	store.fails(pathError("write", syscall.ENOSPC))
 	if err := s.StoreLogs(manyEntries(21, 1, 2)); err == nil || ended != "" {
 		t.Fatalf("an append without room: %v, ended %q", err, ended)

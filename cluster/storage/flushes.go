@@ -29,27 +29,27 @@ type Flushes struct {
 
 // flushMeter measures the appends to the log. Only one append runs at a time.
 type flushMeter struct {
-	mu        sync.Mutex     // guards all fields
-	running   time.Time      // when the append in progress began; zero if there is none
-	recent    latency.Recent // the durations of the last three appends
-	slowSince time.Time      // since when the median of recent has been slow; zero if it is not slow
-	flushes   Flushes        // the result, as of the last finished append
+	mu           sync.Mutex     // guards all fields
+	runningSince time.Time      // zero if no append is in progress
+	recent       latency.Recent // the durations of the last three appends
+	slowSince    time.Time      // since when the median of recent has been slow; zero if it is not slow
+	flushes      Flushes        // the result, as of the last finished append
 }
 
-// time calls write, which appends the given number of bytes, and records its duration.
-func (m *flushMeter) time(bytes int, write func() error) error {
-	// A large append is allowed extra time, timeToWrite, which is one second per 4 MiB. Moving the start into the
-	// future subtracts that time from the measured duration.
+// measure calls write, which appends the given number of bytes, and records its duration.
+func (m *flushMeter) measure(bytes int, write func() error) error {
+	// A large append is allowed extra time. Moving the start into the future subtracts that time from the measured
+	// duration.
 	began := time.Now().Add(timeToWrite(bytes))
 	m.mu.Lock()
-	m.running = began
+	m.runningSince = began
 	m.mu.Unlock()
 
 	err := write()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.running = time.Time{}
+	m.runningSince = time.Time{}
 	m.record(began, max(time.Since(began), 0))
 	return err
 }
@@ -79,11 +79,11 @@ func (m *flushMeter) record(began time.Time, took time.Duration) {
 func (m *flushMeter) read() Flushes {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if hung := time.Since(m.running); !m.running.IsZero() && hung >= slowDiskAfter {
+	if hung := time.Since(m.runningSince); !m.runningSince.IsZero() && hung >= slowDiskAfter {
 		return Flushes{Latest: hung, LatestBegan: time.Now(), Slow: hung}
 	}
 	return m.flushes
 }
 
-// Flushes returns the current measurements of appends to the log. s.watched is the layer that times each write.
+// Flushes returns the current measurements of appends to the log.
 func (s *Store) Flushes() Flushes { return s.watched.flushes.read() }

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// journalBytes is the size of each journal file.
-	journalBytes = 8 << 20
-	// newestBytes is the size of the cache of the newest entries, which are soon read again: followers apply them,
+	// journalFileBytes is the size of each journal file.
+	journalFileBytes = 8 << 20
+	// maxCacheBytes is the size of the cache of the newest entries, which are soon read again: followers apply them,
 	// and the leader replicates them.
-	newestBytes = 2 << 20
-	// spareFiles is how many files that are no longer needed are kept for reuse.
-	spareFiles = 8
+	maxCacheBytes = 2 << 20
+	// maxSpareFiles is how many files that are no longer needed are kept for reuse.
+	maxSpareFiles = 8
 )
 
 // journal is the raft.LogStore: a write-ahead log in a sequence of preallocated files of a fixed size. An append
@@ -30,15 +30,6 @@ const (
 // that order, and each entry replaces all earlier entries with the same or a higher index. So deleting the end of
 // the log needs no write. After a crash, deleted entries may reappear at either end of the log, but there is never
 // a gap.
-//
-// The methods here use these parts of other files:
-//
-//   - A journalFile is one open file. Its field at is the offset of its next record, so size - at bytes are free.
-//   - A place is the location of one entry: a file's id, an offset, a length and a checksum.
-//   - logBytes is the overhead that is counted for each entry, in addition to its data. A record has a header of
-//     recordHeadSize bytes, and is padded to whole pages of journalPage bytes.
-//   - fileAfter(f) returns the file that follows f in the list. If there is none, it prepares and lists an empty one.
-//   - disk tracks the disk's health. disk.fail exits the process, and from then on, disk.usable returns an error.
 //
 // We don't use a library for this. raft-boltdb flushes twice per append. hashicorp/raft-wal (v0.4.1) is no faster
 // than the journal, and needs almost as much code around it: on its own, it refuses all appends after a full disk
@@ -51,9 +42,9 @@ const (
 type journal struct {
 	files         journalFiles        // opens, creates and removes the files, and stores their list
 	fileBytes     int64               // the size of each file
-	disk          *disk               // set by begin; nil if the journal is only read
+	disk          *disk               // tracks the disk's health; set by prepareForAppends; nil if the journal is only read
 	appendSeconds prometheus.Observer // a metric of how long each append takes; may be nil
-	progress      func()              // tells the watchdog that one step of a longer write has finished
+	noteProgress  func()              // tells the watchdog that one step of a longer write has finished
 	buf           []byte              // reused to encode each record
 	room          atomic.Int64        // bytes left in the active file after the last append
 
@@ -61,40 +52,40 @@ type journal struct {
 	list    []*journalFile // the files of the log, oldest first, as listed in raft.db
 	spare   []*journalFile // files that are no longer listed, kept for reuse
 
-	making     sync.WaitGroup // counts the goroutines that prepare the next file
-	background func(func())   // starts such a goroutine: making.Go, unless a test controls the order
+	preparing  sync.WaitGroup // counts the goroutines that prepare the next file
+	background func(func())   // starts such a goroutine: preparing.Go, unless a test controls the order
 
 	mu         sync.RWMutex   // guards the fields below
 	byID       []*journalFile // the files, indexed by their ids
 	active     *journalFile   // the file to which entries are appended
-	last       *journalFile   // the last file in list: the active one, or an empty one prepared in advance
+	lastFile   *journalFile   // the last file in list: the active one, or an empty one prepared in advance
 	first      uint64         // the index of the log's first entry
-	places     []place        // places[i] is the location on disk of entry first+i
-	newest     []*raft.Log    // a cache of the last entries of the log
-	newestSize int            // the size of that cache, in bytes
+	locations  []location     // locations[i] is the location on disk of entry first+i
+	cache      []*raft.Log    // the last entries of the log
+	cacheBytes int
 }
 
 // readJournal opens the listed files, and replays them to find the location of each entry. It changes nothing on
-// disk. Call begin before appending.
+// disk. Call prepareForAppends before appending.
 func readJournal(files journalFiles, fileBytes int64) (*journal, error) {
-	j := &journal{files: files, fileBytes: fileBytes, progress: func() {}}
-	j.background = j.making.Go
+	j := &journal{files: files, fileBytes: fileBytes, noteProgress: func() {}}
+	j.background = j.preparing.Go
 	list, err := files.list()
 	if err != nil {
 		return nil, fmt.Errorf("read the list of the journal's files: %w", err)
 	}
 	for _, l := range list {
 		f := &journalFile{id: l.id, size: j.fileBytes}
-		if f.f, err = files.open(l.id); err != nil {
+		if f.file, err = files.open(l.id); err != nil {
 			return nil, errors.Join(err, j.close())
 		}
-		j.add(f) // appends f to j.list
+		j.addToList(f)
 		if err := f.replay(l.generation, j.replayEntry); err != nil {
 			return nil, errors.Join(fmt.Errorf("%s: %w", journalName(l.id), err), j.close())
 		}
 		// The active file is the last one that has more than its initial, empty record. If no file has, it is the
 		// first file.
-		if f.records > 1 || j.active == nil {
+		if f.recordCount > 1 || j.active == nil {
 			j.active = f
 		}
 	}
@@ -106,73 +97,72 @@ func readJournal(files journalFiles, fileBytes int64) (*journal, error) {
 }
 
 // replayEntry records the location of an entry that was found at startup. A gap before the entry is damage.
-func (j *journal) replayEntry(index uint64, p place) error {
-	if len(j.places) > 0 && !j.follows(index) {
-		return fmt.Errorf("%w: entry %d follows entry %d", errDamaged, index, j.first+uint64(len(j.places))-1)
+func (j *journal) replayEntry(index uint64, loc location) error {
+	if len(j.locations) > 0 && !j.continuesLog(index) {
+		return fmt.Errorf("%w: entry %d follows entry %d", errDamaged, index, j.first+uint64(len(j.locations))-1)
 	}
-	j.setPlace(index, p)
+	j.setLocation(index, loc)
 	return nil
 }
 
-// setPlace records the location of an entry, and forgets all earlier entries with the same or a higher index.
-func (j *journal) setPlace(index uint64, p place) {
+// setLocation records the location of an entry, and forgets all earlier entries with the same or a higher index.
+func (j *journal) setLocation(index uint64, loc location) {
 	j.truncate(index)
-	if len(j.places) == 0 {
+	if len(j.locations) == 0 {
 		j.first = index
 	}
-	j.places = append(j.places, p)
+	j.locations = append(j.locations, loc)
 }
 
 // truncate forgets the entry at index and all later ones. It changes only the memory, not the files.
 func (j *journal) truncate(index uint64) {
-	// keep is the number of entries before index.
-	if keep := max(index, j.first) - j.first; keep < uint64(len(j.places)) {
+	if entriesBefore := max(index, j.first) - j.first; entriesBefore < uint64(len(j.locations)) {
 		// The cache ends where the log ends, so cut as many entries from its end as the log loses.
-		j.keepNewest(0, max(0, len(j.newest)-len(j.places)+int(keep)))
-		j.places = j.places[:keep]
+		j.shrinkCache(0, max(0, len(j.cache)-len(j.locations)+int(entriesBefore)))
+		j.locations = j.locations[:entriesBefore]
 	}
 }
 
-// keepNewest shrinks the cache to j.newest[from:to].
-func (j *journal) keepNewest(from, to int) {
-	for _, evicted := range [][]*raft.Log{j.newest[:from], j.newest[to:]} {
+// shrinkCache shrinks the cache to j.cache[from:to].
+func (j *journal) shrinkCache(from, to int) {
+	for _, evicted := range [][]*raft.Log{j.cache[:from], j.cache[to:]} {
 		for _, l := range evicted {
-			j.newestSize -= len(l.Data) + logBytes
+			j.cacheBytes -= len(l.Data) + entryOverhead
 		}
 		clear(evicted)
 	}
-	j.newest = j.newest[from:to]
+	j.cache = j.cache[from:to]
 }
 
-// begin prepares a journal from readJournal for appends. It repairs what a crash has left, removes unlisted files,
-// and makes sure that there is an active file and, if the disk has space, a next one.
-func (j *journal) begin(d *disk) error {
+// prepareForAppends prepares a journal from readJournal for appends. It repairs what a crash has left, removes unlisted
+// files, and makes sure that there is an active file and, if the disk has space, a next one.
+func (j *journal) prepareForAppends(d *disk) error {
 	// Fail if a file's last record is provably damaged, rather than torn. Do this before j.disk is set, so that close
 	// writes nothing to the damaged log.
 	if err := j.refuseDamagedTail(); err != nil {
-		return adviseWipe(err) // adds the advice to wipe the data directory
+		return adviseWipe(err)
 	}
 	j.disk = d
-	if err := j.mendTails(); err != nil { // correct or erase the remaining tails on disk
+	if err := j.repairTails(); err != nil {
 		return err
 	}
 	if err := j.files.removeUnlisted(listOf(j.list)); err != nil {
 		return err
 	}
 	for _, f := range j.list {
-		d.written.Add(uint64(f.at))
+		d.written.Add(uint64(f.nextOffset))
 	}
 	if j.active != nil {
 		// The previous process may have failed to flush its last record, so write that record again.
 		if err := j.active.rewriteLast(); err != nil {
 			return err
 		}
-		j.room.Store(j.active.size - j.active.at)
+		j.room.Store(j.active.size - j.active.nextOffset)
 	} else if err := j.rotate(); err != nil { // the log has no files yet, so create the first
 		return err
 	}
-	// Prepare the next file. A full disk (noRoom) must not prevent the start.
-	if _, err := j.fileAfter(j.active); err != nil && !noRoom(err) {
+	// Prepare the next file. A full disk must not prevent the start.
+	if _, err := j.ensureFileAfter(j.active); err != nil && !isOutOfSpace(err) {
 		return err
 	}
 	return nil
@@ -194,7 +184,7 @@ func (j *journal) StoreLogs(logs []*raft.Log) error {
 			return fmt.Errorf("entry %d follows entry %d", l.Index, logs[i-1].Index)
 		}
 	}
-	if !j.follows(logs[0].Index) {
+	if !j.continuesLog(logs[0].Index) {
 		if err := j.reset(); err != nil {
 			return err
 		}
@@ -213,19 +203,19 @@ func (j *journal) StoreLog(l *raft.Log) error { return j.StoreLogs([]*raft.Log{l
 // appendAll writes the entries, and moves on to the next file whenever the active one is full.
 func (j *journal) appendAll(logs []*raft.Log) error {
 	for len(logs) > 0 {
-		n := j.active.fitting(logs) // how many of the entries fit into the active file
-		if n == 0 {
+		fitCount := j.active.countFitting(logs)
+		if fitCount == 0 {
 			if err := j.rotate(); err != nil {
 				return err
 			}
-			if n = j.active.fitting(logs); n == 0 {
+			if fitCount = j.active.countFitting(logs); fitCount == 0 {
 				return fmt.Errorf("entry %d has %d bytes, more than a file of the journal takes", logs[0].Index, len(logs[0].Data))
 			}
 		}
-		if err := j.append(logs[:n]); err != nil {
+		if err := j.append(logs[:fitCount]); err != nil {
 			return err
 		}
-		logs = logs[n:]
+		logs = logs[fitCount:]
 	}
 	return nil
 }
@@ -233,42 +223,42 @@ func (j *journal) appendAll(logs []*raft.Log) error {
 // append writes entries as one record to the active file, in which they must fit. It then records their locations,
 // and caches them.
 func (j *journal) append(logs []*raft.Log) (err error) {
-	if err := j.disk.usable(); err != nil {
+	if err := j.disk.fatalError(); err != nil {
 		return err
 	}
-	places := make([]place, 0, len(logs))
-	if j.buf, places, err = j.active.append(logs, j.buf, places); err != nil {
-		j.disk.fail("the log cannot be written", err)
+	locations := make([]location, 0, len(logs))
+	if j.buf, locations, err = j.active.append(logs, j.buf, locations); err != nil {
+		j.disk.failAndExit("the log cannot be written", err)
 		return err
 	}
 	j.disk.written.Add(uint64(len(j.buf)))
-	j.room.Store(j.active.size - j.active.at)
-	j.progress()
-	if len(j.buf) > newestBytes { // don't keep an unusually large buffer
+	j.room.Store(j.active.size - j.active.nextOffset)
+	j.noteProgress()
+	if len(j.buf) > maxCacheBytes { // don't keep an unusually large buffer
 		j.buf = nil
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for i, l := range logs {
-		j.setPlace(l.Index, places[i])
+		j.setLocation(l.Index, locations[i])
 		copied := *l // cache a copy: l itself would keep Raft's whole proposal, and its response, in memory
-		j.newest = append(j.newest, &copied)
-		j.newestSize += len(copied.Data) + logBytes
+		j.cache = append(j.cache, &copied)
+		j.cacheBytes += len(copied.Data) + entryOverhead
 	}
 	// Evict the oldest entries until the cache is within its limit.
-	evict, size := 0, j.newestSize
-	for ; size > newestBytes; evict++ {
-		size -= len(j.newest[evict].Data) + logBytes
+	evict, size := 0, j.cacheBytes
+	for ; size > maxCacheBytes; evict++ {
+		size -= len(j.cache[evict].Data) + entryOverhead
 	}
-	j.keepNewest(evict, len(j.newest))
+	j.shrinkCache(evict, len(j.cache))
 	return nil
 }
 
-// follows reports whether the log has entries, and an entry with this index can be stored without leaving a gap.
-func (j *journal) follows(index uint64) bool {
+// continuesLog reports whether the log has entries, and an entry with this index can be stored without leaving a gap.
+func (j *journal) continuesLog(index uint64) bool {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	return len(j.places) > 0 && index <= j.first+uint64(len(j.places))
+	return len(j.locations) > 0 && index <= j.first+uint64(len(j.locations))
 }
 
 // hasRoom reports whether the entries fit into space that is already allocated, in the active file or the next one,
@@ -277,13 +267,13 @@ func (j *journal) hasRoom(logs []*raft.Log) bool {
 	// Allow for the header and padding of three records. The entries are all those that a leader has yet to write,
 	// and they may be written in three parts: the write in progress, the entries queued behind it, and the newest
 	// append.
-	need := int64(3 * (recordHeadSize + journalPage))
+	need := int64(3 * (recordHeaderSize + journalPage))
 	for _, l := range logs {
-		need += int64(len(l.Data) + len(l.Extensions) + logBytes)
+		need += int64(len(l.Data) + len(l.Extensions) + entryOverhead)
 	}
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	if j.last != j.active { // the next file is ready
+	if j.lastFile != j.active { // the next file is ready
 		return need <= j.fileBytes-journalPage // its first record takes a page
 	}
 	return need <= j.room.Load()
@@ -292,15 +282,15 @@ func (j *journal) hasRoom(logs []*raft.Log) bool {
 // rotate makes the next file the active one. It prepares the file after that in the background, so that no append
 // has to wait for it.
 func (j *journal) rotate() error {
-	next, err := j.fileAfter(j.active)
+	next, err := j.ensureFileAfter(j.active)
 	if err != nil {
 		return err
 	}
 	j.mu.Lock()
 	j.active = next
-	j.room.Store(next.size - next.at)
+	j.room.Store(next.size - next.nextOffset)
 	j.mu.Unlock()
-	j.background(func() { _, _ = j.fileAfter(next) }) // if that fails, the append that needs it tries again
+	j.background(func() { _, _ = j.ensureFileAfter(next) }) // if that fails, the append that needs it tries again
 	return nil
 }
 
@@ -319,8 +309,8 @@ func (j *journal) reset() error {
 // DeleteRange deletes the entries from first to last, inclusive. The range must include the start or the end of
 // the log. Deleting at the start also frees the files that are no longer needed.
 func (j *journal) DeleteRange(first, last uint64) error {
-	front, err := j.delete(first, last)
-	if err != nil || !front {
+	trimmedStart, err := j.forgetRange(first, last)
+	if err != nil || !trimmedStart {
 		return err
 	}
 	if err := j.freeFiles(false); err != nil { // false: only the files before the oldest entry become spare files
@@ -328,20 +318,20 @@ func (j *journal) DeleteRange(first, last uint64) error {
 	}
 	// Remove the surplus spare files. removeSpare removes only one at a time, because it holds filesMu, for which an
 	// append may be waiting.
-	for removed := true; removed && err == nil; j.progress() {
+	for removed := true; removed && err == nil; j.noteProgress() {
 		removed, err = j.removeSpare()
 	}
 	return err
 }
 
-// delete forgets a range of entries in memory. front is true if it removed the start of the log and left later
-// entries, so that old files may now be unused.
-func (j *journal) delete(first, last uint64) (front bool, err error) {
+// forgetRange forgets a range of entries in memory. trimmedStart is true if it removed the start of the log and
+// left later entries, so that old files may now be unused.
+func (j *journal) forgetRange(first, last uint64) (trimmedStart bool, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	// end is the index after the log's last entry.
-	switch end := j.first + uint64(len(j.places)); {
-	case len(j.places) == 0 || first > last || last < j.first || first >= end: // the range contains no entry of the log
+	switch end := j.first + uint64(len(j.locations)); {
+	case len(j.locations) == 0 || first > last || last < j.first || first >= end: // the range contains no entry of the log
 		return false, nil
 	case last >= end-1: // the end of the log, or all of it
 		j.truncate(first)
@@ -350,8 +340,8 @@ func (j *journal) delete(first, last uint64) (front bool, err error) {
 		return false, fmt.Errorf("entries %d to %d are in the middle of the log", first, last)
 	}
 	// The range covers the start of the log. Forget those entries, and evict any of them that are cached.
-	j.places, j.first = j.places[last+1-j.first:], last+1
-	j.keepNewest(max(0, len(j.newest)-len(j.places)), len(j.newest))
+	j.locations, j.first = j.locations[last+1-j.first:], last+1
+	j.shrinkCache(max(0, len(j.cache)-len(j.locations)), len(j.cache))
 	return true, nil
 }
 
@@ -362,7 +352,7 @@ func (j *journal) GetLog(index uint64, log *raft.Log) error {
 	if err == nil {
 		*log = *l
 	} else if !errors.Is(err, raft.ErrLogNotFound) { // Raft cannot go on without it
-		j.disk.fail("the log cannot be read", err)
+		j.disk.failAndExit("the log cannot be read", err)
 	}
 	return err
 }
@@ -370,15 +360,15 @@ func (j *journal) GetLog(index uint64, log *raft.Log) error {
 // get returns an entry from the cache or from its file. It reads the file without holding mu, so that appends
 // don't wait. If the entry's location has changed after the read, the entry was deleted meanwhile.
 func (j *journal) get(index uint64) (*raft.Log, error) {
-	l, f, p := j.find(index)
+	l, f, loc := j.find(index)
 	if l != nil {
 		return l, nil
 	}
 	if f == nil {
 		return nil, raft.ErrLogNotFound
 	}
-	l, err := f.read(index, p)
-	if _, _, current := j.find(index); current != p {
+	l, err := f.read(index, loc)
+	if _, _, current := j.find(index); current != loc {
 		return nil, raft.ErrLogNotFound
 	}
 	return l, err
@@ -386,19 +376,19 @@ func (j *journal) get(index uint64) (*raft.Log, error) {
 
 // find returns the entry if it is cached, and otherwise its file and its location. Both the entry and the file are
 // nil if the log has no such entry.
-func (j *journal) find(index uint64) (*raft.Log, *journalFile, place) {
+func (j *journal) find(index uint64) (*raft.Log, *journalFile, location) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	n := uint64(len(j.places))
+	n := uint64(len(j.locations))
 	if index < j.first || index-j.first >= n {
-		return nil, nil, place{}
+		return nil, nil, location{}
 	}
-	// fromEnd is 1 for the last entry, 2 for the one before it, and so on. The cache has the last len(j.newest).
-	if fromEnd := j.first + n - index; fromEnd <= uint64(len(j.newest)) {
-		return j.newest[uint64(len(j.newest))-fromEnd], nil, place{}
+	// fromEnd is 1 for the last entry, 2 for the one before it, and so on.
+	if fromEnd := j.first + n - index; fromEnd <= uint64(len(j.cache)) {
+		return j.cache[uint64(len(j.cache))-fromEnd], nil, location{}
 	}
-	p := j.places[index-j.first]
-	return nil, j.byID[p.id], p
+	loc := j.locations[index-j.first]
+	return nil, j.byID[loc.fileID], loc
 }
 
 // FirstIndex returns the index of the first entry, or 0 if the log is empty.
@@ -417,10 +407,10 @@ func (j *journal) LastIndex() (uint64, error) {
 func (j *journal) bounds() (first, last uint64) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	if len(j.places) == 0 {
+	if len(j.locations) == 0 {
 		return 0, 0
 	}
-	return j.first, j.first + uint64(len(j.places)) - 1
+	return j.first, j.first + uint64(len(j.locations)) - 1
 }
 
 // retry repeats the two writes that can find the disk full: creating the next file, and storing the list of files
@@ -429,13 +419,13 @@ func (j *journal) retry() {
 	j.mu.RLock()
 	active := j.active
 	j.mu.RUnlock()
-	if _, err := j.fileAfter(active); err != nil {
+	if _, err := j.ensureFileAfter(active); err != nil {
 		return
 	}
 	j.filesMu.Lock()
 	defer j.filesMu.Unlock()
 	if j.setList(j.list) == nil {
-		j.disk.noteRoom() // marks the disk as no longer full
+		j.disk.noteNotFull()
 	}
 }
 
@@ -443,14 +433,14 @@ func (j *journal) retry() {
 // to the next start that the entries before it were written completely: if they are unreadable, the cause is
 // damage, and not a torn write.
 func (j *journal) close() (err error) {
-	j.making.Wait()
+	j.preparing.Wait()
 	// Mark the clean stop only if the journal is open for writing, the disk has not failed, and there is an active
 	// file with free space.
-	if j.disk != nil && j.disk.usable() == nil && j.active != nil && j.active.at < j.active.size {
+	if j.disk != nil && j.disk.fatalError() == nil && j.active != nil && j.active.nextOffset < j.active.size {
 		err = j.active.writeEmpty()
 	}
 	for _, f := range slices.Concat(j.list, j.spare) {
-		err = errors.Join(err, f.f.Close())
+		err = errors.Join(err, f.file.Close())
 	}
 	return err
 }

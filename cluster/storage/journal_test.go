@@ -104,22 +104,22 @@ func (f *cutFile) restore(keep func() bool) {
 type cutFiles struct {
 	*power
 	files   map[uint32]*cutFile
-	stored  []listed
+	stored  []listItem
 	disk    *disk
-	pending *[]listed                  // a cut came while it was written; nil: none did
+	pending *[]listItem                // a cut came while it was written; nil: none did
 	failing func() error               // what making a file comes to; nil: it succeeds
 	wrap    func(f *cutFile) blockFile // nil: as it is
 }
 
 const benchPages = 12
 
-func (c *cutFiles) list() ([]listed, error) {
+func (c *cutFiles) list() ([]listItem, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stored, nil
 }
 
-func (c *cutFiles) setList(l []listed) error {
+func (c *cutFiles) setList(l []listItem) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.use(); err != nil {
@@ -165,7 +165,7 @@ func (c *cutFiles) remove(id uint32) error {
 	return nil
 }
 
-func (c *cutFiles) removeUnlisted(list []listed) error {
+func (c *cutFiles) removeUnlisted(list []listItem) error {
 	kept := make(map[uint32]*cutFile)
 	for _, l := range list {
 		kept[l.id] = c.files[l.id]
@@ -208,15 +208,15 @@ func (b *journalBench) open() (err error) {
 		return err
 	}
 	b.j.background = func(do func()) { do() } // or the scheduler would decide which file gets which entries
-	return b.j.begin(b.files.disk)
+	return b.j.prepareForAppends(b.files.disk)
 }
 
 // inBackground has the next file made concurrently with appends, as a node does.
-func (b *journalBench) inBackground() { b.j.background = b.j.making.Go }
+func (b *journalBench) inBackground() { b.j.background = b.j.preparing.Go }
 
 // crash opens the journal again after a loss of power. Of what was not flushed, nothing is left.
 func (b *journalBench) crash() error {
-	b.j.making.Wait()
+	b.j.preparing.Wait()
 	b.files.restore(func() bool { return false })
 	return b.open()
 }

@@ -9,18 +9,18 @@ import (
 	"strings"
 )
 
-// journalList is the key under which raft.db stores the list of the journal's files. If the key is absent, the log
+// journalListKey is the key under which raft.db stores the list of the journal's files. If the key is absent, the log
 // has no entries yet.
-var journalList = []byte("fencepost-journal")
+var journalListKey = []byte("fencepost-journal")
 
 // journalDir stores the journal's files in a data directory, and keeps the list of those files in raft.db. It is the
 // real implementation of the interface journalFiles.
 type journalDir struct {
-	path string                           // the data directory
-	flag int                              // os.O_RDWR or os.O_RDONLY, for opening existing files
-	get  func(key []byte) ([]byte, error) // reads a value from raft.db; nil if it is absent
-	set  func(key, value []byte) error    // writes a value to raft.db; nil if the journal is only read
-	dir  *heldDir                         // an open handle of the directory; nil if the journal is only read
+	path       string                           // the data directory
+	flag       int                              // os.O_RDWR or os.O_RDONLY, for opening existing files
+	getSetting func(key []byte) ([]byte, error) // reads a value from raft.db; nil if it is absent
+	setSetting func(key, value []byte) error    // writes a value to raft.db; nil if the journal is only read
+	dir        *heldDir                         // an open handle of the directory; nil if the journal is only read
 }
 
 // diskFile is a file whose Sync flushes the data, but need not flush metadata such as the modification time.
@@ -31,32 +31,32 @@ func (f diskFile) Sync() error { return dataSync(f.File) }
 // file returns the path of the journal file with this id. Its name is journalPrefix, followed by the id.
 func (d journalDir) file(id uint32) string { return filepath.Join(d.path, journalName(id)) }
 
-// listedBytes is the size of one item of the stored list: a file's id and its generation.
-const listedBytes = 4 + 8
+// listItemBytes is the size of one item of the stored list: a file's id and its generation.
+const listItemBytes = 4 + 8
 
 // list reads the list of the journal's files from raft.db, oldest file first.
-func (d journalDir) list() (list []listed, err error) {
-	b, err := d.get(journalList)
+func (d journalDir) list() (list []listItem, err error) {
+	b, err := d.getSetting(journalListKey)
 	if err != nil {
 		return nil, err
 	}
-	for ; len(b) >= listedBytes; b = b[listedBytes:] {
-		list = append(list, listed{binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint64(b[4:])})
+	for ; len(b) >= listItemBytes; b = b[listItemBytes:] {
+		list = append(list, listItem{binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint64(b[4:])})
 	}
 	return list, nil
 }
 
 // setList stores the list of the journal's files in raft.db.
-func (d journalDir) setList(list []listed) error {
-	b := make([]byte, 0, len(list)*listedBytes)
+func (d journalDir) setList(list []listItem) error {
+	b := make([]byte, 0, len(list)*listItemBytes)
 	for _, l := range list {
 		b = binary.LittleEndian.AppendUint32(b, l.id)
 		b = binary.LittleEndian.AppendUint64(b, l.generation)
 	}
-	return d.set(journalList, b)
+	return d.setSetting(journalListKey, b)
 }
 
-// open opens a listed file. It fails if the file is missing, or its size is not the fixed journalBytes, since
+// open opens a listed file. It fails if the file is missing, or its size is not the fixed journalFileBytes, since
 // acknowledged entries may then have been lost (P9).
 func (d journalDir) open(id uint32) (blockFile, error) {
 	f, err := os.OpenFile(d.file(id), d.flag, 0)
@@ -64,8 +64,8 @@ func (d journalDir) open(id uint32) (blockFile, error) {
 		return nil, fmt.Errorf("open the journal: %w", err)
 	}
 	info, err := f.Stat()
-	if err == nil && info.Size() != journalBytes {
-		err = fmt.Errorf("%s has %d bytes instead of %d", f.Name(), info.Size(), journalBytes)
+	if err == nil && info.Size() != journalFileBytes {
+		err = fmt.Errorf("%s has %d bytes instead of %d", f.Name(), info.Size(), journalFileBytes)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -73,10 +73,10 @@ func (d journalDir) open(id uint32) (blockFile, error) {
 	return diskFile{f}, nil
 }
 
-// zeroBytes is the size of the writes that fill a new file with zeros. It is small to keep later appends fast. Linux
-// would cache a large write in large chunks of memory, and would then process a whole chunk for each append, even of
-// a single page.
-const zeroBytes = 16 << 10
+// zeroFillBytes is the size of the writes that fill a new file with zeros. It is small to keep later appends fast.
+// Linux would cache a large write in large chunks of memory, and would then process a whole chunk for each append, even
+// of a single page.
+const zeroFillBytes = 16 << 10
 
 // make creates a journal file and fills it with zeros. That allocates all its blocks, so that no later write has
 // to wait for the file system to update its metadata, or can find the disk full.
@@ -85,8 +85,8 @@ func (d journalDir) make(id uint32) (blockFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	zeros := make([]byte, zeroBytes)
-	for at := int64(0); at < journalBytes && err == nil; at += int64(len(zeros)) {
+	zeros := make([]byte, zeroFillBytes)
+	for at := int64(0); at < journalFileBytes && err == nil; at += int64(len(zeros)) {
 		_, err = f.WriteAt(zeros, at)
 	}
 	if err == nil {
@@ -101,7 +101,7 @@ func (d journalDir) make(id uint32) (blockFile, error) {
 func (d journalDir) remove(id uint32) error { return d.dir.remove(journalName(id)) }
 
 // removeUnlisted removes all journal files that are not in list.
-func (d journalDir) removeUnlisted(list []listed) error {
+func (d journalDir) removeUnlisted(list []listItem) error {
 	keep := make(map[string]bool)
 	for _, l := range list {
 		keep[journalName(l.id)] = true

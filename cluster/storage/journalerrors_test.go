@@ -30,9 +30,9 @@ func (f *flakyFiles) result(err error) error {
 	return err
 }
 
-func (f *flakyFiles) setList(l []listed) error { return f.result(f.journalFiles.setList(l)) }
+func (f *flakyFiles) setList(l []listItem) error { return f.result(f.journalFiles.setList(l)) }
 
-func (f *flakyFiles) removeUnlisted(l []listed) error {
+func (f *flakyFiles) removeUnlisted(l []listItem) error {
 	return f.result(f.journalFiles.removeUnlisted(l))
 }
 
@@ -66,8 +66,8 @@ func (f flakyFile) Sync() error { return f.files.result(f.blockFile.Sync()) }
 // tear leaves a part of a record behind the last one.
 func tear(f *journalFile, files *cutFiles) {
 	file := files.files[f.id]
-	file.pending[f.at+sectorBytes] = 1
-	file.disk[f.at+sectorBytes] = 1
+	file.pending[f.nextOffset+sectorBytes] = 1
+	file.disk[f.nextOffset+sectorBytes] = 1
 }
 
 func TestP9_TheJournalIgnoresNoError(t *testing.T) {
@@ -80,7 +80,7 @@ func TestP9_TheJournalIgnoresNoError(t *testing.T) {
 				return err
 			}
 			j.background = func(func()) {} // so the append that needs a file makes it
-			return j.begin(newDisk(hclog.NewNullLogger(), newGauge(), func(string) {}))
+			return j.prepareForAppends(newDisk(hclog.NewNullLogger(), newGauge(), func(string) {}))
 		}
 		fillFile := func(index uint64) func() error {
 			return func() error { return j.StoreLog(&raft.Log{Index: index, Data: make([]byte, 8*journalPage)}) }
@@ -114,11 +114,11 @@ func TestP9_TheJournalIgnoresNoError(t *testing.T) {
 func TestP9_TheJournalWritesNothingToAFailedDisk(t *testing.T) {
 	b := newJournalBench(t)
 	b.put(t, entryOf(1, 1))
-	b.j.disk.fail("test", errInjected)
+	b.j.disk.failAndExit("test", errInjected)
 	b.power.cut(1)
 
 	wantError(t, b.j.StoreLog(entryOf(2, 1)), errInjected.Error())
-	_, err := b.j.fileAfter(b.j.last)
+	_, err := b.j.ensureFileAfter(b.j.lastFile)
 	wantError(t, err, errInjected.Error())
 	must(t, b.j.close())
 	if b.power.gone() {
@@ -161,7 +161,7 @@ func TestP9_ARecordInTheWrongPlaceIsNotReplayed(t *testing.T) {
 	b.put(t, entryOf(1, 1))
 	b.put(t, entryOf(2, 1))
 	file := b.files.files[b.j.active.id].disk
-	copy(file[b.j.active.at:], file[journalPage:2*journalPage]) // entry 1, which would replace entry 2
+	copy(file[b.j.active.nextOffset:], file[journalPage:2*journalPage]) // entry 1, which would replace entry 2
 	must(t, b.crash())
 	if _, last := b.j.bounds(); last != 2 {
 		t.Errorf("the log ends at %d, want 2", last)
@@ -177,7 +177,7 @@ func TestP9_AWholeRecordWithAPartOfAnEntryIsRefused(t *testing.T) {
 	bodies = append(bodies, []byte{1, 1, 0, 0, 0xff, 0xff, 0x7f}) // its data is longer than the file
 	for _, body := range bodies {
 		b := newJournalBench(t)
-		_, err := b.j.active.write(append(make([]byte, recordHeadSize), body...))
+		_, err := b.j.active.write(append(make([]byte, recordHeaderSize), body...))
 		must(t, err)
 		if err := b.crash(); !errors.Is(err, errDamaged) {
 			t.Errorf("%x: got %v, want damage", body, err)
@@ -187,10 +187,10 @@ func TestP9_AWholeRecordWithAPartOfAnEntryIsRefused(t *testing.T) {
 
 func TestP9_AMendedTailIsFlushed(t *testing.T) {
 	b := newJournalBench(t)
-	next := b.j.last // the start flushes the active file anyway
+	next := b.j.lastFile // the start flushes the active file anyway
 	tear(next, b.files)
 	must(t, b.crash())
-	if !isZero(b.files.files[next.id].disk[next.at:]) || b.j.describeTails() != "" {
+	if !isZero(b.files.files[next.id].disk[next.nextOffset:]) || b.j.describeTails() != "" {
 		t.Error("the torn record is still there")
 	}
 }
@@ -201,7 +201,7 @@ func TestP9_ToolsReadTheTailOfAnEarlierFile(t *testing.T) {
 		wantReport bool
 	}{
 		"left by an older version": {tear, false},
-		"with a flipped bit":       {func(f *journalFile, files *cutFiles) { files.files[f.id].pending[f.last+recordHeadSize] ^= 1 }, true},
+		"with a flipped bit":       {func(f *journalFile, files *cutFiles) { files.files[f.id].pending[f.lastOffset+recordHeaderSize] ^= 1 }, true},
 	} {
 		b := newJournalBench(t)
 		b.put(t, entryOf(1, 1))
@@ -223,8 +223,8 @@ func TestAFullJournalStopsAndStartsOnAFullDisk(t *testing.T) {
 		b.put(t, entryOf(index+1, 1))
 	}
 	must(t, b.j.close())
-	if f := b.j.active; f.at != f.size {
-		t.Errorf("the last record ends at %d, want the file's end, %d", f.at, f.size)
+	if f := b.j.active; f.nextOffset != f.size {
+		t.Errorf("the last record ends at %d, want the file's end, %d", f.nextOffset, f.size)
 	}
 	must(t, b.crash())
 	b.j.retry()
@@ -235,7 +235,7 @@ func TestTooManyOpenFilesDoNotEndTheProcess(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENFILE} {
 		b := newJournalBench(t)
 		b.files.failing = func() error { return pathError("open", errno) }
-		if _, err := b.j.fileAfter(b.j.last); !errors.Is(err, errno) || b.ended != "" {
+		if _, err := b.j.ensureFileAfter(b.j.lastFile); !errors.Is(err, errno) || b.ended != "" {
 			t.Errorf("got %v and exit %q, want only %v", err, b.ended, errno)
 		}
 	}
@@ -265,7 +265,7 @@ func TestP9_NoBitIsCorrectedUnderAnotherHead(t *testing.T) {
 	for name, change := range map[string]func(*journalFile, []byte){
 		"in the entries of an earlier generation": func(f *journalFile, record []byte) {
 			f.generation++
-			record[recordHeadSize] ^= 1
+			record[recordHeaderSize] ^= 1
 		},
 		"in the checksum, beside a wrong magic": func(_ *journalFile, record []byte) {
 			record[0] ^= 1
@@ -275,9 +275,9 @@ func TestP9_NoBitIsCorrectedUnderAnotherHead(t *testing.T) {
 		b := newJournalBench(t)
 		b.put(t, entryOf(1, 1))
 		active := b.j.active
-		before := journalFile{id: active.id, size: active.size, at: active.at, generation: active.generation, records: active.records}
+		before := journalFile{id: active.id, size: active.size, nextOffset: active.nextOffset, generation: active.generation, recordCount: active.recordCount}
 		b.put(t, entryOf(2, 1))
-		record := b.files.files[before.id].disk[before.at:]
+		record := b.files.files[before.id].disk[before.nextOffset:]
 		change(&before, record)
 		if got := before.inspectTail(record); got != nil && got.corrected != nil {
 			t.Errorf("a bit was corrected %s", name)
@@ -288,7 +288,7 @@ func TestP9_NoBitIsCorrectedUnderAnotherHead(t *testing.T) {
 func TestP9_RoomIsLeftForThreeRecords(t *testing.T) {
 	s := mustOpen(t, newDir(t, "n1"))
 	defer s.Close()
-	if s.hasRoom([]*raft.Log{{Data: make([]byte, journalBytes-3*journalPage)}}) {
+	if s.hasRoom([]*raft.Log{{Data: make([]byte, journalFileBytes-3*journalPage)}}) {
 		t.Error("entries that may need another file would be written in the background")
 	}
 }
@@ -306,8 +306,8 @@ func TestLeftoversOfAnEarlierGenerationAreNoTornRecord(t *testing.T) {
 func TestP9_ARecordOfOneSectorIsCorrectedWithoutATrailer(t *testing.T) {
 	b := newJournalBench(t)
 	b.put(t, entryOf(1, 1))
-	record := b.files.files[b.j.active.id].pending[b.j.active.last:]
-	record[recordHeadSize] ^= 1
+	record := b.files.files[b.j.active.id].pending[b.j.active.lastOffset:]
+	record[recordHeaderSize] ^= 1
 	clear(record[sectorBytes:])
 	j, err := readJournal(b.files, benchPages*journalPage)
 	must(t, err)

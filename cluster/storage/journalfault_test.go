@@ -38,7 +38,7 @@ func TestP9_ADamagedJournalIsRefused(t *testing.T) {
 	whole := bytes.Clone(disk.disk)
 	for page := range 5 { // 0 is the first record, which is empty
 		for _, at := range []int{10, 60} {
-			if page == 0 && at > recordHeadSize {
+			if page == 0 && at > recordHeaderSize {
 				continue
 			}
 			disk.pending[page*journalPage+at] ^= 1
@@ -54,7 +54,7 @@ func TestP9_ADamagedJournalIsRefused(t *testing.T) {
 func TestP9_AFileThatLostItsEndIsRefused(t *testing.T) {
 	b := newJournalBench(t)
 	b.put(t, logEntries(1, []int{5 * journalPage, 2 * journalPage, 5 * journalPage}, 'a')...)
-	first := b.j.places[0].id
+	first := b.j.locations[0].fileID
 	if b.j.active.id == first {
 		t.Fatal("all of it is in one file")
 	}
@@ -68,7 +68,7 @@ func TestP9_AFileThatLostItsEndIsRefused(t *testing.T) {
 func TestP9_WhatAFailedFlushLeftIsWrittenAgain(t *testing.T) {
 	b := newJournalBench(t)
 	b.put(t, manyEntries(1, 3, 1)...)
-	b.j.making.Wait()
+	b.j.preparing.Wait()
 	b.power.cut(1) // for the write alone
 	if err := b.j.StoreLog(manyEntries(4, 1, 1)[0]); err == nil || b.ended == "" {
 		t.Fatalf("%v, ended %q", err, b.ended)
@@ -105,18 +105,18 @@ func TestP9_TheNextFileCannotBeMade(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newJournalBench(t)
-			b.j.making.Wait()
+			b.j.preparing.Wait()
 			b.files.failing = func() error { return c.failure }
 			next := uint64(1)
 			var err error
 			for ; err == nil && next < 1000; next++ {
 				err = b.j.StoreLogs(logEntries(next, []int{3000}, 'a'))
-				if b.j.making.Wait(); c.ends != (b.ended != "") && b.j.active.id == 1 {
+				if b.j.preparing.Wait(); c.ends != (b.ended != "") && b.j.active.id == 1 {
 					t.Fatalf("in the last file that there is, ended %q", b.ended)
 				}
 			}
 			next--
-			if err == nil || !errors.Is(err, c.failure) && b.files.disk.usable() == nil {
+			if err == nil || !errors.Is(err, c.failure) && b.files.disk.fatalError() == nil {
 				t.Fatalf("%v before entry %d", err, next)
 			}
 			if full := b.files.disk.fullError(); (full != nil) == c.ends {
@@ -149,7 +149,7 @@ func TestP9_AFileThatWasNotFlushedIsMadeAgain(t *testing.T) {
 	b := newJournalBench(t)
 	b.files.wrap = func(f *cutFile) blockFile { return noFlush{f} }
 	b.put(t, logEntries(1, []int{8 * journalPage, 8 * journalPage}, 'a')...) // the second one is in the last file
-	if b.j.making.Wait(); b.files.disk.fullError() == nil || len(b.files.files) != 2 || len(b.j.spare) != 0 {
+	if b.j.preparing.Wait(); b.files.disk.fullError() == nil || len(b.files.files) != 2 || len(b.j.spare) != 0 {
 		t.Fatalf("%v, %d files, %d free", b.files.disk.fullError(), len(b.files.files), len(b.j.spare))
 	}
 	b.files.wrap = nil
@@ -193,7 +193,7 @@ func TestP9_ACompactionThatComesTooLate(t *testing.T) {
 	for _, before := range []bool{true, false} {
 		b := newJournalBench(t)
 		b.put(t, manyEntries(1, 5, 1)...)
-		front, err := b.j.delete(1, 3)
+		front, err := b.j.forgetRange(1, 3)
 		if err != nil || !front {
 			t.Fatal(front, err)
 		}
@@ -253,13 +253,13 @@ func TestJournalFilesAreUsedAgain(t *testing.T) {
 	for i := uint64(1); i <= entries; i++ {
 		b.put(t, logEntries(i, []int{2000}, 'a')...)
 		b.j.mu.Lock()
-		b.j.keepNewest(len(b.j.newest), len(b.j.newest)) // all are read from the files
+		b.j.shrinkCache(len(b.j.cache), len(b.j.cache)) // all are read from the files
 		b.j.mu.Unlock()
 		if i%trailing == 0 && i > trailing {
 			if err := b.j.DeleteRange(1, i-trailing); err != nil {
 				t.Fatal(err)
 			}
-			b.j.making.Wait() // a goroutine that is so late that its file is in use again makes one file too many
+			b.j.preparing.Wait() // a goroutine that is so late that its file is in use again makes one file too many
 		}
 	}
 	close(done)
@@ -275,13 +275,13 @@ func TestJournalFilesAreUsedAgain(t *testing.T) {
 // A compaction keeps only a few of the files that it empties.
 func TestJournalRemovesSpareFiles(t *testing.T) {
 	b := newJournalBench(t)
-	const n = 2 * spareFiles
+	const n = 2 * maxSpareFiles
 	b.put(t, logEntries(1, slices.Repeat([]int{9 * journalPage}, n), 'a')...) // a file each
-	b.j.making.Wait()
+	b.j.preparing.Wait()
 	if err := b.j.DeleteRange(1, n-1); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := len(b.files.files), spareFiles+2; got != want { // the active and the next one
+	if got, want := len(b.files.files), maxSpareFiles+2; got != want { // the active and the next one
 		t.Errorf("%d files, want %d", got, want)
 	}
 }
@@ -290,11 +290,11 @@ func TestJournalRemovesSpareFiles(t *testing.T) {
 func TestP9_DamageAfterACleanStopIsRefused(t *testing.T) {
 	b := newJournalBench(t)
 	b.put(t, manyEntries(1, 3, 1)...)
-	last := b.j.active.last
+	last := b.j.active.lastOffset
 	if err := b.j.close(); err != nil {
 		t.Fatal(err)
 	}
-	b.files.files[b.j.active.id].pending[last+recordHeadSize] ^= 1
+	b.files.files[b.j.active.id].pending[last+recordHeaderSize] ^= 1
 	if err := b.open(); !errors.Is(err, errDamaged) {
 		t.Errorf("got %v", err)
 	}
@@ -302,14 +302,14 @@ func TestP9_DamageAfterACleanStopIsRefused(t *testing.T) {
 
 // forgedRecord is what a client can put into a value: a record of the journal.
 func forgedRecord(generation uint64, number uint32, logs []*raft.Log) []byte {
-	b := make([]byte, recordHeadSize)
+	b := make([]byte, recordHeaderSize)
 	for _, l := range logs {
 		b = appendLog(b, l)
 	}
 	binary.LittleEndian.PutUint32(b, recordMagic)
 	binary.LittleEndian.PutUint64(b[8:], generation)
 	binary.LittleEndian.PutUint32(b[16:], number)
-	binary.LittleEndian.PutUint64(b[20:], uint64(len(b)-recordHeadSize))
+	binary.LittleEndian.PutUint64(b[20:], uint64(len(b)-recordHeaderSize))
 	binary.LittleEndian.PutUint32(b[4:], checksum(b[recordSumFrom:]))
 	return b
 }
@@ -322,7 +322,7 @@ func valueInTheWay(t *testing.T, number uint32, index uint64) (b *journalBench, 
 	b.put(t, manyEntries(1, 1, 1)...)
 	f := b.j.active
 	value := make([]byte, 7*journalPage)
-	head := recordHeadSize + len(appendLog(nil, &raft.Log{Index: 2, Term: 1, Data: value})) - len(value) - 1 // no extensions
+	head := recordHeaderSize + len(appendLog(nil, &raft.Log{Index: 2, Term: 1, Data: value})) - len(value) - 1 // no extensions
 	forged := forgedRecord(f.generation+1, number, []*raft.Log{{Index: index, Term: 1, Type: raft.LogConfiguration, Data: []byte("FORGED")}})
 	for p := 1; p < 7; p++ {
 		copy(value[p*journalPage-head:], forged)
@@ -334,11 +334,11 @@ func valueInTheWay(t *testing.T, number uint32, index uint64) (b *journalBench, 
 			t.Fatal("the file is not used again")
 		}
 		b.put(t, &raft.Log{Index: next, Term: 1, Data: make([]byte, 9*journalPage)}) // leaves one page
-		b.j.making.Wait()
+		b.j.preparing.Wait()
 		if err := b.j.DeleteRange(1, next-1); err != nil {
 			t.Fatal(err)
 		}
-		behind, err := b.j.fileAfter(b.j.active)
+		behind, err := b.j.ensureFileAfter(b.j.active)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -357,7 +357,7 @@ func TestP9_AValueThatLooksLikeARecord(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			b, next := valueInTheWay(t, number, index)
 			f := b.j.active
-			if at := f.at; f.records != 2 || next != index || !bytes.Contains(b.files.files[f.id].disk[at:at+journalPage], []byte("FORGED")) {
+			if at := f.nextOffset; f.recordCount != 2 || next != index || !bytes.Contains(b.files.files[f.id].disk[at:at+journalPage], []byte("FORGED")) {
 				t.Fatalf("the forged record is not next, but entry %d of %+v", next, f)
 			}
 			if err := b.crash(); err != nil {
@@ -391,7 +391,7 @@ func TestJournalDoesNotKeepWhatProposersHave(t *testing.T) {
 			t.Errorf("entry %d keeps its answer", i+1)
 		}
 	}
-	if n := len(b.j.newest); n != 4 {
+	if n := len(b.j.cache); n != 4 {
 		t.Fatalf("%d entries in memory", n)
 	}
 }
@@ -401,18 +401,18 @@ func TestJournalKeepsLittleInMemory(t *testing.T) {
 	b := newJournalBench(t)
 	b.put(t, logEntries(1, []int{0}, 'a')...)
 	j := b.j
-	j.making.Wait()
-	j.active.f, j.active.size = discard{}, 1<<30
+	j.preparing.Wait()
+	j.active.file, j.active.size = discard{}, 1<<30
 	for i := uint64(2); i <= 100; i++ {
 		b.put(t, logEntries(i, []int{100_000}, 'a')...)
 	}
-	if n := len(j.newest); n < 10 || n > newestBytes/100_000 || j.newestSize > newestBytes {
-		t.Errorf("%d entries in memory, with %d bytes", n, j.newestSize)
+	if n := len(j.cache); n < 10 || n > maxCacheBytes/100_000 || j.cacheBytes > maxCacheBytes {
+		t.Errorf("%d entries in memory, with %d bytes", n, j.cacheBytes)
 	}
 	j.DeleteRange(1, 95)
 	j.DeleteRange(98, 100)
-	if len(j.newest) != 2 || j.newestSize != 2*(100_000+logBytes) {
-		t.Errorf("%d entries in memory, with %d bytes, and 2 in the log", len(j.newest), j.newestSize)
+	if len(j.cache) != 2 || j.cacheBytes != 2*(100_000+entryOverhead) {
+		t.Errorf("%d entries in memory, with %d bytes, and 2 in the log", len(j.cache), j.cacheBytes)
 	}
 }
 

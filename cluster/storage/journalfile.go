@@ -31,12 +31,12 @@ import (
 // the journal overwrites the first record, which never has entries, with one of a new generation. That invalidates
 // all older records without erasing them.
 const (
-	journalPage    = 4096 // the size of a page, in bytes
-	recordMagic    = 0x464a5231
-	recordHeadSize = 28 // the size of a record's header, in bytes
-	recordSumFrom  = 8  // the offset in a record at which the checksummed bytes begin
-	// logBytes is an upper bound on the bytes that an encoded entry needs in addition to its data.
-	logBytes = 64
+	journalPage      = 4096 // the size of a page, in bytes
+	recordMagic      = 0x464a5231
+	recordHeaderSize = 28 // the size of a record's header, in bytes
+	recordSumFrom    = 8  // the offset in a record at which the checksummed bytes begin
+	// entryOverhead is an upper bound on the bytes that an encoded entry needs in addition to its data.
+	entryOverhead = 64
 )
 
 // blockFile is the storage under a journalFile. The journal never writes beyond its end. A write is durable once
@@ -50,13 +50,13 @@ type blockFile interface {
 
 // journalFile is one open file of the journal.
 type journalFile struct {
-	f          blockFile
-	id         uint32
-	size       int64
-	at         int64  // the offset of the next record
-	last       int64  // the offset of the last record
-	generation uint64 // the current generation; records of any other are ignored
-	records    uint32 // how many records the current generation has
+	file        blockFile
+	id          uint32
+	size        int64
+	nextOffset  int64  // where the next record begins
+	lastOffset  int64  // where the last record begins
+	generation  uint64 // the current generation; records of any other are ignored
+	recordCount uint32 // how many records the current generation has
 	// tail describes an unreadable last record that replay has found. It is nil if there is none, and once the record
 	// has been corrected or erased on disk.
 	tail *tail
@@ -64,11 +64,11 @@ type journalFile struct {
 	truncated atomic.Bool // noteTruncation has seen that another process truncated the file
 }
 
-// place is the location of an encoded entry on disk.
-type place struct {
-	id        uint32 // the id of the journal file
-	at, bytes uint32 // the entry's offset in the file, and its length
-	sum       uint32 // the checksum of the encoded entry
+// A location says where an encoded entry lies on disk.
+type location struct {
+	fileID         uint32
+	offset, length uint32 // within that file, in bytes
+	sum            uint32 // the checksum of the encoded entry
 }
 
 // checksum returns the CRC-32C of the concatenated parts.
@@ -82,100 +82,100 @@ func checksum(parts ...[]byte) (sum uint32) {
 // padded rounds n up to whole pages.
 func padded(n int) int64 { return int64(n+journalPage-1) / journalPage * journalPage }
 
-// begin starts a new generation by writing its first record, which invalidates all records in the file.
-func (j *journalFile) begin(generation uint64) error {
-	j.at, j.generation, j.records = 0, generation, 0
-	return j.writeEmpty()
+// beginGeneration starts a new generation by writing its first record, which invalidates all records in the file.
+func (f *journalFile) beginGeneration(generation uint64) error {
+	f.nextOffset, f.generation, f.recordCount = 0, generation, 0
+	return f.writeEmpty()
 }
 
 // writeEmpty writes a record without entries.
-func (j *journalFile) writeEmpty() error {
-	_, err := j.write(make([]byte, recordHeadSize, journalPage))
+func (f *journalFile) writeEmpty() error {
+	_, err := f.write(make([]byte, recordHeaderSize, journalPage))
 	return err
 }
 
-// fitting returns how many of the entries, counted from the first, fit into the rest of the file.
-func (j *journalFile) fitting(logs []*raft.Log) int {
-	room := j.size - j.at - recordHeadSize
+// countFitting returns how many of the entries, counted from the first, fit into the rest of the file.
+func (f *journalFile) countFitting(logs []*raft.Log) int {
+	room := f.size - f.nextOffset - recordHeaderSize
 	for i, l := range logs {
-		if room -= int64(len(l.Data) + len(l.Extensions) + logBytes); room < 0 {
+		if room -= int64(len(l.Data) + len(l.Extensions) + entryOverhead); room < 0 {
 			return i
 		}
 	}
 	return len(logs)
 }
 
-// append writes entries as one durable record. The caller has checked with fitting that they fit. append encodes
-// the record into buf, and returns the buffer for reuse. It also returns places, extended by the entries'
-// locations.
-func (j *journalFile) append(logs []*raft.Log, buf []byte, places []place) ([]byte, []place, error) {
+// append writes entries as one durable record. The caller has checked with countFitting that they fit. append
+// encodes the record into buf, and returns the buffer for reuse. It also returns locations, extended by those of the
+// entries.
+func (f *journalFile) append(logs []*raft.Log, buf []byte, locations []location) ([]byte, []location, error) {
 	// Leave space for the header, which write fills in.
-	head := append(buf[:0], make([]byte, recordHeadSize)...)
-	b, newPlaces := j.encode(head, logs, places)
+	head := append(buf[:0], make([]byte, recordHeaderSize)...)
+	b, newLocations := f.encode(head, logs, locations)
 	if !trailerFits(len(b)) {
 		// The entries leave no room for the trailer in their last page, so the record needs another page. Padding
 		// alone can't add that page, because older versions of Fencepost find the next record from the length of the
 		// entries. So lengthen the entries: put a dummy entry, the filler, in front of them.
 		//
 		// The filler has the same index as the first real entry, so that entry replaces it at replay. The file has
-		// space for the filler, because fitting overestimates each entry (logBytes).
+		// space for the filler, because countFitting overestimates each entry (entryOverhead).
 		filler := &raft.Log{Index: logs[0].Index, Data: make([]byte, trailerSize)}
-		b, newPlaces = j.encode(appendLog(b[:recordHeadSize], filler), logs, places)
+		b, newLocations = f.encode(appendLog(b[:recordHeaderSize], filler), logs, locations)
 	}
-	b, err := j.write(b)
-	return b, newPlaces, err
+	b, err := f.write(b)
+	return b, newLocations, err
 }
 
-// encode appends the encoded entries to b, which holds the start of the next record, and their locations to
-// places.
-func (j *journalFile) encode(b []byte, logs []*raft.Log, places []place) ([]byte, []place) {
+// encode appends the encoded entries to b, which holds the start of the next record. It also appends each entry's
+// location to locations.
+func (f *journalFile) encode(b []byte, logs []*raft.Log, locations []location) ([]byte, []location) {
 	for _, l := range logs {
 		from := len(b)
 		b = appendLog(b, l)
-		places = append(places, place{j.id, uint32(j.at) + uint32(from), uint32(len(b) - from), checksum(b[from:])})
+		locations = append(locations, location{f.id, uint32(f.nextOffset) + uint32(from), uint32(len(b) - from), checksum(b[from:])})
 	}
-	return b, places
+	return b, locations
 }
 
 // write adds the header, padding and trailer to a record, writes it, and flushes it. b must consist of
-// recordHeadSize bytes for the header, followed by the encoded entries. write returns the padded buffer.
-func (j *journalFile) write(b []byte) ([]byte, error) {
+// recordHeaderSize bytes for the header, followed by the encoded entries. write returns the padded buffer.
+func (f *journalFile) write(b []byte) ([]byte, error) {
 	length := len(b)
 	b = append(b, make([]byte, padded(length)-int64(length))...)
-	if length > recordHeadSize { // the record has entries
-		copy(b[len(b)-trailerSize:], trailer(j.generation, b[recordHeadSize:length]))
+	if length > recordHeaderSize { // the record has entries
+		copy(b[len(b)-trailerSize:], trailer(f.generation, b[recordHeaderSize:length]))
 	}
 	binary.LittleEndian.PutUint32(b, recordMagic)
-	binary.LittleEndian.PutUint64(b[8:], j.generation)
-	binary.LittleEndian.PutUint32(b[16:], j.records)
-	binary.LittleEndian.PutUint64(b[20:], uint64(length-recordHeadSize))
+	binary.LittleEndian.PutUint64(b[8:], f.generation)
+	binary.LittleEndian.PutUint32(b[16:], f.recordCount)
+	binary.LittleEndian.PutUint64(b[20:], uint64(length-recordHeaderSize))
 	binary.LittleEndian.PutUint32(b[4:], checksum(b[recordSumFrom:length]))
 	// If another process has truncated the file, a write to the last page restores the file's size, and hides the
-	// loss. So before such a write, check the size, and remember the result in j.truncated.
-	if j.at+int64(len(b)) == j.size {
-		j.noteTruncation()
+	// loss. So before such a write, check the size, and remember the result in f.truncated.
+	if f.nextOffset+int64(len(b)) == f.size {
+		f.noteTruncation()
 	}
-	if _, err := j.f.WriteAt(b, j.at); err != nil {
+	if _, err := f.file.WriteAt(b, f.nextOffset); err != nil {
 		return b, err
 	}
-	if err := j.f.Sync(); err != nil {
+	if err := f.file.Sync(); err != nil {
 		return b, err
 	}
-	j.last, j.at, j.records = j.at, j.at+int64(len(b)), j.records+1
+	f.lastOffset, f.nextOffset, f.recordCount = f.nextOffset, f.nextOffset+int64(len(b)), f.recordCount+1
 	return b, nil
 }
 
 // rewriteLast writes and flushes the last record again, at startup. The previous process may have exited because
 // this record's flush failed. The page cache then still returns the record, although the disk does not have it.
-func (j *journalFile) rewriteLast() error {
-	b := make([]byte, j.at-j.last)
-	if _, err := j.f.ReadAt(b, j.last); err != nil && !errors.Is(err, io.EOF) {
+func (f *journalFile) rewriteLast() error {
+	b := make([]byte, f.nextOffset-f.lastOffset)
+	if _, err := f.file.ReadAt(b, f.lastOffset); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if _, err := j.f.WriteAt(b, j.last); err != nil {
+	if _, err := f.file.WriteAt(b, f.lastOffset); err != nil {
 		return err
 	}
-	return j.f.Sync()
+	return f.file.Sync()
 }
 
 var errDamaged = errors.New("the journal is damaged")
@@ -184,68 +184,68 @@ var errDamaged = errors.New("the journal is damaged")
 // its last record.
 //
 // It returns errDamaged if an unreadable record is followed by a readable one. If only the last record is unreadable,
-// replay describes it in j.tail. If that record can be corrected, replay visits its entries too.
-func (j *journalFile) replay(generation uint64, visit func(uint64, place) error) error {
-	b := make([]byte, j.size)
-	if _, err := j.f.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
+// replay describes it in f.tail. If that record can be corrected, replay visits its entries too.
+func (f *journalFile) replay(generation uint64, visit func(uint64, location) error) error {
+	b := make([]byte, f.size)
+	if _, err := f.file.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	j.at, j.generation, j.records = 0, generation, 0
-	for j.at < j.size {
-		r, ok := recordAt(b[j.at:])
-		if !ok || r.generation != generation || r.number != j.records {
+	f.nextOffset, f.generation, f.recordCount = 0, generation, 0
+	for f.nextOffset < f.size {
+		r, ok := recordAt(b[f.nextOffset:])
+		if !ok || r.generation != generation || r.number != f.recordCount {
 			break
 		}
-		if err := j.replayRecord(r, visit); err != nil {
+		if err := f.replayRecord(r, visit); err != nil {
 			return err
 		}
 	}
-	if j.records == 0 {
+	if f.recordCount == 0 {
 		return fmt.Errorf("%w: its first record cannot be read, or is another's", errDamaged)
 	}
 	// A later record of this generation proves that the log did not end here.
-	for at := j.at; at < j.size; at += journalPage {
-		if r, ok := recordAt(b[at:]); ok && r.generation == generation && r.number >= j.records {
-			return fmt.Errorf("%w: record %d cannot be read, and record %d can", errDamaged, j.records, r.number)
+	for at := f.nextOffset; at < f.size; at += journalPage {
+		if r, ok := recordAt(b[at:]); ok && r.generation == generation && r.number >= f.recordCount {
+			return fmt.Errorf("%w: record %d cannot be read, and record %d can", errDamaged, f.recordCount, r.number)
 		}
 	}
-	// Look for an unreadable last record. j.tail.corrected is a repaired copy of it, or nil if it can't be repaired.
-	j.tail = j.inspectTail(b[j.at:])
-	if j.tail == nil || j.tail.corrected == nil {
+	// Look for an unreadable last record, and replay it if it can be corrected.
+	f.tail = f.inspectTail(b[f.nextOffset:])
+	if f.tail == nil || f.tail.corrected == nil {
 		return nil
 	}
-	r, _ := recordAt(j.tail.corrected)
-	return j.replayRecord(r, visit)
+	r, _ := recordAt(f.tail.corrected)
+	return f.replayRecord(r, visit)
 }
 
-// replayRecord calls visit for each entry of r, the record at j.at, and advances j.at past it.
-func (j *journalFile) replayRecord(r record, visit func(uint64, place) error) error {
+// replayRecord calls visit for each entry of r, the record at f.nextOffset, and advances that offset past it.
+func (f *journalFile) replayRecord(r record, visit func(uint64, location) error) error {
 	for rest := r.body; len(rest) > 0; {
 		l, remaining, err := readLog(rest)
 		if err != nil {
 			return fmt.Errorf("%w: %w", errDamaged, err)
 		}
 		entry := rest[:len(rest)-len(remaining)]
-		from := int(j.at) + recordHeadSize + len(r.body) - len(rest) // the entry's offset in the file
-		if err := visit(l.Index, place{j.id, uint32(from), uint32(len(entry)), checksum(entry)}); err != nil {
+		offset := int(f.nextOffset) + recordHeaderSize + len(r.body) - len(rest)
+		if err := visit(l.Index, location{f.id, uint32(offset), uint32(len(entry)), checksum(entry)}); err != nil {
 			return err
 		}
 		rest = remaining
 	}
-	j.last, j.at, j.records = j.at, j.at+padded(recordHeadSize+len(r.body)), j.records+1
+	f.lastOffset, f.nextOffset, f.recordCount = f.nextOffset, f.nextOffset+padded(recordHeaderSize+len(r.body)), f.recordCount+1
 	return nil
 }
 
-// read reads the entry at p, and verifies its checksum.
-func (j *journalFile) read(index uint64, p place) (*raft.Log, error) {
-	b := make([]byte, p.bytes)
+// read reads the entry at loc, and verifies its checksum.
+func (f *journalFile) read(index uint64, loc location) (*raft.Log, error) {
+	b := make([]byte, loc.length)
 	// If the entry is in the unreadable last record, which begins at offset t.at, take it from the corrected copy.
-	if t := j.tail; t != nil && int64(p.at) >= t.at {
-		copy(b, t.corrected[int64(p.at)-t.at:])
-	} else if _, err := j.f.ReadAt(b, int64(p.at)); err != nil {
+	if t := f.tail; t != nil && int64(loc.offset) >= t.at {
+		copy(b, t.corrected[int64(loc.offset)-t.at:])
+	} else if _, err := f.file.ReadAt(b, int64(loc.offset)); err != nil {
 		return nil, err
 	}
-	if checksum(b) != p.sum {
+	if checksum(b) != loc.sum {
 		return nil, fmt.Errorf("%w: entry %d differs from its checksum", errDamaged, index)
 	}
 	l, _, err := readLog(b)
@@ -261,18 +261,18 @@ type record struct {
 
 // recordAt decodes the record at the start of b. ok is false unless there is a complete one with a valid checksum.
 func recordAt(b []byte) (r record, ok bool) {
-	if len(b) < recordHeadSize || binary.LittleEndian.Uint32(b) != recordMagic {
+	if len(b) < recordHeaderSize || binary.LittleEndian.Uint32(b) != recordMagic {
 		return r, false
 	}
 	length := binary.LittleEndian.Uint64(b[20:])
-	if length > uint64(len(b)-recordHeadSize) {
+	if length > uint64(len(b)-recordHeaderSize) {
 		return r, false
 	}
-	end := recordHeadSize + int(length)
+	end := recordHeaderSize + int(length)
 	if checksum(b[recordSumFrom:end]) != binary.LittleEndian.Uint32(b[4:]) {
 		return r, false
 	}
-	return record{binary.LittleEndian.Uint64(b[8:]), binary.LittleEndian.Uint32(b[16:]), b[recordHeadSize:end]}, true
+	return record{binary.LittleEndian.Uint64(b[8:]), binary.LittleEndian.Uint32(b[16:]), b[recordHeaderSize:end]}, true
 }
 
 // appendLog appends the encoding of an entry to b.
@@ -280,11 +280,11 @@ func appendLog(b []byte, l *raft.Log) []byte {
 	b = binary.AppendUvarint(b, l.Index)
 	b = binary.AppendUvarint(b, l.Term)
 	b = append(b, byte(l.Type))
-	var appended int64 // the time of the append, in Unix nanoseconds; 0 if unknown
+	var appendedNanos int64 // since the Unix epoch; 0 if unknown
 	if !l.AppendedAt.IsZero() {
-		appended = l.AppendedAt.UnixNano()
+		appendedNanos = l.AppendedAt.UnixNano()
 	}
-	b = binary.AppendVarint(b, appended)
+	b = binary.AppendVarint(b, appendedNanos)
 	for _, field := range [][]byte{l.Data, l.Extensions} {
 		b = binary.AppendUvarint(b, uint64(len(field)))
 		b = append(b, field...)
@@ -319,13 +319,13 @@ func readLog(b []byte) (l *raft.Log, rest []byte, err error) {
 	if len(b) > 0 {
 		l.Type, b = raft.LogType(b[0]), b[1:]
 	}
-	appended, used := binary.Varint(b)
+	appendedNanos, used := binary.Varint(b)
 	if used <= 0 {
 		return nil, nil, errors.New("an entry is cut off")
 	}
 	b = b[used:]
-	if appended != 0 {
-		l.AppendedAt = time.Unix(0, appended)
+	if appendedNanos != 0 {
+		l.AppendedAt = time.Unix(0, appendedNanos)
 	}
 	l.Data, l.Extensions = field(), field()
 	if truncated {

@@ -12,25 +12,21 @@ import (
 // added to the list in raft.db. When all its entries have been deleted, it leaves the list and becomes a spare
 // file. Surplus spare files are removed.
 //
-// The functions here use these fields of journal:
-//   - list has the listed files, oldest first, and spare has the spare files. filesMu guards both.
-//   - byID has the files by their ids, and last is the last listed file. places has the location of each entry,
-//     oldest first. mu guards these three.
-//   - progress tells the watchdog that a step has finished, so that a long operation doesn't count as hung.
+// After each slow step, noteProgress restarts the watchdog's timers, so that a long operation doesn't count as hung.
 
 // journalFiles stores a journal's files, and the ordered list of those that belong to the log. journalDir
 // implements it for a data directory.
 type journalFiles interface {
-	list() ([]listed, error)
-	setList([]listed) error
+	list() ([]listItem, error)
+	setList([]listItem) error
 	open(id uint32) (blockFile, error)
 	make(id uint32) (blockFile, error) // creates a file, with all its blocks written
 	remove(id uint32) error
-	removeUnlisted([]listed) error // removes all journal files that are not in the given list
+	removeUnlisted([]listItem) error // removes all journal files that are not in the given list
 }
 
-// listed is an item of the list: a file's id, and the generation that its valid records carry.
-type listed struct {
+// A listItem describes a listed file: its id, and the generation that its valid records carry.
+type listItem struct {
 	id         uint32
 	generation uint64
 }
@@ -40,8 +36,8 @@ const journalPrefix = "raft.journal"
 
 func journalName(id uint32) string { return fmt.Sprint(journalPrefix, id) }
 
-// add appends a file to the list in memory. It does not update raft.db.
-func (j *journal) add(f *journalFile) {
+// addToList appends a file to the list in memory. It does not update raft.db.
+func (j *journal) addToList(f *journalFile) {
 	j.list = append(j.list, f)
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -49,49 +45,49 @@ func (j *journal) add(f *journalFile) {
 		j.byID = append(j.byID, nil)
 	}
 	j.byID[f.id] = f
-	j.last = f
+	j.lastFile = f
 }
 
-// fileAfter returns the file that follows f in the list, or the first file if f is not listed. If there is none,
+// ensureFileAfter returns the file that follows f in the list, or the first file if f is not listed. If there is none,
 // it prepares an empty file, and adds it to the list, in raft.db and in memory.
-func (j *journal) fileAfter(f *journalFile) (*journalFile, error) {
+func (j *journal) ensureFileAfter(f *journalFile) (*journalFile, error) {
 	j.filesMu.Lock()
 	defer j.filesMu.Unlock()
 	if i := slices.Index(j.list, f) + 1; i < len(j.list) { // Index returns -1 if f is not listed, so i is then 0
 		return j.list[i], nil
 	}
 	// Stop if the disk has failed. After a failed write, raft.db may list a file that j.list lacks.
-	if err := j.disk.usable(); err != nil {
+	if err := j.disk.fatalError(); err != nil {
 		return nil, err
 	}
-	next, err := j.unlisted()
+	next, err := j.takeUnlistedFile()
 	if err == nil {
-		j.progress()
+		j.noteProgress()
 		// Write the file's first record, with a new generation. If that fails, remove the file, because some of its
 		// blocks may not be on the disk.
-		if err = next.begin(newGeneration()); err != nil {
+		if err = next.beginGeneration(newGeneration()); err != nil {
 			err = errors.Join(err, j.removeFile(next))
 		}
 	}
-	// If the error is not a full disk (noRoom), noteUnused below normally exits the process. Avoid that if files of
-	// the log were deleted or truncated, because the running process may then have the only copy of the data.
-	if err != nil && !noRoom(err) && j.hasLostFiles() {
+	// Unless the disk is full, notePrepareError below normally exits the process. Avoid that if files of the log were
+	// deleted or truncated, because the running process may then have the only copy of the data.
+	if err != nil && !isOutOfSpace(err) && j.hasLostFiles() {
 		return nil, err
 	}
 	if err != nil {
-		return nil, j.disk.noteUnused(err)
+		return nil, j.disk.notePrepareError(err)
 	}
-	j.progress()
+	j.noteProgress()
 	if err := j.setList(append(j.list, next)); err != nil {
 		j.spare = append(j.spare, next)
 		return nil, err
 	}
-	j.add(next)
+	j.addToList(next)
 	return next, nil
 }
 
-// unlisted returns a file that is not in the list: a spare one, or else a new one with the lowest free id.
-func (j *journal) unlisted() (*journalFile, error) {
+// takeUnlistedFile returns a file that is not in the list: a spare one, or else a new one with the lowest free id.
+func (j *journal) takeUnlistedFile() (*journalFile, error) {
 	for len(j.spare) > 0 {
 		f := j.spare[0]
 		j.spare = j.spare[1:]
@@ -100,27 +96,27 @@ func (j *journal) unlisted() (*journalFile, error) {
 		if !f.isLost() || j.hasLostFiles() {
 			return f, nil
 		}
-		_ = f.f.Close() // a spare file has no entries to lose
+		_ = f.file.Close() // a spare file has no entries to lose
 	}
 	id := uint32(0)
 	for slices.ContainsFunc(j.list, func(f *journalFile) bool { return f.id == id }) {
 		id++
 	}
 	f, err := j.files.make(id)
-	return &journalFile{f: f, id: id, size: j.fileBytes}, err
+	return &journalFile{file: f, id: id, size: j.fileBytes}, err
 }
 
 // hasLostFiles reports whether a listed file was deleted, replaced or truncated. The caller holds filesMu.
 func (j *journal) hasLostFiles() bool { return slices.ContainsFunc(j.list, (*journalFile).isLost) }
 
 func (j *journal) removeFile(f *journalFile) error {
-	return errors.Join(f.f.Close(), j.files.remove(f.id))
+	return errors.Join(f.file.Close(), j.files.remove(f.id))
 }
 
 // listOf converts open files to items of the list.
-func listOf(files []*journalFile) (list []listed) {
+func listOf(files []*journalFile) (list []listItem) {
 	for _, f := range files {
-		list = append(list, listed{f.id, f.generation})
+		list = append(list, listItem{f.id, f.generation})
 	}
 	return list
 }
@@ -128,7 +124,7 @@ func listOf(files []*journalFile) (list []listed) {
 // setList stores the list of files in raft.db. It does not change j.list.
 func (j *journal) setList(files []*journalFile) error {
 	err := j.files.setList(listOf(files))
-	j.progress()
+	j.noteProgress()
 	return err
 }
 
@@ -146,30 +142,30 @@ func newGeneration() uint64 {
 func (j *journal) freeFiles(all bool) error {
 	j.filesMu.Lock()
 	defer j.filesMu.Unlock()
-	n := 0 // how many files to free, from the start of the list
+	freeCount := 0
 	j.mu.RLock()
 	if all {
-		n = len(j.list)
-	} else if len(j.places) > 0 { // if the log was emptied meanwhile, free nothing
-		n = slices.Index(j.list, j.byID[j.places[0].id])
+		freeCount = len(j.list)
+	} else if len(j.locations) > 0 { // if the log was emptied meanwhile, free nothing
+		freeCount = slices.Index(j.list, j.byID[j.locations[0].fileID])
 	}
 	j.mu.RUnlock()
-	if n <= 0 {
+	if freeCount <= 0 {
 		return nil
 	}
-	if err := j.setList(j.list[n:]); err != nil {
+	if err := j.setList(j.list[freeCount:]); err != nil {
 		return err
 	}
-	j.spare = append(j.spare, j.list[:n]...)
-	j.list = j.list[n:]
+	j.spare = append(j.spare, j.list[:freeCount]...)
+	j.list = j.list[freeCount:]
 	return nil
 }
 
-// removeSpare removes one spare file if their number exceeds the limit, spareFiles.
+// removeSpare removes one spare file if their number exceeds the limit, maxSpareFiles.
 func (j *journal) removeSpare() (removed bool, err error) {
 	j.filesMu.Lock()
 	defer j.filesMu.Unlock()
-	if len(j.spare) <= spareFiles {
+	if len(j.spare) <= maxSpareFiles {
 		return false, nil
 	}
 	f := j.spare[0]

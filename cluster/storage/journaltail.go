@@ -16,15 +16,13 @@ import (
 // flipped bit, can be corrected.
 //
 // A record consists of a header, the entries, and padding up to whole pages of journalPage bytes (see padded). The
-// header has recordHeadSize bytes:
+// header has recordHeaderSize bytes:
 //
 //	bytes 0-3    recordMagic
 //	bytes 4-7    the checksum (CRC-32C), from byte 8 (recordSumFrom) to the end of the entries
 //	bytes 8-15   the generation
 //	bytes 16-19  the record's number in the file, from 0
 //	bytes 20-27  the length of the entries
-//
-// In a journalFile, at is the offset after the last intact record, and records is the number of intact records.
 
 // sectorBytes is the size of a disk sector.
 //
@@ -79,49 +77,49 @@ func trailerFits(length int) bool { return padded(length)-int64(length) >= trail
 
 // inspectTail examines rest, the bytes after the last intact record, and tries to correct a record there. It
 // returns nil if rest shows no trace of a record of the current generation.
-func (j *journalFile) inspectTail(rest []byte) *tail {
+func (f *journalFile) inspectTail(rest []byte) *tail {
 	if len(rest) == 0 {
 		return nil
 	}
 	// Try to correct the header first. If that works, the record was damaged, because a torn write can't explain it.
-	corrected, damaged := j.correctHead(rest), true
+	corrected, damaged := f.correctHeader(rest), true
 	if corrected == nil {
-		corrected, damaged = j.correctEntries(rest)
+		corrected, damaged = f.correctEntries(rest)
 	}
 	if corrected != nil {
-		// Decode the record. If it has no entries (r.body), it only marks a clean stop, so its damage loses nothing.
+		// A record without entries only marks a clean stop, so its damage loses nothing.
 		r, _ := recordAt(corrected)
 		damaged = damaged && len(r.body) > 0
-		return &tail{at: j.at, end: j.at + int64(len(corrected)), damaged: damaged, corrected: corrected}
+		return &tail{at: f.nextOffset, end: f.nextOffset + int64(len(corrected)), damaged: damaged, corrected: corrected}
 	}
-	if !j.showsRecord(rest) {
+	if !f.showsRecord(rest) {
 		return nil
 	}
 	// The record can't be corrected, and its length can't be trusted. So the tail includes all but the trailing
 	// zeros.
 	used := len(bytes.TrimRight(rest, "\x00"))
-	return &tail{at: j.at, end: j.at + padded(used), damaged: j.firstSectorDamaged(rest)}
+	return &tail{at: f.nextOffset, end: f.nextOffset + padded(used), damaged: f.firstSectorDamaged(rest)}
 }
 
-// nextHead returns the header that the next record should have. The magic, generation and number are known. The
+// expectedHeader returns the header that the next record should have. The magic, generation and number are known. The
 // checksum and length are not, so they are copied from the header at the start of b.
-func (j *journalFile) nextHead(b []byte) []byte {
-	head := slices.Clone(b[:recordHeadSize])
+func (f *journalFile) expectedHeader(b []byte) []byte {
+	head := slices.Clone(b[:recordHeaderSize])
 	binary.LittleEndian.PutUint32(head, recordMagic)
-	binary.LittleEndian.PutUint64(head[8:], j.generation)
-	binary.LittleEndian.PutUint32(head[16:], j.records)
+	binary.LittleEndian.PutUint64(head[8:], f.generation)
+	binary.LittleEndian.PutUint32(head[16:], f.recordCount)
 	return head
 }
 
-// correctHead returns the corrected pages of the record at the start of b if only its header is wrong, and otherwise
+// correctHeader returns the corrected pages of the record at the start of b if only its header is wrong, and otherwise
 // nil. It can correct one of two things:
 //   - any error in the fields whose values are known in advance: the magic, the generation and the number;
 //   - one flipped bit in the checksum or the length.
 //
 // A correction must make the checksum match. The checksum covers the generation, so a match also proves that the
 // first sector was written.
-func (j *journalFile) correctHead(b []byte) []byte {
-	head := j.nextHead(b)
+func (f *journalFile) correctHeader(b []byte) []byte {
+	head := f.expectedHeader(b)
 	storedSum, length := binary.LittleEndian.Uint32(head[4:]), binary.LittleEndian.Uint64(head[20:])
 	lengths, maxWrongBits := []uint64{length}, 0 // the lengths to try, and how many bits may have flipped
 	// Try single-bit errors only if the known fields are right, because each guess could match by chance.
@@ -132,16 +130,16 @@ func (j *journalFile) correctHead(b []byte) []byte {
 		}
 	}
 	for _, candidate := range lengths {
-		if candidate > uint64(len(b)-recordHeadSize) {
+		if candidate > uint64(len(b)-recordHeaderSize) {
 			continue
 		}
-		end := recordHeadSize + int(candidate)
+		end := recordHeaderSize + int(candidate)
 		binary.LittleEndian.PutUint64(head[20:], candidate)
-		sum := checksum(head[recordSumFrom:], b[recordHeadSize:end])
+		sum := checksum(head[recordSumFrom:], b[recordHeaderSize:end])
 		// Count the bits in which the stored checksum and length differ from the ones that this candidate needs.
 		if bits.OnesCount32(sum^storedSum)+bits.OnesCount64(candidate^length) <= maxWrongBits {
 			binary.LittleEndian.PutUint32(head[4:], sum)
-			return slices.Concat(head, b[recordHeadSize:padded(end)])
+			return slices.Concat(head, b[recordHeaderSize:padded(end)])
 		}
 	}
 	return nil
@@ -153,23 +151,23 @@ func (j *journalFile) correctHead(b []byte) []byte {
 // damaged is true only if that bit is in the first sector. In a later sector, the cause could also be a torn write:
 // the sector was never written, and its old contents happen to differ in just that bit. The corrected record is right
 // whatever the cause was.
-func (j *journalFile) correctEntries(b []byte) (corrected []byte, damaged bool) {
+func (f *journalFile) correctEntries(b []byte) (corrected []byte, damaged bool) {
 	length := binary.LittleEndian.Uint64(b[20:])
 	// The header must be the expected one, and its length must fit into the file.
-	if !bytes.HasPrefix(b, j.nextHead(b)) || length > uint64(len(b)-recordHeadSize) {
+	if !bytes.HasPrefix(b, f.expectedHeader(b)) || length > uint64(len(b)-recordHeaderSize) {
 		return nil, false
 	}
-	end := recordHeadSize + int(length)
+	end := recordHeaderSize + int(length)
 	bit, found := flippedBit(int(length), checksum(b[recordSumFrom:end])^binary.LittleEndian.Uint32(b[4:]))
 	if !found {
 		return nil, false
 	}
-	at := recordHeadSize + bit/8
+	at := recordHeaderSize + bit/8
 	corrected = slices.Clone(b[:padded(end)])
 	corrected[at] ^= 1 << (bit % 8)
 	// By chance, one in 500 torn records of 1 MiB looks as if one bit had flipped. Only a record of several sectors
 	// can be torn. So for such a record, the second checksum, in the trailer, must confirm the correction.
-	if end > sectorBytes && !bytes.HasSuffix(corrected, trailer(j.generation, corrected[recordHeadSize:end])) {
+	if end > sectorBytes && !bytes.HasSuffix(corrected, trailer(f.generation, corrected[recordHeaderSize:end])) {
 		return nil, false
 	}
 	return corrected, at < sectorBytes
@@ -195,15 +193,15 @@ func flippedBit(size int, difference uint32) (bit int, found bool) {
 // must be the expected one, which shows that the sector was written. Then either of these proves damage:
 //   - The length in the header reaches beyond the file.
 //   - The whole record lies within that sector, so no unwritten sector can explain its wrong checksum.
-func (j *journalFile) firstSectorDamaged(b []byte) bool {
-	if !bytes.HasPrefix(b, j.nextHead(b)) {
+func (f *journalFile) firstSectorDamaged(b []byte) bool {
+	if !bytes.HasPrefix(b, f.expectedHeader(b)) {
 		return false
 	}
 	length := binary.LittleEndian.Uint64(b[20:])
-	if length > uint64(len(b)-recordHeadSize) {
+	if length > uint64(len(b)-recordHeaderSize) {
 		return true
 	}
-	end := recordHeadSize + int(length)
+	end := recordHeaderSize + int(length)
 	// As an exception, a record that ends in zeros proves nothing: some storage, unlike a normal disk, can stop
 	// writing in the middle of a sector. Test the second-to-last byte, because the last one is zero anyway. (It is
 	// the length of an entry's Extensions, which are empty.)
@@ -214,11 +212,11 @@ func (j *journalFile) firstSectorDamaged(b []byte) bool {
 //   - A page has a header or a trailer with that generation.
 //   - The first sector is all zeros, but data follows. This counts only if b has no records of an earlier generation.
 //     b then started as zeros, so the data must be from a record whose first sector was not written.
-func (j *journalFile) showsRecord(b []byte) bool {
+func (f *journalFile) showsRecord(b []byte) bool {
 	reused := false // b has a header or trailer of an earlier generation
 	for page := range slices.Chunk(b, journalPage) {
 		last := page[journalPage-trailerSize:] // where a trailer would be; like a header, it has the generation at byte 8
-		if binary.LittleEndian.Uint64(page[8:]) == j.generation || binary.LittleEndian.Uint64(last[8:]) == j.generation {
+		if binary.LittleEndian.Uint64(page[8:]) == f.generation || binary.LittleEndian.Uint64(last[8:]) == f.generation {
 			return true
 		}
 		reused = reused || binary.LittleEndian.Uint32(page) == recordMagic || binary.LittleEndian.Uint32(last) == trailerMagic
@@ -228,20 +226,20 @@ func (j *journalFile) showsRecord(b []byte) bool {
 
 func isZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
 
-// mendTail writes the corrected record to the file, or overwrites the dropped record with zeros. Otherwise the
+// repairTail writes the corrected record to the file, or overwrites the dropped record with zeros. Otherwise the
 // next start would find the same remains again, possibly mixed with those of another torn write.
-func (j *journalFile) mendTail() error {
-	b := j.tail.corrected
+func (f *journalFile) repairTail() error {
+	b := f.tail.corrected
 	if b == nil {
-		b = make([]byte, j.tail.end-j.tail.at)
+		b = make([]byte, f.tail.end-f.tail.at)
 	}
-	if _, err := j.f.WriteAt(b, j.tail.at); err != nil {
+	if _, err := f.file.WriteAt(b, f.tail.at); err != nil {
 		return err
 	}
-	if err := j.f.Sync(); err != nil {
+	if err := f.file.Sync(); err != nil {
 		return err
 	}
-	j.tail = nil
+	f.tail = nil
 	return nil
 }
 
@@ -258,9 +256,9 @@ func (j *journal) refuseDamagedTail() error {
 }
 
 // tailError returns the error for a file whose tail is provably damaged.
-func (j *journalFile) tailError() error {
+func (f *journalFile) tailError() error {
 	return fmt.Errorf("%s: %w: its last record, at byte %d, has changed since it was written, and may have been acknowledged",
-		journalName(j.id), errDamaged, j.tail.at)
+		journalName(f.id), errDamaged, f.tail.at)
 }
 
 // checkEarlierTails checks the tails of the files before the active one, and returns an error if one is damaged and
@@ -281,15 +279,15 @@ func (j *journal) checkEarlierTails() error {
 	return nil
 }
 
-// mendTails logs a warning for each tail, and repairs its file.
-func (j *journal) mendTails() error {
-	_, last := j.bounds() // the index of the log's last entry
+// repairTails logs a warning for each tail, and repairs its file.
+func (j *journal) repairTails() error {
+	_, lastIndex := j.bounds()
 	for _, f := range j.list {
 		if f.tail == nil {
 			continue
 		}
-		j.disk.log.Warn("the journal ends in a torn or damaged record", "found", f.tail.describe(f.id), "last_raft_index", last)
-		if err := f.mendTail(); err != nil {
+		j.disk.log.Warn("the journal ends in a torn or damaged record", "found", f.tail.describe(f.id), "last_raft_index", lastIndex)
+		if err := f.repairTail(); err != nil {
 			return err
 		}
 	}

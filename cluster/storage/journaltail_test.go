@@ -32,12 +32,12 @@ func newTailBench(t *testing.T, data []byte, leftover func(pages []byte) []byte)
 	b.file = b.files.files[b.j.active.id]
 	b.before = bytes.Clone(b.file.disk)
 	b.put(t, &raft.Log{Index: 2, Term: 1, Data: data})
-	b.after, b.at = bytes.Clone(b.file.disk), int(b.j.active.last)
+	b.after, b.at = bytes.Clone(b.file.disk), int(b.j.active.lastOffset)
 	r, _ := recordAt(b.after[b.at:])
-	b.length = recordHeadSize + len(r.body)
+	b.length = recordHeaderSize + len(r.body)
 	if leftover != nil {
 		copy(b.before[b.at:], leftover(bytes.Clone(b.pages(b.after))))
-		copy(b.after[b.j.active.at:], b.before[b.j.active.at:])
+		copy(b.after[b.j.active.nextOffset:], b.before[b.j.active.nextOffset:])
 	}
 	return b
 }
@@ -55,7 +55,7 @@ func (b *tailBench) start(t *testing.T, file []byte) (logged string, kept bool, 
 	var log strings.Builder
 	b.files.disk = newDisk(hclog.New(&hclog.LoggerOptions{Output: &log}), newGauge(), func(why string) { t.Error(why) })
 	if b.j, err = readJournal(b.files, benchPages*journalPage); err == nil {
-		err = b.j.begin(b.files.disk)
+		err = b.j.prepareForAppends(b.files.disk)
 	}
 	if err != nil {
 		return log.String(), false, err
@@ -87,7 +87,7 @@ func TestP9_AFlippedBitInTheLastRecordLosesNothing(t *testing.T) {
 		b := newTailBench(t, randomBytes(1, size), nil)
 		for bit := 0; bit < b.length*8; bit++ {
 			at := bit / 8
-			if at > 2*recordHeadSize && at < b.length-2 && at/2 != sectorBytes/2 && bit%61 != 0 {
+			if at > 2*recordHeaderSize && at < b.length-2 && at/2 != sectorBytes/2 && bit%61 != 0 {
 				continue
 			}
 			file := bytes.Clone(b.after)
@@ -118,7 +118,7 @@ func TestP9_AFlippedBitInARecordOfAnOlderVersion(t *testing.T) {
 			file := bytes.Clone(b.after)
 			file[b.at+at] ^= 1 << (at % 8)
 			logged, _, err := b.start(t, file)
-			certain := at < recordHeadSize || b.length <= sectorBytes
+			certain := at < recordHeaderSize || b.length <= sectorBytes
 			if errors.Is(err, errDamaged) != certain || !certain && !strings.Contains(logged, "dropped") {
 				t.Fatalf("%d bytes, byte %d: error %v, logged %q", size, at, err, logged)
 			}
@@ -141,7 +141,7 @@ func TestP9_OtherDamageToTheLastRecord(t *testing.T) {
 		"the magic":                     {5000, overwrite(0, 4), true},
 		"the generation and the number": {5000, overwrite(8, 20), true},
 		"the length":                    {5000, overwrite(20, 28), true},
-		"the whole head":                {200, overwrite(0, recordHeadSize), false},
+		"the whole head":                {200, overwrite(0, recordHeaderSize), false},
 		"a zeroed first sector":         {200, func(b []byte) { clear(b[:sectorBytes]) }, false},
 		"a write cut inside a sector":   {200, func(b []byte) { clear(b[100:]) }, false},
 		"a write cut inside the head":   {200, func(b []byte) { clear(b[16:]) }, false},
@@ -239,7 +239,7 @@ func TestP9_ADamagedRecordAtTheEndOfAnEarlierFile(t *testing.T) {
 	b.put(t, manyEntries(2, 1, 2)...)
 	first := b.j.active
 	b.put(t, &raft.Log{Index: 3, Term: 2, Data: make([]byte, 9*journalPage)})
-	copy(b.files.files[first.id].pending[first.last+recordHeadSize:], "xx")
+	copy(b.files.files[first.id].pending[first.lastOffset+recordHeaderSize:], "xx")
 	if _, err := readJournal(b.files, benchPages*journalPage); !errors.Is(err, errDamaged) {
 		t.Errorf("got %v", err)
 	}
@@ -251,8 +251,8 @@ func TestADamagedMarkOfACleanStopIsNotRefused(t *testing.T) {
 	if err := b.j.close(); err != nil {
 		t.Fatal(err)
 	}
-	stopped, at := bytes.Clone(b.file.disk), int(b.j.active.last)
-	for bit := range recordHeadSize * 8 {
+	stopped, at := bytes.Clone(b.file.disk), int(b.j.active.lastOffset)
+	for bit := range recordHeaderSize * 8 {
 		file := slices.Clone(stopped)
 		file[at+bit/8] ^= 1 << (bit % 8)
 		if logged, kept, err := b.start(t, file); err != nil || !kept || logged == "" {

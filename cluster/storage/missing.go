@@ -29,11 +29,10 @@ func (s *Store) missingFiles() (names []string) {
 		return nil
 	}
 	identity, err := os.ReadFile(filepath.Join(s.path, "node.json"))
-	if leadsNowhere(err) || err == nil && !json.Valid(identity) { // the file is missing, or is no longer valid JSON
+	if isNoSuchPath(err) || err == nil && !json.Valid(identity) { // the file is missing, or is no longer valid JSON
 		names = append(names, "node.json")
 	}
-	// boltFile is the open raft.db, and boltBytes was its size at startup. bbolt never shrinks the file.
-	if isUnlinked(s.boltFile) || isShorter(s.boltFile, s.boltBytes) {
+	if isUnlinked(s.boltFile) || isShorter(s.boltFile, s.boltBytesAtStart) {
 		names = append(names, "raft.db")
 	}
 	if s.journal.hasMissingFile() {
@@ -53,7 +52,7 @@ func (j *journal) hasMissingFile() bool {
 
 // isLost reports whether the file was deleted, replaced or truncated.
 func (f *journalFile) isLost() bool {
-	file, onDisk := f.f.(diskFile) // false for a fake file in a test
+	file, onDisk := f.file.(diskFile) // false for a fake file in a test
 	return onDisk && (isUnlinked(file.File) || f.noteTruncation())
 }
 
@@ -61,7 +60,7 @@ func (f *journalFile) isLost() bool {
 // truncation because a later write to the file's last page restores the size, but not the lost records. The journal
 // therefore also calls noteTruncation just before such a write.
 func (f *journalFile) noteTruncation() bool {
-	if file, onDisk := f.f.(diskFile); onDisk && isShorter(file.File, f.size) {
+	if file, onDisk := f.file.(diskFile); onDisk && isShorter(file.File, f.size) {
 		f.truncated.Store(true)
 	}
 	return f.truncated.Load()
@@ -90,9 +89,9 @@ func (s *Store) hasSnapshot(want *raft.SnapshotMeta) bool {
 	}
 	// checkMeta verifies the snapshot's metadata, and the size of its state file.
 	_, err := checkMeta(snapshotDir{path: filepath.Join(s.path, "snapshots", want.ID), index: want.Index, term: want.Term})
-	// The snapshot counts as stored if it passed the check. It also does after an I/O or permission error
-	// (unreadable), unless that error says that the path doesn't exist.
-	return err == nil || unreadable(err) && !leadsNowhere(err)
+	// The snapshot counts as stored if it passed the check. It also does after an I/O or permission error, unless that
+	// error says that the path doesn't exist.
+	return err == nil || isAccessError(err) && !isNoSuchPath(err)
 }
 
 // isUnlinked reports whether the path of an open file now leads to no file, or to a different one. It returns
@@ -107,7 +106,7 @@ func isUnlinked(f *os.File) bool {
 		return false
 	}
 	if nameErr != nil {
-		return leadsNowhere(nameErr)
+		return isNoSuchPath(nameErr)
 	}
 	return !os.SameFile(named, open)
 }
@@ -118,7 +117,7 @@ func isShorter(f *os.File, size int64) bool {
 	return err == nil && info.Size() < size
 }
 
-// leadsNowhere reports whether err means that there is no file at a path.
-func leadsNowhere(err error) bool {
+// isNoSuchPath reports whether err means that there is no file at a path.
+func isNoSuchPath(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }

@@ -64,7 +64,7 @@ func TestP9_AnOpenStoreFindsWhatIsMissing(t *testing.T) {
 		"a short identity":    {truncateAll("node.json", 1), "[node.json] false"},
 		"a short raft.db":     {truncateAll("raft.db", 16<<10), "[raft.db] false"},
 		"an empty journal":    {truncateAll("raft.journal1", 0), "[raft.journal*] false"},
-		"a short journal":     {truncateAll("raft.journal2", journalBytes-1), "[raft.journal*] false"},
+		"a short journal":     {truncateAll("raft.journal2", journalFileBytes-1), "[raft.journal*] false"},
 		"an empty spare":      {truncateAll("raft.journal0", 0), nothingMissing},
 		"a short state":       {truncateAll("snapshots/*/state.bin", 1), "[] true"},
 		"empty meta data":     {truncateAll("snapshots/*/meta.json", 0), "[] true"},
@@ -106,7 +106,7 @@ func useNextFile(t *testing.T, s *Store) {
 	if err := s.journal.rotate(); err != nil {
 		t.Fatal(err)
 	}
-	s.journal.making.Wait()
+	s.journal.preparing.Wait()
 }
 
 // compact appends entries, the last one to a further file, takes a snapshot, and frees the files before.
@@ -273,12 +273,12 @@ func TestP9_ATruncatedJournalIsMissingAfterWritesHaveRefilledIt(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		rest := journalBytes - s.journal.active.at - journalPage/2
+		rest := journalFileBytes - s.journal.active.nextOffset - journalPage/2
 		if err := s.journal.StoreLog(&raft.Log{Index: 11, Term: 2, Data: make([]byte, rest)}); err != nil {
 			t.Fatal(err)
 		}
 
-		if info, err := os.Stat(filepath.Join(dir, "raft.journal0")); err != nil || info.Size() != journalBytes {
+		if info, err := os.Stat(filepath.Join(dir, "raft.journal0")); err != nil || info.Size() != journalFileBytes {
 			t.Fatalf("the file was not refilled: %v, %v", info, err)
 		}
 		if got := missing(s); got != "[raft.journal*] false" {

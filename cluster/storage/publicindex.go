@@ -21,8 +21,8 @@ type jumps []jump
 // jump says that base applies to the entries from Raft index from, inclusive, until the next jump.
 type jump struct{ from, base uint64 }
 
-// public converts a Raft index to a public index.
-func (j jumps) public(index uint64) uint64 {
+// publicIndex converts a Raft index to a public index.
+func (j jumps) publicIndex(index uint64) uint64 {
 	// Find the first jump after index. The one before it applies.
 	i := sort.Search(len(j), func(i int) bool { return j[i].from > index })
 	return j[i-1].base + index
@@ -55,7 +55,7 @@ func (s *StoredLog) findJumps(restores []restoreEntry, last uint64, snapshot Sto
 		return err
 	}
 	for i := snapshot.Index + 1; i <= last; i++ {
-		l, err := s.at(i) // reads the entry with Raft index i
+		l, err := s.readEntry(i)
 		if errors.Is(err, raft.ErrLogNotFound) {
 			continue
 		} else if err != nil {

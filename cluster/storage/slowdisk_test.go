@@ -97,7 +97,7 @@ func TestOnlyLastingSlownessMakesADiskSlow(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var m flushMeter
 				for _, took := range tt.flushes {
-					_ = m.time(tt.bytes, func() error { time.Sleep(took); return nil })
+					_ = m.measure(tt.bytes, func() error { time.Sleep(took); return nil })
 				}
 				if got := m.read().Slow; got != tt.want {
 					t.Errorf("got %s, want %s", got, tt.want)

@@ -87,7 +87,7 @@ func TestP9_AnUnreadableSnapshotIsNotTakenForDamaged(t *testing.T) {
 		}
 	}
 	for _, path := range []string{t.TempDir(), filepath.Join(os.DevNull, "state.bin")} { // one fails to read, one to open
-		if err := checkState(path, nil); !unreadable(err) {
+		if err := checkState(path, nil); !isAccessError(err) {
 			t.Errorf("%s: got %v, want the error of reading", path, err)
 		}
 	}

@@ -25,8 +25,8 @@ type snapshotStore struct {
 	dir string // the directory "snapshots" in the data directory
 	log hclog.Logger
 
-	mu   sync.Mutex      // guards open
-	open map[string]bool // names of directories that are being written
+	mu         sync.Mutex      // guards inProgress
+	inProgress map[string]bool // names of directories that are being written
 }
 
 // unfinishedSuffix ends the name of a snapshot's directory until Raft has finished writing it.
@@ -45,8 +45,8 @@ func openSnapshots(dataDir string, log hclog.Logger) (*snapshotStore, error) {
 		// Raft's error doesn't wrap its cause, such as a full disk. So try to create a file, and prefer that error.
 		return nil, cmp.Or(tryNewFile(dataDir), err)
 	}
-	store := &snapshotStore{SnapshotStore: fileStore, dir: filepath.Join(dataDir, "snapshots"), log: log, open: make(map[string]bool)}
-	store.clear() // after a crash, there may be unfinished snapshots
+	store := &snapshotStore{SnapshotStore: fileStore, dir: filepath.Join(dataDir, "snapshots"), log: log, inProgress: make(map[string]bool)}
+	store.removeAbandoned() // after a crash, there may be unfinished snapshots
 	return store, nil
 }
 
@@ -67,19 +67,19 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	remakeDataDir(filepath.Dir(s.dir))
 	sink, err := s.SnapshotStore.Create(version, index, term, c, cIndex, trans)
 	if err != nil {
-		s.clear()
+		s.removeAbandoned()
 		return nil, noroom.Explain(err)
 	}
 	name := sink.ID() + unfinishedSuffix
-	s.open[name] = true
+	s.inProgress[name] = true
 	return &snapshotSink{SnapshotSink: sink, store: s, name: name}, nil
 }
 
-// clear removes the unfinished snapshots that are no longer being written.
-func (s *snapshotStore) clear() {
+// removeAbandoned removes the unfinished snapshots that are no longer being written.
+func (s *snapshotStore) removeAbandoned() {
 	entries, _ := os.ReadDir(s.dir)
 	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), unfinishedSuffix) && !s.open[e.Name()] {
+		if strings.HasSuffix(e.Name(), unfinishedSuffix) && !s.inProgress[e.Name()] {
 			s.remove(e.Name())
 		}
 	}
@@ -124,7 +124,7 @@ func (k *snapshotSink) Write(b []byte) (int, error) {
 // at any point:
 //   - Close flushes the unfinished directory, so that the names of its files are durable.
 //   - Raft's store flushes the files, and renames the directory, which finishes the snapshot.
-//   - seal writes the checksum of meta.json.
+//   - Close writes the checksum of meta.json.
 func (k *snapshotSink) Close() error {
 	if k.ended {
 		return k.SnapshotSink.Close()
@@ -135,7 +135,7 @@ func (k *snapshotSink) Close() error {
 	err := k.SnapshotSink.Close()
 	k.end()
 	if err == nil {
-		k.seal()
+		k.writeMetaChecksum()
 	}
 	return err
 }
@@ -158,15 +158,15 @@ func (k *snapshotSink) end() {
 	k.ended = true
 	k.store.mu.Lock()
 	defer k.store.mu.Unlock()
-	delete(k.store.open, k.name)
+	delete(k.store.inProgress, k.name)
 	if _, err := os.Stat(filepath.Join(k.store.dir, k.name)); err == nil {
 		k.store.remove(k.name)
 	}
 }
 
-// seal writes the checksum of meta.json, and only logs a failure. A snapshot without this checksum is still valid,
-// because a crash may come just before seal.
-func (k *snapshotSink) seal() {
+// writeMetaChecksum writes the checksum of meta.json, and only logs a failure. A snapshot without this checksum is
+// still valid, because a crash may come just before this step.
+func (k *snapshotSink) writeMetaChecksum() {
 	dir := filepath.Join(k.store.dir, k.ID())
 	b, err := os.ReadFile(filepath.Join(dir, "meta.json"))
 	if err == nil {

@@ -56,7 +56,7 @@ func TestAFailedSnapshotLeavesNothing(t *testing.T) {
 			}
 			dir := filepath.Join(path, "snapshots")
 			failing := &fullSnapshots{SnapshotStore: files, dir: dir}
-			s := &snapshotStore{SnapshotStore: failing, dir: dir, log: hclog.NewNullLogger(), open: make(map[string]bool)}
+			s := &snapshotStore{SnapshotStore: failing, dir: dir, log: hclog.NewNullLogger(), inProgress: make(map[string]bool)}
 			other, err := s.Create(1, 5, 1, raft.Configuration{}, 1, nil)
 			if err != nil {
 				t.Fatal(err)

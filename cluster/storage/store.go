@@ -45,12 +45,12 @@ type Store struct {
 	bolt    *raftboltdb.BoltStore // raft.db; nil in a Store from New, which has no files
 	journal *journal              // nil in a Store from New
 
-	// These fields are not set in a Store from New, either. The method Missing uses path, boltFile and boltBytes to
-	// detect files that were deleted or truncated.
-	path      string   // the data directory
-	dir       *heldDir // an open handle of the data directory
-	boltFile  *os.File // the handle through which bbolt uses raft.db
-	boltBytes int64    // the size of raft.db at startup; bbolt never shrinks the file
+	// These fields are not set in a Store from New, either. The method Missing uses them to detect files that
+	// were deleted or truncated.
+	path             string   // the data directory
+	dir              *heldDir // an open handle of the data directory
+	boltFile         *os.File // the handle through which bbolt uses raft.db
+	boltBytesAtStart int64    // the size of raft.db, which bbolt never shrinks
 }
 
 // Open opens the store in a data directory. It verifies the files first, and fails if data is damaged or missing.
@@ -71,73 +71,70 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the data directory: %w", err), bolt.Close())
 	}
-	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt, path: o.Dir.Path, dir: dir, boltFile: boltFile, boltBytes: boltInfo.Size()}
-	values := &checksumStore{bolt, s.disk}                             // reads and writes the settings for Raft, with checksums
-	files := &storedFiles{dir: o.Dir.Path, id: o.Identity, bolt: bolt} // read-only access, for the checks at startup
-	// Read the journal, whose files have journalBytes bytes each. It loads its list of files with files.value, and
-	// stores the list with values.Set.
-	if s.journal, err = readJournal(journalDir{o.Dir.Path, os.O_RDWR, files.value, values.Set, dir}, journalBytes); err != nil {
-		return nil, errors.Join(adviseWipe(err), bolt.Close(), dir.close()) // adviseWipe tells the operator what to do
+	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt, path: o.Dir.Path, dir: dir, boltFile: boltFile, boltBytesAtStart: boltInfo.Size()}
+	settings := &checksumStore{bolt, s.disk}
+	files := &storedFiles{dir: o.Dir.Path, identity: o.Identity, bolt: bolt} // read-only access, for the checks at startup
+	if s.journal, err = readJournal(journalDir{o.Dir.Path, os.O_RDWR, files.readSetting, settings.Set, dir}, journalFileBytes); err != nil {
+		return nil, errors.Join(adviseWipe(err), bolt.Close(), dir.close())
 	}
 	files.journal = s.journal
-	// Verify the log, the vote and the snapshots. Only then does begin repair the journal, and prepare it for
-	// appends.
+	// Verify the log, the vote and the snapshots before the journal repairs anything.
 	if err = checkStored(files); err == nil {
 		s.journal.appendSeconds = o.AppendSeconds
-		err = s.journal.begin(s.disk)
+		err = s.journal.prepareForAppends(s.disk)
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.journal.close(), bolt.Close(), dir.close())
 	}
-	s.stack(s.journal, values, s.journal.hasRoom)
-	s.journal.progress = s.watched.noteProgress // each finished step restarts the watchdog's timers
+	s.addLayers(s.journal, settings, s.journal.hasRoom)
+	s.journal.noteProgress = s.watched.noteProgress // each finished step restarts the watchdog's timers
 	return s, nil
 }
 
 // New builds a Store on the given stores instead of a data directory, for example in a simulation. It adds the
-// same upper layers as Open (see stack). It ignores the directory and the identity in o. hasRoom reports whether
+// same upper layers as Open (see addLayers). It ignores the directory and the identity in o. hasRoom reports whether
 // entries are sure to fit on the disk; nil means that the disk is never full.
 func New(logs raft.LogStore, stable raft.StableStore, snaps raft.SnapshotStore, hasRoom func([]*raft.Log) bool, o Options) *Store {
 	if hasRoom == nil {
 		hasRoom = func([]*raft.Log) bool { return true }
 	}
 	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit)}
-	s.stack(notedLogs{logs, s.disk}, stable, hasRoom)
+	s.addLayers(diskTrackedLogs{logs, s.disk}, stable, hasRoom)
 	return s
 }
 
-// stack wraps the underlying stores in the layers that Raft calls: the watchdog, AsyncLog, and the snapshot
+// addLayers wraps the underlying stores in the layers that Raft calls: the watchdog, AsyncLog, and the snapshot
 // wrappers.
-func (s *Store) stack(logs raft.LogStore, stable raft.StableStore, hasRoom func([]*raft.Log) bool) {
+func (s *Store) addLayers(logs raft.LogStore, stable raft.StableStore, hasRoom func([]*raft.Log) bool) {
 	s.watched = watchStore(logs, stable)
-	s.watched.fail = s.disk.fail
+	s.watched.failAndExit = s.disk.failAndExit
 	s.AsyncLog = newAsyncLog(s.watched, s.watched, hasRoom, s.disk.exit)
 	s.newest = &newestSnapshot{SnapshotStore: snapshotsAfterLog{s.Snapshots, s.AsyncLog}}
 	s.Snapshots = s.newest
 }
 
-// notedLogs wraps a log store that was passed to New. It does the bookkeeping that a real journal does by itself: it
-// counts the written bytes, and passes the result of each append to the disk field, which handles write errors.
-type notedLogs struct {
+// diskTrackedLogs wraps a log store that was passed to New. It does the bookkeeping that a real journal does by itself:
+// it counts the written bytes, and passes the result of each append to the disk field, which handles write errors.
+type diskTrackedLogs struct {
 	raft.LogStore
 	disk *disk
 }
 
-func (s notedLogs) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+func (s diskTrackedLogs) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-func (s notedLogs) StoreLogs(logs []*raft.Log) error {
-	if err := s.disk.usable(); err != nil { // the disk has failed before
+func (s diskTrackedLogs) StoreLogs(logs []*raft.Log) error {
+	if err := s.disk.fatalError(); err != nil {
 		return err
 	}
 	for _, l := range logs {
-		s.disk.written.Add(uint64(len(l.Data)) + logBytes) // logBytes is the overhead of an entry
+		s.disk.written.Add(uint64(len(l.Data)) + entryOverhead)
 	}
 	err := s.LogStore.StoreLogs(logs)
-	// A real journal survives a lack of file descriptors, so do the same: noteUnused doesn't exit on this error.
+	// A real journal survives a lack of file descriptors, so do the same: notePrepareError doesn't exit on this error.
 	if errors.Is(err, syscall.EMFILE) {
-		return s.disk.noteUnused(err)
+		return s.disk.notePrepareError(err)
 	}
-	return s.disk.noteWrite(err) // records whether the disk is full; any other error exits the process
+	return s.disk.noteWrite(err)
 }
 
 // Watch starts the watchdog, which calls exit if a write takes longer than bound. It runs until stop is called.
@@ -192,7 +189,7 @@ func openLog(o Options) (bolt *raftboltdb.BoltStore, file *os.File, err error) {
 		file, err = os.OpenFile(name, flag, mode)
 		return file, err
 	}
-	// catchPanic turns a panic of bbolt into an error. Timeout limits the wait for the file's lock.
+	// Timeout limits the wait for the file's lock.
 	err = catchPanic(func() (err error) {
 		bolt, err = raftboltdb.New(raftboltdb.Options{
 			Path:        path,
@@ -209,17 +206,17 @@ func openLog(o Options) (bolt *raftboltdb.BoltStore, file *os.File, err error) {
 	return bolt, file, nil
 }
 
-// logOwner is the key under which raft.db stores the id of the node that created the log.
-var logOwner = []byte("fencepost-id")
+// logOwnerKey is the key under which raft.db stores the id of the node that created the log.
+var logOwnerKey = []byte("fencepost-id")
 
 // claimLog checks that the log belongs to this node. If the log is new, claimLog stores the node's id in it, under
-// logOwner, and then sets HasLog in the node's identity.
+// logOwnerKey, and then sets HasLog in the node's identity.
 //
 // claimLog fails if the log was lost or swapped. The node then no longer knows what it voted for and acknowledged, so
 // it must not continue under its identity (P9).
 func claimLog(store raft.StableStore, o Options) error {
 	id := o.Identity
-	owner, err := getValue(store, logOwner)
+	owner, err := getValue(store, logOwnerKey)
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return adviseWipe(fmt.Errorf("read whose log this is: %w", err))
 	}
@@ -230,7 +227,7 @@ func claimLog(store raft.StableStore, o Options) error {
 		return fmt.Errorf("%s is not the log that node %q made (it was lost, or exchanged): "+
 			"wipe the data directory, and the node joins again as a new member", o.Dir.File("raft.db"), id.ID)
 	}
-	if err := setValue(store, logOwner, []byte(id.ID)); err != nil {
+	if err := setValue(store, logOwnerKey, []byte(id.ID)); err != nil {
 		return fmt.Errorf("mark the log: %w", err)
 	}
 	id.HasLog = true
@@ -248,7 +245,7 @@ func CreateLog(path, id string, term uint64) error {
 		return err
 	}
 	return errors.Join(
-		setValue(bolt, logOwner, []byte(id)),
+		setValue(bolt, logOwnerKey, []byte(id)),
 		setValue(bolt, []byte(termKey), binary.BigEndian.AppendUint64(nil, term)),
 		bolt.Close(),
 	)

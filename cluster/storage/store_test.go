@@ -59,7 +59,7 @@ func TestP9_WhichFailedAppendsEndTheProcess(t *testing.T) {
 
 func TestP9_AStoreOnAFailedDiskTakesNoEntry(t *testing.T) {
 	s, _ := storeOn(raft.NewInmemStore())
-	s.disk.fail("test", errInjected)
+	s.disk.failAndExit("test", errInjected)
 	wantError(t, s.StoreLog(entryOf(1, 1)), errInjected.Error())
 }
 

@@ -20,11 +20,11 @@ import (
 
 // storedFiles gives read access to the files of a node whose Raft is not running: node.json, raft.db and the journal.
 type storedFiles struct {
-	dir     string                // the data directory
-	id      datadir.Identity      // the contents of node.json; id.HasLog says that the node has created a log
-	lock    *os.File              // the shared lock; nil if the caller holds the lock, or the directory has no lock file
-	bolt    *raftboltdb.BoltStore // raft.db
-	journal *journal
+	dir      string                // the data directory
+	identity datadir.Identity      // the contents of node.json; its HasLog says that the node has created a log
+	lock     *os.File              // the shared lock; nil if the caller holds the lock, or the directory has no lock file
+	bolt     *raftboltdb.BoltStore // raft.db
+	journal  *journal
 }
 
 // openStoredFiles locks a stopped node's data directory for reading, and opens its files.
@@ -36,7 +36,7 @@ func openStoredFiles(dir string) (*storedFiles, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &storedFiles{dir: dir, id: id}
+	f := &storedFiles{dir: dir, identity: id}
 	if f.lock, err = lockToRead(dir); err != nil {
 		return nil, err
 	}
@@ -77,14 +77,14 @@ func (f *storedFiles) openLog() error {
 	info, err := os.Stat(path)
 	missing := errors.Is(err, os.ErrNotExist)
 	switch {
-	case missing && f.id.HasLog:
-		return fmt.Errorf("%s is missing: the log that node %q made was lost", path, f.id.ID)
-	case missing, err == nil && info.Size() == 0 && !f.id.HasLog: // the node has never created a log
-		return fmt.Errorf("node %q has no log yet: it has not entered a cluster", f.id.Name)
+	case missing && f.identity.HasLog:
+		return fmt.Errorf("%s is missing: the log that node %q made was lost", path, f.identity.ID)
+	case missing, err == nil && info.Size() == 0 && !f.identity.HasLog: // the node has never created a log
+		return fmt.Errorf("node %q has no log yet: it has not entered a cluster", f.identity.Name)
 	case err != nil:
 		return fmt.Errorf("open log store: %w", err)
 	}
-	err = catchPanic(func() (err error) { // turns a panic of bbolt at a damaged file into an error
+	err = catchPanic(func() (err error) {
 		f.bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: time.Second}})
 		return err
 	})
@@ -97,16 +97,15 @@ func (f *storedFiles) openLog() error {
 	if err := f.checkNoSettingIsHidden(path); err != nil {
 		return err
 	}
-	owner, err := f.value(logOwner) // the id of the node that created the log
+	owner, err := f.readSetting(logOwnerKey)
 	if err != nil {
 		return fmt.Errorf("read whose log this is: %w", err)
 	}
 	// The owner must be this node. A missing owner is allowed only if the node has not yet created its log.
-	if string(owner) != f.id.ID && (f.id.HasLog || len(owner) > 0) {
-		return fmt.Errorf("%s is not the log that node %q made (it was lost, or exchanged)", path, f.id.ID)
+	if string(owner) != f.identity.ID && (f.identity.HasLog || len(owner) > 0) {
+		return fmt.Errorf("%s is not the log that node %q made (it was lost, or exchanged)", path, f.identity.ID)
 	}
-	// Open the journal read-only. Its files have journalBytes bytes each, and it gets their list through f.value.
-	f.journal, err = readJournal(journalDir{path: f.dir, flag: os.O_RDONLY, get: f.value}, journalBytes)
+	f.journal, err = readJournal(journalDir{path: f.dir, flag: os.O_RDONLY, getSetting: f.readSetting}, journalFileBytes)
 	return err
 }
 
@@ -117,10 +116,10 @@ func (f *storedFiles) openLog() error {
 // absent, checkNoSettingIsHidden verifies the file's structure, and returns an error if that is damaged.
 func (f *storedFiles) checkNoSettingIsHidden(path string) error {
 	missing := func(key string) bool {
-		value, err := f.value([]byte(key))
+		value, err := f.readSetting([]byte(key))
 		return err == nil && value == nil
 	}
-	if !slices.ContainsFunc(settings(), missing) { // settings returns the keys of all settings
+	if !slices.ContainsFunc(settingKeys(), missing) {
 		return nil
 	}
 	// bbolt keeps two meta pages, which point to the data. errOneMetaPage means that one of them is damaged, and
@@ -145,9 +144,9 @@ func (f *storedFiles) close() error {
 	return errors.Join(errs...)
 }
 
-// value reads a setting from raft.db. It returns nil, nil if the setting is absent.
-func (f *storedFiles) value(key []byte) (b []byte, err error) {
-	err = catchPanic(func() (err error) { b, err = getValue(f.bolt, key); return err }) // getValue verifies the checksum
+// readSetting reads a setting from raft.db. It returns nil, nil if the setting is absent.
+func (f *storedFiles) readSetting(key []byte) (b []byte, err error) {
+	err = catchPanic(func() (err error) { b, err = getValue(f.bolt, key); return err })
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return nil, nil
 	}
@@ -161,7 +160,7 @@ func (f *storedFiles) vote() (term, votedIn uint64, votedFor string, err error) 
 		key string
 		to  *uint64
 	}{{"CurrentTerm", &term}, {"LastVoteTerm", &votedIn}} {
-		b, err := f.value([]byte(setting.key))
+		b, err := f.readSetting([]byte(setting.key))
 		if err == nil && b != nil && len(b) != 8 {
 			err = fmt.Errorf("%s has %d bytes", setting.key, len(b))
 		}
@@ -172,7 +171,7 @@ func (f *storedFiles) vote() (term, votedIn uint64, votedFor string, err error) 
 			*setting.to = binary.BigEndian.Uint64(b)
 		}
 	}
-	candidate, err := f.value([]byte("LastVoteCand"))
+	candidate, err := f.readSetting([]byte("LastVoteCand"))
 	votedFor, _, _ = strings.Cut(string(candidate), " ") // the candidate's id may follow its address
 	return term, votedIn, votedFor, err
 }

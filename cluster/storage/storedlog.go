@@ -70,7 +70,7 @@ type Info struct {
 // safe for concurrent use.
 type StoredLog struct {
 	files *storedFiles // the node's identity, raft.db and journal
-	jumps jumps        // the offsets with which jumps.public converts a Raft index to a public one
+	jumps jumps        // converts Raft indexes to public ones
 	first uint64       // the Raft index of Info.First
 	last  uint64       // the Raft index of Info.Last
 	info  Info
@@ -99,7 +99,7 @@ func OpenLogLocked(dir string) (*StoredLog, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &storedFiles{dir: dir, id: id}
+	f := &storedFiles{dir: dir, identity: id}
 	if err := f.openLog(); err != nil {
 		return nil, errors.Join(err, f.close())
 	}
@@ -108,8 +108,8 @@ func OpenLogLocked(dir string) (*StoredLog, error) {
 
 // newStoredLog reads the log in f. It takes ownership of f, and closes it on failure.
 func newStoredLog(f *storedFiles) (*StoredLog, error) {
-	s := &StoredLog{files: f, info: Info{Node: f.id.Name, ID: f.id.ID, ClusterID: f.id.ClusterID}}
-	if err := s.read(); err != nil {
+	s := &StoredLog{files: f, info: Info{Node: f.identity.Name, ID: f.identity.ID, ClusterID: f.identity.ClusterID}}
+	if err := s.load(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
@@ -136,7 +136,7 @@ func (s *StoredLog) Replay() (Replayed, error) {
 	replica := fsm.NewReplica(state) // applies entries to state, and compares it with the leaders' state digests
 	result := Replayed{State: state, Index: s.snapshot.Index, Term: s.snapshot.Term}
 	for i := result.Index + 1; s.first != 0 && i <= s.last; i++ { // s.first is 0 if the log is empty
-		l, err := s.at(i)
+		l, err := s.readEntry(i)
 		if err != nil {
 			return result, err
 		}
@@ -166,13 +166,13 @@ func (s *StoredLog) Close() error { return s.files.close() }
 // Each calls visit, in order, for the entries whose public indexes lie between from and to, inclusive. If to is 0,
 // there is no upper limit. Each stops at the first error, and returns it.
 func (s *StoredLog) Each(from, to uint64, visit func(Entry) error) error {
-	first, last := s.entries(from, to)
+	first, last := s.raftIndexRange(from, to)
 	for i := first; i != 0 && i <= last; i++ {
-		l, err := s.at(i)
+		l, err := s.readEntry(i)
 		if err != nil {
 			return err
 		}
-		if err := visit(s.entry(l)); err != nil {
+		if err := visit(s.decodeEntry(l)); err != nil {
 			return err
 		}
 	}
@@ -182,25 +182,25 @@ func (s *StoredLog) Each(from, to uint64, visit func(Entry) error) error {
 // Count returns how many entries Each would visit. That can be fewer than the range has indexes, because a restore
 // of a backup skips public indexes.
 func (s *StoredLog) Count(from, to uint64) uint64 {
-	first, last := s.entries(from, to)
+	first, last := s.raftIndexRange(from, to)
 	if first == 0 {
 		return 0
 	}
 	return last - first + 1
 }
 
-// entries converts a range of public indexes, as for Each, to the Raft indexes of the first and the last entry in
-// it. It returns 0, 0 if the range has no entries.
-func (s *StoredLog) entries(from, to uint64) (first, last uint64) {
+// raftIndexRange converts a range of public indexes, as for Each, to the Raft indexes of the first and the last entry
+// in it. It returns 0, 0 if the range has no entries.
+func (s *StoredLog) raftIndexRange(from, to uint64) (first, last uint64) {
 	if s.first == 0 {
 		return 0, 0
 	}
 	n := int(s.last - s.first + 1)
 	// before counts the entries before the range, and through counts those up to its end.
-	before := sort.Search(n, func(i int) bool { return s.jumps.public(s.first+uint64(i)) >= from })
+	before := sort.Search(n, func(i int) bool { return s.jumps.publicIndex(s.first+uint64(i)) >= from })
 	through := n
 	if to != 0 {
-		through = sort.Search(n, func(i int) bool { return s.jumps.public(s.first+uint64(i)) > to })
+		through = sort.Search(n, func(i int) bool { return s.jumps.publicIndex(s.first+uint64(i)) > to })
 	}
 	if before >= through {
 		return 0, 0
@@ -208,10 +208,10 @@ func (s *StoredLog) entries(from, to uint64) (first, last uint64) {
 	return s.first + uint64(before), s.first + uint64(through) - 1
 }
 
-// read verifies the snapshots, reads the whole log, and fills in the fields of s.
-func (s *StoredLog) read() (err error) {
+// load verifies the snapshots, reads the whole log, and fills in the fields of s.
+func (s *StoredLog) load() (err error) {
 	f := s.files
-	snapshot, err := NewestSnapshot(f.dir, f.id.ClusterID)
+	snapshot, err := NewestSnapshot(f.dir, f.identity.ClusterID)
 	if err != nil {
 		return err
 	}
@@ -219,7 +219,7 @@ func (s *StoredLog) read() (err error) {
 	s.jumps = jumps{{0, snapshot.base}}
 	s.snapshot = snapshot
 	if snapshot.Index > 0 {
-		s.info.Snapshot = Position{s.jumps.public(snapshot.Index), snapshot.Term}
+		s.info.Snapshot = Position{s.jumps.publicIndex(snapshot.Index), snapshot.Term}
 		s.info.Committed = s.info.Snapshot.Index
 	}
 	if s.info.CurrentTerm, s.info.VotedInTerm, s.info.VotedFor, err = f.vote(); err != nil {
@@ -229,8 +229,8 @@ func (s *StoredLog) read() (err error) {
 	first, last := f.journal.bounds()
 	// Fail if one of the damaged snapshots in the directory has data that exists nowhere else.
 	for _, d := range snapshot.damaged {
-		if !s.covers(d, first, last) {
-			return d.damage // the error that describes the snapshot's damage
+		if !s.canDiscard(d, first, last) {
+			return d.damageErr
 		}
 	}
 	if err := logcheck.NoGap(snapshot.Index, first); err != nil { // no entries may be missing between snapshot and log
@@ -245,23 +245,23 @@ func (s *StoredLog) read() (err error) {
 	}
 	if first != 0 && first <= last {
 		s.first, s.last = first, last
-		s.info.First, s.info.Last = s.jumps.public(first), s.jumps.public(last)
+		s.info.First, s.info.Last = s.jumps.publicIndex(first), s.jumps.publicIndex(last)
 	}
 	return nil
 }
 
-// covers reports whether the damaged snapshot d can be discarded without losing data. first and last are the log's
+// canDiscard reports whether the damaged snapshot d can be discarded without losing data. first and last are the log's
 // bounds. d can be discarded in two cases:
 //   - The newest intact snapshot is at least as new as d.
 //   - The log has all entries from the newest intact snapshot up to d's index, and there it has d's term.
-func (s *StoredLog) covers(d snapshotDir, first, last uint64) bool {
+func (s *StoredLog) canDiscard(d snapshotDir, first, last uint64) bool {
 	if d.index <= s.snapshot.Index {
 		return true
 	}
 	if first == 0 || first > s.snapshot.Index+1 || last < d.index {
 		return false
 	}
-	l, err := s.at(d.index)
+	l, err := s.readEntry(d.index)
 	return err == nil && l.Term == d.term
 }
 
@@ -281,7 +281,7 @@ func (s *StoredLog) scan(first, last uint64, snapshot StoredSnapshot) (begin uin
 		s.info.Committed = s.info.Snapshot.Index
 	}
 	for i := first; i != 0 && i <= last; i++ {
-		l, err := s.at(i)
+		l, err := s.readEntry(i)
 		if err != nil {
 			return 0, nil, err
 		}
@@ -290,7 +290,7 @@ func (s *StoredLog) scan(first, last uint64, snapshot StoredSnapshot) (begin uin
 			abandon(i)
 			continue
 		}
-		if e := s.entry(l); e.Command != nil {
+		if e := s.decodeEntry(l); e.Command != nil {
 			// A Tick's digest index is a public index that the leader had applied, or 0. Other commands give 0.
 			s.info.Committed = max(s.info.Committed, e.Command.GetTick().GetDigestIndex())
 			if c := e.Command.GetRestoreCommit(); c != nil { // the last step of restoring a backup
@@ -304,8 +304,8 @@ func (s *StoredLog) scan(first, last uint64, snapshot StoredSnapshot) (begin uin
 	return begin, restores, nil
 }
 
-// at reads the entry with the given Raft index.
-func (s *StoredLog) at(index uint64) (*raft.Log, error) {
+// readEntry reads the entry with the given Raft index.
+func (s *StoredLog) readEntry(index uint64) (*raft.Log, error) {
 	l, err := s.files.journal.get(index)
 	if err != nil {
 		return nil, fmt.Errorf("read entry %d of the log in %s: %w", index, s.files.dir, err)
@@ -313,9 +313,9 @@ func (s *StoredLog) at(index uint64) (*raft.Log, error) {
 	return l, nil
 }
 
-// entry decodes a Raft log entry.
-func (s *StoredLog) entry(l *raft.Log) Entry {
-	e := Entry{Index: s.jumps.public(l.Index), Term: l.Term, Data: l.Data}
+// decodeEntry decodes a Raft log entry.
+func (s *StoredLog) decodeEntry(l *raft.Log) Entry {
+	e := Entry{Index: s.jumps.publicIndex(l.Index), Term: l.Term, Data: l.Data}
 	switch l.Type {
 	case raft.LogCommand:
 		e.Type = "command"

@@ -57,7 +57,7 @@ func lastRecord(t *testing.T, dir string) (path string, at int64) {
 		t.Fatal(err)
 	}
 	defer f.close()
-	return filepath.Join(dir, journalName(f.journal.active.id)), f.journal.active.last
+	return filepath.Join(dir, journalName(f.journal.active.id)), f.journal.active.lastOffset
 }
 
 func spoil(t *testing.T, path string, at int64) {
@@ -83,7 +83,7 @@ func TestReadLogWithATornJournal(t *testing.T) {
 	_, whole := readUnchanged(t, dir)
 	torn := copied(t, dir)
 	path, at := lastRecord(t, torn)
-	for i := range int64(recordHeadSize) { // its first sector has something else
+	for i := range int64(recordHeaderSize) { // its first sector has something else
 		spoil(t, path, at+i)
 	}
 	info, entries := readUnchanged(t, torn)
@@ -99,7 +99,7 @@ func TestReadLogWithATornJournal(t *testing.T) {
 	}
 
 	damaged := copied(t, dir)
-	spoil(t, filepath.Join(damaged, filepath.Base(path)), at-journalPage+recordHeadSize) // the record before, of one page
+	spoil(t, filepath.Join(damaged, filepath.Base(path)), at-journalPage+recordHeaderSize) // the record before, of one page
 	if _, err := openAndRead(damaged, nil); !errors.Is(err, errDamaged) {
 		t.Fatalf("a damaged record before others: %v", err)
 	}
@@ -134,7 +134,7 @@ func TestReadLogRefuses(t *testing.T) {
 		"empty log":         {put("raft.db", ""), "raft.db"},
 		"no log of bbolt":   {put("raft.db", strings.Repeat("x", 1<<16)), "raft.db"},
 		"lost journal":      {remove("raft.journal1"), "raft.journal1"},
-		"foreign journal":   {put("raft.journal1", string(make([]byte, journalBytes))), "is another's"},
+		"foreign journal":   {put("raft.journal1", string(make([]byte, journalFileBytes))), "is another's"},
 		"lost snapshots":    {remove("snapshots"), "no snapshot reaches so far"},
 		"not of a cluster": {func(t *testing.T, dir string) {
 			remove("raft.db")(t, dir)

@@ -53,7 +53,7 @@ func (s StoredSnapshot) Read() (*fsm.State, error) {
 type snapshotDir struct {
 	path        string
 	index, term uint64 // parsed from the directory's name
-	damage      error  // what is wrong with the snapshot; nil if no damage was found
+	damageErr   error  // what is wrong with the snapshot; nil if no damage was found
 }
 
 // NewestSnapshot returns the newest intact snapshot in a data directory. It verifies the state of that snapshot and
@@ -79,11 +79,11 @@ func NewestSnapshot(dataDir, clusterID string) (newest StoredSnapshot, err error
 				newest = StoredSnapshot{Index: d.index, Term: d.term, path: state}
 			}
 		}
-		if unreadable(err) { // an I/O or permission error, which is no proof of damage
+		if isAccessError(err) { // no proof of damage
 			return newest, fmt.Errorf("snapshot %s: %w", d.path, err)
 		}
 		if err != nil {
-			d.damage = fmt.Errorf("snapshot %s: %w", d.path, err)
+			d.damageErr = fmt.Errorf("snapshot %s: %w", d.path, err)
 			damaged = append(damaged, d)
 		}
 	}
@@ -160,9 +160,9 @@ func checkMeta(d snapshotDir) (stateSum []byte, err error) {
 	return meta.CRC, err
 }
 
-// unreadable reports whether err is an I/O or permission error, in which case the file itself may be intact. A
+// isAccessError reports whether err is an I/O or permission error, in which case the file itself may be intact. A
 // missing file does not count.
-func unreadable(err error) bool {
+func isAccessError(err error) bool {
 	var p *fs.PathError
 	return errors.As(err, &p) && !errors.Is(err, os.ErrNotExist)
 }

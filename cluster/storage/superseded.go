@@ -19,8 +19,7 @@ import (
 // that whole log. Raft would keep the log (hashicorp/raft#697). If this node later became the leader, it would send
 // the uncommitted entries from that log to other nodes, as if they were committed.
 func (s Store) StoreLogs(logs []*raft.Log) error {
-	// s.newest.meta is the newest snapshot that Raft has loaded, at startup or from a leader.
-	if snapshot := s.newest.meta.Load(); snapshot != nil && len(logs) > 0 && logs[0].Index == snapshot.Index+1 {
+	if snapshot := s.newest.opened.Load(); snapshot != nil && len(logs) > 0 && logs[0].Index == snapshot.Index+1 {
 		if err := s.dropIfSuperseded(snapshot); err != nil {
 			return fmt.Errorf("drop the log that snapshot %d supersedes: %w", snapshot.Index, err)
 		}
@@ -46,11 +45,11 @@ func (s *Store) dropIfSuperseded(snapshot *raft.SnapshotMeta) error {
 // newestSnapshot wraps a snapshot store, and tracks which snapshot is the newest.
 type newestSnapshot struct {
 	raft.SnapshotStore
-	// meta is the newest snapshot that Raft has opened, or nil. Raft opens the newest snapshot at startup, and
+	// opened is the newest snapshot that Raft has opened, or nil. Raft opens the newest snapshot at startup, and
 	// each one that it has received from a leader.
-	meta atomic.Pointer[raft.SnapshotMeta]
+	opened atomic.Pointer[raft.SnapshotMeta]
 
-	// stored is like meta, but also counts the snapshots that this node has written itself. Only its ID, Index and
+	// stored is like opened, but also counts the snapshots that this node has written itself. Only its ID, Index and
 	// Term are always set. Store.Missing uses it to notice when the newest snapshot has been deleted.
 	stored atomic.Pointer[raft.SnapshotMeta]
 }
@@ -65,15 +64,15 @@ func (n *newestSnapshot) noteStored(meta *raft.SnapshotMeta) {
 	}
 }
 
-// Open opens a snapshot, and records it in n.stored and n.meta if it is the newest so far.
+// Open opens a snapshot, and records it in n.stored and n.opened if it is the newest so far.
 func (n *newestSnapshot) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, data, err := n.SnapshotStore.Open(id)
 	if err == nil {
 		n.noteStored(meta)
 	}
-	// If the snapshot was opened, set n.meta in the same way, unless it holds one that is at least as new.
+	// If the snapshot was opened, set n.opened in the same way, unless it holds one that is at least as new.
 	for err == nil {
-		if old := n.meta.Load(); old != nil && old.Index >= meta.Index || n.meta.CompareAndSwap(old, meta) {
+		if old := n.opened.Load(); old != nil && old.Index >= meta.Index || n.opened.CompareAndSwap(old, meta) {
 			break
 		}
 	}
@@ -104,7 +103,7 @@ func (k orderedSink) Close() error {
 		return err
 	}
 	k.newest.noteStored(&raft.SnapshotMeta{ID: k.ID(), Index: k.index, Term: k.term})
-	if newest := k.newest.meta.Load(); newest != nil && newest.Index > k.index {
+	if newest := k.newest.opened.Load(); newest != nil && newest.Index > k.index {
 		return fmt.Errorf("snapshot %d has arrived meanwhile, and replaces it", newest.Index)
 	}
 	return nil

@@ -96,7 +96,7 @@ func TestP9_OpeningAnOlderSnapshotDoesNotMakeItTheNewest(t *testing.T) {
 		must(t, err)
 		must(t, data.Close())
 	}
-	if got := store.meta.Load().Index; got != 8 {
+	if got := store.opened.Load().Index; got != 8 {
 		t.Errorf("the newest is %d, want 8", got)
 	}
 }

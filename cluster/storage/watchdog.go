@@ -26,8 +26,8 @@ type watchedStore struct {
 
 	flushes flushMeter // measures how long appends take, to detect a slow disk
 
-	cut  atomic.Bool                  // the end of the log was deleted, and no append has succeeded since
-	fail func(what string, err error) // exits the process; may be nil
+	endDeleted  atomic.Bool                  // the end of the log was deleted, and no append has succeeded since
+	failAndExit func(what string, err error) // may be nil
 }
 
 // writeTimer holds when the write in progress began, in nanoseconds after watchedStore.started, or 0 if no write is
@@ -35,11 +35,13 @@ type watchedStore struct {
 // and so may lie in the future.
 type writeTimer struct{ since atomic.Int64 }
 
-// slowestDisk is the lowest throughput that a disk must have, in bytes per second.
-const slowestDisk = 4 << 20
+// minDiskBytesPerSecond is the lowest throughput that a disk must have.
+const minDiskBytesPerSecond = 4 << 20
 
 // timeToWrite returns the extra time that a write is allowed because of its size.
-func timeToWrite(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowestDisk }
+func timeToWrite(bytes int) time.Duration {
+	return time.Duration(bytes) * time.Second / minDiskBytesPerSecond
+}
 
 func watchStore(logs raft.LogStore, stable raft.StableStore) *watchedStore {
 	// started lies in the past, so that no write begins at time 0, which means "no write".
@@ -62,19 +64,19 @@ func (s *watchedStore) StoreLogs(logs []*raft.Log) error {
 	}
 	write := func() error { return s.LogStore.StoreLogs(logs) }
 	// The write is timed twice: by s.timed for the watchdog, and by s.flushes to detect a slow disk.
-	return s.checkReplaced(s.timed(&s.append, bytes, func() error { return s.flushes.time(bytes, write) }))
+	return s.exitIfReplacementFailed(s.timed(&s.append, bytes, func() error { return s.flushes.measure(bytes, write) }))
 }
 
-// checkReplaced takes the result of an append, and returns it unchanged.
+// exitIfReplacementFailed takes the result of an append, and returns it unchanged.
 //
 // When a follower's entries conflict with its leader's, Raft deletes the end of the log, and then appends the
 // leader's entries. If that append fails, Raft continues as if the log still had the deleted entries. So
-// checkReplaced exits the process in that case.
-func (s *watchedStore) checkReplaced(err error) error {
+// exitIfReplacementFailed exits the process in that case.
+func (s *watchedStore) exitIfReplacementFailed(err error) error {
 	if err == nil {
-		s.cut.Store(false)
-	} else if s.cut.Load() && s.fail != nil {
-		s.fail("the end of the log was deleted, and what replaces it cannot be written", err)
+		s.endDeleted.Store(false)
+	} else if s.endDeleted.Load() && s.failAndExit != nil {
+		s.failAndExit("the end of the log was deleted, and what replaces it cannot be written", err)
 	}
 	return err
 }
@@ -86,7 +88,7 @@ func (s *watchedStore) DeleteRange(first, last uint64) error {
 	}
 	err = s.timed(&s.compact, 0, func() error { return s.LogStore.DeleteRange(first, last) })
 	if err == nil && last >= newest {
-		s.cut.Store(true)
+		s.endDeleted.Store(true)
 	}
 	return err
 }
@@ -121,7 +123,7 @@ const checksPerBound = 10
 // write gets time to finish after the process resumes.
 func (s *watchedStore) watch(ctx context.Context, bound time.Duration, exit func(why string)) {
 	var seen sightings
-	for ticks := time.Tick(bound / checksPerBound); await.Next(ctx, ticks); { // Next waits for a tick; false if ctx is done
+	for ticks := time.Tick(bound / checksPerBound); await.Next(ctx, ticks); {
 		if s.stalled(&seen, int64(time.Since(s.started)), bound) {
 			exit(fmt.Sprintf("a write to the log has taken longer than %s: the disk is stalled", bound))
 			return
