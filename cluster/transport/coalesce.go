@@ -23,9 +23,9 @@ func continues(first, second raft.RPC) bool {
 	return b.Term == a.Term && b.PrevLogEntry == index && b.PrevLogTerm == term
 }
 
-// join merges two appends, of which the second continues the first. Raft's answer to the merged append goes to both.
-// The parameter closed signals the transport's shutdown, which ends the wait for that answer.
-func join(first, second raft.RPC, closed <-chan struct{}) raft.RPC {
+// mergeAppends merges two appends, of which the second continues the first. Raft's answer to the merged append goes to
+// both. The parameter closed signals the transport's shutdown, which ends the wait for that answer.
+func mergeAppends(first, second raft.RPC, closed <-chan struct{}) raft.RPC {
 	joined := *first.Command.(*raft.AppendEntriesRequest)
 	rest := second.Command.(*raft.AppendEntriesRequest)
 	joined.Entries = slices.Concat(joined.Entries, rest.Entries)

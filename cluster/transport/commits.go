@@ -26,13 +26,13 @@ type announcement struct {
 // leaderCommits records the commit indexes that leaders announce. Raft caps a follower's commit
 // index at the end of its own log, so that does not show how far behind the follower is.
 type leaderCommits struct {
-	mu            sync.Mutex     // guards all fields
-	first, latest uint64         // the first and the highest commit index announced since this node started
-	term          uint64         // the term of the latest append with a commit index
-	arrived       time.Time      // when that append arrived
-	termEntry     uint64         // the index of an entry that the leader created in that term; 0 if none is known
-	unapplied     []announcement // the announcements that are newer than currentAt, oldest first
-	currentAt     time.Time      // the latest time at which this node is known to have been current
+	mu             sync.Mutex     // guards all fields
+	first, highest uint64         // the first and the highest commit index announced since this node started
+	term           uint64         // the term of the latest append with a commit index
+	arrived        time.Time      // when that append arrived
+	termEntry      uint64         // the index of an entry that the leader created in that term; 0 if none is known
+	unapplied      []announcement // the announcements that are newer than currentAt, oldest first
+	currentAt      time.Time      // the latest time at which this node is known to have been current
 }
 
 // note records the commit index of an incoming append. It ignores other messages, and appends of a term before
@@ -54,22 +54,22 @@ func (c *leaderCommits) note(message any, ownTerm uint64) {
 	// Learn no time from a commit index that may be outdated. That applies to an index below the highest one so far. It
 	// also applies if an append with entries repeats the highest index: the append may be a retry, which still carries
 	// the commit index of its first attempt.
-	mayBeOld := len(a.Entries) > 0 && a.LeaderCommitIndex == c.latest
-	if mayBeOld || a.LeaderCommitIndex < c.latest {
+	mayBeOld := len(a.Entries) > 0 && a.LeaderCommitIndex == c.highest
+	if mayBeOld || a.LeaderCommitIndex < c.highest {
 		return
 	}
-	c.latest = a.LeaderCommitIndex
+	c.highest = a.LeaderCommitIndex
 	// The commit index covers all commits of earlier leaders only once this leader has committed an entry of its own
 	// term.
-	knowsAll := c.termEntry != 0 && a.LeaderCommitIndex >= c.termEntry
-	if sentAfter.IsZero() || !knowsAll {
+	coversEarlierTerms := c.termEntry != 0 && a.LeaderCommitIndex >= c.termEntry
+	if sentAfter.IsZero() || !coversEarlierTerms {
 		return
 	}
 	// Replace the newest announcement if the list is full, or if that announcement has the same index.
-	if n := len(c.unapplied); n == maxAnnouncements || (n > 0 && c.unapplied[n-1].index == c.latest) {
+	if n := len(c.unapplied); n == maxAnnouncements || (n > 0 && c.unapplied[n-1].index == c.highest) {
 		c.unapplied = c.unapplied[:n-1]
 	}
-	c.unapplied = append(c.unapplied, announcement{c.latest, sentAfter})
+	c.unapplied = append(c.unapplied, announcement{c.highest, sentAfter})
 }
 
 // firstOfOwnTerm looks at the append's previous entry and at its entries, and returns the index of the first one that
@@ -133,7 +133,7 @@ func (c *leaderCommits) advance(at time.Time) time.Time {
 func (t *Transport) LeaderCommits() (first, latest uint64) {
 	t.receiver.commits.mu.Lock()
 	defer t.receiver.commits.mu.Unlock()
-	return t.receiver.commits.first, t.receiver.commits.latest
+	return t.receiver.commits.first, t.receiver.commits.highest
 }
 
 // CurrentAt returns the latest time such that this node is known to have applied every change acknowledged by then.
@@ -144,7 +144,7 @@ func (t *Transport) LeaderCommits() (first, latest uint64) {
 func (t *Transport) CurrentAt(ledTerm uint64, applied func(index uint64) bool) time.Time {
 	if ledTerm != 0 {
 		// A leader is current at the latest time at which, as a majority has confirmed, it was still the leader.
-		return t.receiver.commits.advance(t.router.quorum.confirmed(ledTerm).at)
+		return t.receiver.commits.advance(t.router.quorum.majorityStamp(ledTerm).at)
 	}
 	return t.receiver.commits.advance(t.receiver.commits.latestApplied(applied))
 }

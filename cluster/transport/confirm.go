@@ -34,11 +34,11 @@ const (
 // It replaces Raft's VerifyLeader, which counts non-voters, and counts answers to messages sent before the call.
 func (t *Transport) ConfirmLeader(ctx context.Context, term uint64) error {
 	metrics.IncrCounter([]string{"raft", "verify_leader"}, 1) // a published metric, which VerifyLeader would increment
-	c := t.router.quorum.request(term)                        // the confirmation; c.done is closed once it is decided
+	confirmation := t.router.quorum.requestConfirmation(term)
 	await.Signal(t.extra.wake)
 	select {
-	case <-c.done:
-		return c.err
+	case <-confirmation.done:
+		return confirmation.err
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-t.ctx.Done():
@@ -49,9 +49,9 @@ func (t *Transport) ConfirmLeader(ctx context.Context, term uint64) error {
 // extraHeartbeats sends heartbeats in addition to Raft's, so that a confirmation need not wait for Raft's next
 // messages. Raft's messages count for the confirmation too, so an extra heartbeat that fails or is skipped needs no retry.
 type extraHeartbeats struct {
-	router  *router                 // the lowest sending layer, which also has the quorum
-	maySend func(term uint64) error // fails if this node's leadership of the term is over or ending
-	wake    chan struct{}           // signalled when a confirmation is waiting; has a buffer of one
+	router       *router                 // the lowest sending layer, which also has the quorum
+	checkMaySend func(term uint64) error // the Transport's method
+	wake         chan struct{}           // signalled when a confirmation is waiting; has a buffer of one
 
 	mu       sync.Mutex            // guards inFlight
 	inFlight map[raft.ServerID]int // the number of unanswered extra heartbeats to each voter
@@ -60,19 +60,18 @@ type extraHeartbeats struct {
 // run sends one round for the newest waiting confirmation, which also serves all older ones. It then waits until
 // that confirmation is decided or the next round is due, and repeats until ctx is done.
 func (e *extraHeartbeats) run(ctx context.Context) {
-	var served *confirmation // the confirmation for which the last round was sent
+	var lastServed *confirmation
 	for ctx.Err() == nil {
-		newest, latency := e.router.quorum.pending() // latency is how long the last successful confirmation took
+		newest, lastLatency := e.router.quorum.pending()
 		if newest == nil {
 			await.Next(ctx, e.wake)
 			continue
 		}
-		if newest != served && e.maySend(newest.term) == nil {
-			served = newest
+		if newest != lastServed && e.checkMaySend(newest.term) == nil {
+			lastServed = newest
 			e.sendRound(ctx, newest.term)
 		}
-		// Wait for a fraction of the round trip, but at least minRoundGap and at most maxRoundGap.
-		gap := min(max(latency/roundsPerTrip, minRoundGap), maxRoundGap)
+		gap := min(max(lastLatency/roundsPerTrip, minRoundGap), maxRoundGap)
 		select {
 		case <-newest.done:
 		case <-time.After(gap):
@@ -103,13 +102,11 @@ func (e *extraHeartbeats) send(voter raft.Server, term uint64) (accepted bool) {
 	if pooled, ok := r.Network.(pooledNetwork); ok { // over TCP, use other connections than Raft's own heartbeats
 		send = pooled.sendExtraHeartbeat
 	}
-	// Send to the voter's current address, in case it has moved. The header has no note (nil).
-	to := r.route(voter.ID, voter.Address)
+	to := r.currentAddress(voter.ID, voter.Address)
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: r.headerWith(nil), Term: term}
 	var answer raft.AppendEntriesResponse
-	sent := r.quorum.stamp() // marks the moment of sending: the answer counts only for reads that asked before it
-	// The heartbeat is useless if it fails, or if another node than the voter has answered.
-	if send(voter.ID, to, heartbeat, &answer) != nil || r.checkSender(voter.ID, to, answer.RPCHeader) != nil {
+	sent := r.quorum.newStamp() // the answer counts only for reads that asked before it
+	if send(voter.ID, to, heartbeat, &answer) != nil || r.checkAnsweredBy(voter.ID, to, answer.RPCHeader) != nil {
 		return false
 	}
 	return r.quorum.noteAnswer(voter.ID, term, sent, &answer)

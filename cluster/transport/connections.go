@@ -82,7 +82,7 @@ type streamLayer struct {
 	advertised net.Addr
 	greeting   string  // greetingMagic and the cluster's id
 	secrets    Keyring // nil if no proof of a secret is required
-	own        string  // this node's address; proofs include it, so they can't be relayed to another node
+	ownAddress string  // proofs include it, so they can't be relayed to another node
 	log        hclog.Logger
 	tls        *tlsLayer // nil without TLS
 	dial       Dialer
@@ -97,12 +97,12 @@ type streamLayer struct {
 
 func newStreamLayer(l net.Listener, advertised net.Addr, dial Dialer, o Options) *streamLayer {
 	s := &streamLayer{
-		Listener: l, advertised: advertised, greeting: greetingMagic + o.ClusterID, secrets: o.keyring(), own: o.Advertise, log: o.Log, tls: newTLSLayer(o.TLS), dial: dial,
+		Listener: l, advertised: advertised, greeting: greetingMagic + o.ClusterID, secrets: o.keyring(), ownAddress: o.Advertise, log: o.Log, tls: newTLSLayer(o.TLS), dial: dial,
 		timeout: o.Timeout, greeted: make(chan net.Conn), done: make(chan struct{}),
 	}
 	s.wg.Go(s.accept)
 	if s.tls != nil {
-		s.wg.Go(func() { s.tls.sweep(s.done) }) // closes connections whose certificates are no longer valid
+		s.wg.Go(func() { s.tls.closeInvalid(s.done) })
 	}
 	return s
 }
@@ -133,8 +133,8 @@ func (s *streamLayer) accept() {
 
 // greet hands an accepted connection to Raft if it comes from a node of this cluster, and closes it otherwise.
 func (s *streamLayer) greet(raw net.Conn) {
-	c, ours := s.welcome(raw)
-	s.greetings.done(raw)
+	c, ours := s.verifyPeer(raw)
+	s.greetings.remove(raw)
 	if !ours {
 		c.Close()
 		return
@@ -149,13 +149,13 @@ func (s *streamLayer) greet(raw net.Conn) {
 	}
 }
 
-// welcome takes an accepted connection through the three steps, and reports whether it comes from a node of this
+// verifyPeer takes an accepted connection through the three steps, and reports whether it comes from a node of this
 // cluster. Either way, the caller must use or close the returned connection, which may wrap c.
-func (s *streamLayer) welcome(c net.Conn) (_ net.Conn, ours bool) {
+func (s *streamLayer) verifyPeer(c net.Conn) (_ net.Conn, ours bool) {
 	timeout := max(greetingTimeout, 2*s.timeout) // for all steps together
 	deadline := time.Now().Add(timeout)
 	if s.tls != nil {
-		secured, err := s.tls.accepted(c, timeout) // the TLS handshake, which logs its own failures
+		secured, err := s.tls.handshakeAsServer(c, timeout) // logs its own failures
 		if err != nil {
 			return c, false
 		}
@@ -171,7 +171,7 @@ func (s *streamLayer) welcome(c net.Conn) (_ net.Conn, ours bool) {
 	}
 	if s.secrets != nil {
 		c.SetWriteDeadline(deadline)
-		secret, err := proveAsListener(c, s.secrets.NodeSecrets(), s.greeting+s.own)
+		secret, err := proveAsListener(c, s.secrets.NodeSecrets(), s.greeting+s.ownAddress)
 		if err != nil {
 			s.log.Warn("refused a Raft connection", "from", c.RemoteAddr(), "error", err)
 			return c, false
@@ -191,15 +191,15 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 	}
 }
 
-// Dial connects to another node. If there are node secrets, it returns a renewedConn, which reconnects by itself when a
-// newer secret is added or its own is dropped.
+// Dial connects to another node. If there are node secrets, it returns a reconnectingConn, which reconnects by itself
+// when a newer secret is added or its own is dropped.
 func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if s.secrets == nil {
 		c, _, err := s.connect(address, timeout)
 		return c, err
 	}
-	c := &renewedConn{secrets: s.secrets, connect: func() (net.Conn, string, error) { return s.connect(address, timeout) }}
-	if err := c.renew(); err != nil { // makes the first connection
+	c := &reconnectingConn{secrets: s.secrets, connect: func() (net.Conn, string, error) { return s.connect(address, timeout) }}
+	if err := c.reconnect(); err != nil { // makes the first connection
 		return nil, err
 	}
 	return c, nil
@@ -212,7 +212,7 @@ func (s *streamLayer) connect(address raft.ServerAddress, timeout time.Duration)
 		return nil, "", err
 	}
 	if s.tls != nil {
-		secured, err := s.tls.dialled(c, string(address), timeout)
+		secured, err := s.tls.handshakeAsClient(c, string(address), timeout)
 		if err != nil {
 			c.Close()
 			return nil, "", err
@@ -247,8 +247,8 @@ func dialTCP(address string, timeout time.Duration) (net.Conn, error) {
 // sent again for ever. One goroutine uses a sizedConn at a time.
 type sizedConn struct {
 	net.Conn
-	bound time.Duration // the timeout that Raft set for the current exchange; 0 if it has none
-	sent  int           // the bytes written in the current exchange
+	timeout time.Duration // the timeout that Raft set for the current exchange; 0 if it has none
+	sent    int           // the bytes written in the current exchange
 }
 
 // sizedChunk is how many bytes are written between two extensions of the deadline.
@@ -256,9 +256,9 @@ const sizedChunk = 256 << 10
 
 // SetDeadline starts a new exchange: Raft calls it before each one.
 func (c *sizedConn) SetDeadline(t time.Time) error {
-	c.sent, c.bound = 0, time.Until(t)
+	c.sent, c.timeout = 0, time.Until(t)
 	if t.IsZero() {
-		c.bound = 0
+		c.timeout = 0
 	}
 	return c.Conn.SetDeadline(t)
 }
@@ -268,8 +268,8 @@ func (c *sizedConn) SetDeadline(t time.Time) error {
 func (c *sizedConn) Write(b []byte) (n int, err error) {
 	for len(b) > 0 && err == nil {
 		chunk := b[:min(len(b), sizedChunk)]
-		if c.sent += len(chunk); c.bound > 0 && c.sent > sizedChunk {
-			if err := c.Conn.SetDeadline(time.Now().Add(c.bound + timeToSend(c.sent))); err != nil {
+		if c.sent += len(chunk); c.timeout > 0 && c.sent > sizedChunk {
+			if err := c.Conn.SetDeadline(time.Now().Add(c.timeout + timeToSend(c.sent))); err != nil {
 				return n, err
 			}
 		}
@@ -293,8 +293,10 @@ func (s *streamLayer) Close() error {
 	return err
 }
 
-// slowestLink is how many bytes per second a connection must carry. A large message gets the time that it takes at
-// this rate, in addition to the timeout for small messages.
-const slowestLink = 4 << 20
+// minLinkBytesPerSecond is the lowest throughput that a connection must have. A large message gets the time that it
+// takes at this rate, in addition to the timeout for small messages.
+const minLinkBytesPerSecond = 4 << 20
 
-func timeToSend(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowestLink }
+func timeToSend(bytes int) time.Duration {
+	return time.Duration(bytes) * time.Second / minLinkBytesPerSecond
+}

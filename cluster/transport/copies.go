@@ -17,8 +17,7 @@ var errOnlyACopy = errors.New("a copy has answered, and no majority without it")
 // markedIfCopy is the copy's side. If this node is a copy and rpc is an append, it wraps rpc so that the answer carries
 // the note "copy". Otherwise it returns rpc unchanged.
 func (rc *receiver) markedIfCopy(rpc raft.RPC) raft.RPC {
-	// abstains returns an error if this node knows that it is a copy, and nil otherwise.
-	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || rc.node.abstains() == nil {
+	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || rc.node.checkNotCopy() == nil {
 		return rpc
 	}
 	answers := make(chan raft.RPCResponse, 1)
@@ -41,34 +40,33 @@ func (rc *receiver) markedIfCopy(rpc raft.RPC) raft.RPC {
 type copyFilter struct {
 	node   Node
 	quorum *quorum // records which appends the voters have accepted; it ignores the answers of copies
-	// pause sleeps for d and returns true. It returns false if this node no longer replicates to the node id in the
-	// term, or shuts down.
-	pause func(id raft.ServerID, term uint64, d time.Duration) (waited bool)
+	// sleepIfReplicating sleeps for d and returns true. It returns false if this node no longer replicates to the node
+	// id in the term, or shuts down.
+	sleepIfReplicating func(id raft.ServerID, term uint64, d time.Duration) (waited bool)
 }
 
-// await blocks until Raft may see the answer to an append. Only a copy's success has to wait. await fails if this node
-// stops leading first. sent marks when the append was sent: a later append has a greater sent.sequence.
-func (f *copyFilter) await(id raft.ServerID, sent stamp, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if !resp.Success || !isOfCopy(resp) {
+// holdUntilDecided blocks until Raft may see the answer to an append. Only a copy's success has to wait. It fails if
+// this node stops leading first. sent marks when the append was sent: a later append has a greater sent.sequence.
+func (f *copyFilter) holdUntilDecided(id raft.ServerID, sent stamp, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if !resp.Success || !isFromCopy(resp) {
 		return nil
 	}
-	last := args.PrevLogEntry + uint64(len(args.Entries)) // the last index that the copy has acknowledged
-	for !f.decided(args.Term, sent, last) {
-		if !f.pause(id, args.Term, pollEvery) {
+	lastAcked := args.PrevLogEntry + uint64(len(args.Entries))
+	for !f.decidedWithoutCopy(args.Term, sent, lastAcked) {
+		if !f.sleepIfReplicating(id, args.Term, pollEvery) {
 			return errOnlyACopy
 		}
 	}
 	return nil
 }
 
-// decided reports whether the copy's answer can no longer decide anything: the log is committed up to index, and a
-// majority of the voters has accepted appends of this term that were sent after the append to the copy (sent).
-func (f *copyFilter) decided(term uint64, sent stamp, index uint64) bool {
+// decidedWithoutCopy reports whether the copy's answer can no longer decide anything: the log is committed up to index,
+// and a majority of the voters has accepted appends of this term that were sent after the append to the copy (sent).
+func (f *copyFilter) decidedWithoutCopy(term uint64, sent stamp, index uint64) bool {
 	r := f.node.runningRaft()
 	// Raft may count entries as committed that are not yet on a majority's disks. Those up to CommitLimit are.
 	if r == nil || min(r.CommitIndex(), f.node.CommitLimit()) < index {
 		return false
 	}
-	// confirmed returns the latest stamp such that a majority has accepted appends that were sent then or later.
-	return f.quorum.confirmed(term).sequence > sent.sequence
+	return f.quorum.majorityStamp(term).sequence > sent.sequence
 }

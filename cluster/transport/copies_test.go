@@ -40,7 +40,7 @@ func TestP9_OnlyACopyMarksItsAnswers(t *testing.T) {
 			for name, q := range map[string]*raft.AppendEntriesRequest{
 				"a heartbeat": appendOf(2, 0, 0), "an append": appendOf(2, 2, 2, 2), "an overlapping append": overlapping(2, 2),
 			} {
-				expect(t, name, isOfCopy(n.answer(n.send(q))), isCopy)
+				expect(t, name, isFromCopy(n.answer(n.send(q))), isCopy)
 			}
 		}
 	})

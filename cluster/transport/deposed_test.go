@@ -68,7 +68,7 @@ func TestALeaderThatWakesAfterItsFollowersTimeoutsSendsNothing(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			leader, other := electLeader(t, c.other)
 			leader.router.quorum.mu.Lock()
-			leader.router.quorum.heard = time.Now().Add(-c.pause)
+			leader.router.quorum.lastAcceptedAt = time.Now().Add(-c.pause)
 			leader.router.quorum.mu.Unlock()
 
 			heartbeat := &raft.AppendEntriesRequest{RPCHeader: leader.router.headerWith(nil), Term: leader.node.Raft().CurrentTerm()}

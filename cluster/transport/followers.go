@@ -12,69 +12,69 @@ import (
 // follower is what this node, as leader, has observed of another node's progress and health. The Raft library has a
 // similar record, but keeps it private.
 type follower struct {
-	heard    time.Time          // when it last answered a heartbeat
-	addr     raft.ServerAddress // the address to which Raft sent that heartbeat
-	silent   bool               // the last heartbeat to it failed
-	active   time.Time          // when it last answered an append, or a piece of a snapshot was sent to it
-	received time.Time          // like active, but not for a refused empty append or a snapshot's first pieces
-	upToDate time.Time          // when it last had all committed entries, apart from at most CaughtUp (100)
-	refused  time.Time          // when it last could not store entries
-	matched  uint64             // its log equals the leader's up to this index
-	failures int                // the number of consecutive appends that it has not answered
+	heartbeatAnsweredAt time.Time          // when it last answered a heartbeat
+	addr                raft.ServerAddress // the address to which Raft sent that heartbeat
+	silent              bool               // the last heartbeat to it failed
+	activeAt            time.Time          // when it last answered an append, or a piece of a snapshot was sent to it
+	receivedAt          time.Time          // like activeAt, but not for a refused empty append or a snapshot's first pieces
+	upToDateAt          time.Time          // when it last had all committed entries, apart from at most CaughtUp
+	storeFailedAt       time.Time          // when it last could not store entries
+	matched             uint64             // its log equals the leader's up to this index
+	failures            int                // the number of consecutive appends that it has not answered
 
-	sent    time.Time      // when its unacknowledged entries were first sent; zero if there are none
-	appends latency.Recent // how long its last few acknowledgements of entries took, retries included
+	unackedSince time.Time      // when its unacknowledged entries were first sent; zero if there are none
+	appendTimes  latency.Recent // how long its last few acknowledgements of entries took, retries included
 
-	heartbeats    latency.Floor // the quickest recent heartbeat; it needs no flush, so this is the round trip
-	ordersAppends bool          // it has announced that it can put overlapping appends in order
+	heartbeatTimes latency.Floor // the quickest recent heartbeat; it needs no flush, so this is the round trip
+	ordersAppends  bool          // it has announced that it can put overlapping appends in order
 }
 
 // noteHeartbeat records the follower's answer to a heartbeat that was sent to the address at.
 func (f *follower) noteHeartbeat(at raft.ServerAddress, resp *raft.AppendEntriesResponse, took time.Duration) {
-	f.heartbeats.Add(took)
+	f.heartbeatTimes.Add(took)
 	f.ordersAppends = ordersAppends(resp)
-	f.heard = time.Now()
+	f.heartbeatAnsweredAt = time.Now()
 	f.addr = at
 	f.silent = false
 }
 
 // noteSending starts timing the acknowledgement of entries, unless earlier entries are still unacknowledged.
 func (f *follower) noteSending() {
-	if f.sent.IsZero() {
-		f.sent = time.Now()
+	if f.unackedSince.IsZero() {
+		f.unackedSince = time.Now()
 	}
 }
 
 // noteAnswer records the follower's answer to an append other than a heartbeat. The refusal of an empty append doesn't
 // count as received: it doesn't show that large packets reach the follower.
 func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
-	f.failures, f.active = 0, time.Now()
+	f.failures, f.activeAt = 0, time.Now()
 	if resp.Success || len(args.Entries) > 0 {
-		f.received = f.active
+		f.receivedAt = f.activeAt
 	}
 	if couldNotStore(args, resp) {
-		f.refused = f.active
+		f.storeFailedAt = f.activeAt
 	}
 	if !resp.Success {
 		return
 	}
-	if !f.sent.IsZero() {
-		f.appends.Add(time.Since(f.sent))
-		f.sent = time.Time{}
+	if !f.unackedSince.IsZero() {
+		f.appendTimes.Add(time.Since(f.unackedSince))
+		f.unackedSince = time.Time{}
 	}
 	f.matched = args.PrevLogEntry + uint64(len(args.Entries))
 	// The follower is up to date if the append carries a commit index, and the follower is close enough to that index.
 	if args.LeaderCommitIndex > 0 && f.matched+CaughtUp >= args.LeaderCommitIndex {
-		f.upToDate = f.active
+		f.upToDateAt = f.activeAt
 	}
 }
 
 // noteSnapshotPiece records that a piece of a snapshot is being sent, in a transfer that started at began. The first
 // pieces only fill the sender's buffers, even if nothing arrives, so they don't count as received.
 func (f *follower) noteSnapshotPiece(began time.Time) {
-	f.active = time.Now()
-	if f.active.Sub(began) >= longAttempt { // longAttempt is half a second
-		f.received = f.active
+	f.activeAt = time.Now()
+	if f.activeAt.Sub(began) >= longAttempt {
+		f.receivedAt = f.activeAt
 	}
 }
 
@@ -143,27 +143,27 @@ func (t *Transport) IsSilent(id raft.ServerID, term uint64) bool {
 // AppendTime returns how long a node usually takes to acknowledge entries: a round trip and a flush.
 // It returns false if the node has acknowledged none in this term.
 func (t *Transport) AppendTime(id raft.ServerID) (time.Duration, bool) {
-	return t.followers.get(id).appends.Median()
+	return t.followers.get(id).appendTimes.Median()
 }
 
 // Replicates reports whether, within the given time, the node has answered an append (even with a refusal) or has been
 // sent a piece of a snapshot.
 func (t *Transport) Replicates(id raft.ServerID, within time.Duration) bool {
-	return time.Since(t.followers.get(id).active) <= within
+	return time.Since(t.followers.get(id).activeAt) <= within
 }
 
 // Receives is like Replicates, but counts only what shows that data reaches the node. So it returns false for a node
 // whose snapshots are all lost on the way.
 func (t *Transport) Receives(id raft.ServerID, within time.Duration) bool {
-	return time.Since(t.followers.get(id).received) <= within
+	return time.Since(t.followers.get(id).receivedAt) <= within
 }
 
 // IsFull reports whether, within the given time, the node has been unable to store entries.
 func (t *Transport) IsFull(id raft.ServerID, within time.Duration) bool {
-	return time.Since(t.followers.get(id).refused) <= within
+	return time.Since(t.followers.get(id).storeFailedAt) <= within
 }
 
 // IsUpToDate reports whether, within the given time, the node has had all but at most CaughtUp committed entries.
 func (t *Transport) IsUpToDate(id string, within time.Duration) bool {
-	return time.Since(t.followers.get(raft.ServerID(id)).upToDate) <= within
+	return time.Since(t.followers.get(raft.ServerID(id)).upToDateAt) <= within
 }

@@ -17,9 +17,9 @@ const maxGreetings = 64
 // So if there are too many, the host with the most connections loses its oldest one. A member's connection stays in
 // this list for only a round trip or two, so it gets through however many idle connections there are.
 type greetings struct {
-	mu   sync.Mutex // guards all fields
-	open []net.Conn // oldest first
-	shut bool       // close has been called
+	mu     sync.Mutex // guards all fields
+	open   []net.Conn // oldest first
+	closed bool       // close has been called
 }
 
 // add tracks a new connection, and evicts one if there are too many. After close it returns false, and the caller must
@@ -27,7 +27,7 @@ type greetings struct {
 func (g *greetings) add(c net.Conn) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.shut {
+	if g.closed {
 		return false
 	}
 	g.open = append(g.open, c)
@@ -49,8 +49,8 @@ func (g *greetings) oldestOfBusiestHost() (index int) {
 	return slices.IndexFunc(g.open, func(c net.Conn) bool { return perHost[host(c)] == most })
 }
 
-// done stops tracking a connection whose checks have ended.
-func (g *greetings) done(c net.Conn) {
+// remove stops tracking a connection whose checks have ended.
+func (g *greetings) remove(c net.Conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.open = slices.DeleteFunc(g.open, func(other net.Conn) bool { return other == c })
@@ -60,7 +60,7 @@ func (g *greetings) done(c net.Conn) {
 func (g *greetings) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.shut = true
+	g.closed = true
 	for _, c := range g.open {
 		c.Close()
 	}

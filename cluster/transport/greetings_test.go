@@ -101,8 +101,8 @@ func TestTheHostWithMostLosesItsOldest(t *testing.T) {
 			t.Fatalf("connection %d of the stranger: closed %v", i, c.closed)
 		}
 	}
-	g.done(member)
-	g.done(member) // as one does that was closed for want of room
+	g.remove(member)
+	g.remove(member) // as one does that was closed for want of room
 	if len(g.open) != maxGreetings-1 {
 		t.Errorf("%d places are taken", len(g.open))
 	}

@@ -30,57 +30,57 @@ func (rc *receiver) awaitRaft() *raft.Raft {
 		}
 	}
 	select {
-	case rc.installing <- struct{}{}: // a semaphore, held during an installation; taking it is only a way to wait
-		<-rc.installing
+	case rc.installSemaphore <- struct{}{}: // taking the semaphore is only a way to wait
+		<-rc.installSemaphore
 		return rc.node.Raft()
 	case <-rc.closed:
 		return nil
 	}
 }
 
-// passSnapshot gives Raft a snapshot only if this node lacks the snapshot's last entry. Otherwise Raft would roll the
-// state and the members back to the snapshot's, whatever has followed in the log.
-func (rc *receiver) passSnapshot(r *raft.Raft, rpc raft.RPC, snapshot *raft.InstallSnapshotRequest) {
-	// Ask Raft whether its log has the snapshot's last entry. appendAfter builds an empty append that succeeds only if
-	// so, and skipApplied makes it succeed also if that entry has been applied. Raft answers the append after all
-	// earlier messages. If this node is a candidate, the append also makes it follow the sender.
-	compared, ok := rc.deliverAndWait(raft.RPC{Command: skipApplied(*appendAfter(snapshot), r.AppliedIndex())})
+// deliverSnapshotIfNeeded gives Raft a snapshot only if this node lacks the snapshot's last entry. Otherwise Raft would
+// roll the state and the members back to the snapshot's, whatever has followed in the log.
+func (rc *receiver) deliverSnapshotIfNeeded(r *raft.Raft, rpc raft.RPC, snapshot *raft.InstallSnapshotRequest) {
+	// Ask Raft whether its log has the snapshot's last entry. The empty append succeeds only if so, and skipApplied
+	// makes it succeed also if that entry has been applied. Raft answers the append after all earlier messages. If this
+	// node is a candidate, the append also makes it follow the sender.
+	logAnswer, ok := rc.deliverAndWait(raft.RPC{Command: skipApplied(*emptyAppendAfter(snapshot), r.AppliedIndex())})
 	if !ok { // the transport is closed
 		return
 	}
-	log, ok := compared.Response.(*raft.AppendEntriesResponse) // log is Raft's answer about its log
-	if !ok {                                                   // Raft has answered with an error, which is passed on
-		go skipSnapshot(rpc, compared)
+	logCheck, ok := logAnswer.Response.(*raft.AppendEntriesResponse)
+	if !ok { // Raft has answered with an error, which is passed on
+		go discardSnapshot(rpc, logAnswer)
 		return
 	}
-	current := log.Term == snapshot.Term // the snapshot is from the leader of this node's term
-	needed := !log.Success && r.AppliedIndex() < snapshot.LastLogIndex
-	if !current || !needed {
+	fromCurrentLeader := logCheck.Term == snapshot.Term
+	needed := !logCheck.Success && r.AppliedIndex() < snapshot.LastLogIndex
+	if !fromCurrentLeader || !needed {
 		// The current leader is told of a success, because this node has the entries. A former leader is refused.
-		go skipSnapshot(rpc, raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: log.Term, Success: current}})
+		go discardSnapshot(rpc, raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: logCheck.Term, Success: fromCurrentLeader}})
 		return
 	}
 	rpc = rc.withIdleTimeout(rpc) // reading the snapshot fails if its sender stops sending
-	rc.installing <- struct{}{}
+	rc.installSemaphore <- struct{}{}
 	go func() { // so that the receiving goroutine can answer probes during the installation
 		answer, ok := rc.deliverAndWait(rpc)
-		<-rc.installing
+		<-rc.installSemaphore
 		if ok {
 			rpc.RespChan <- answer
 		}
 	}()
 }
 
-// skipSnapshot discards a snapshot's data, and then sends the answer. The data must be read first, because the
+// discardSnapshot discards a snapshot's data, and then sends the answer. The data must be read first, because the
 // connection's next message follows it.
-func skipSnapshot(rpc raft.RPC, answer raft.RPCResponse) {
+func discardSnapshot(rpc raft.RPC, answer raft.RPCResponse) {
 	_, _ = io.Copy(io.Discard, rpc.Reader) // after a read error, the sender won't get the answer anyway
 	rpc.RespChan <- answer
 }
 
-// passTimeoutNow gives Raft a call for an election only if this node is a voter that follows the sender. The call
-// carries no term, so a former leader's call would otherwise depose a working leader.
-func (rc *receiver) passTimeoutNow(r *raft.Raft, rpc raft.RPC, call *raft.TimeoutNowRequest) {
+// deliverTimeoutNowIfValid gives Raft a call for an election only if this node is a voter that follows the sender. The
+// call carries no term, so a former leader's call would otherwise depose a working leader.
+func (rc *receiver) deliverTimeoutNowIfValid(r *raft.Raft, rpc raft.RPC, call *raft.TimeoutNowRequest) {
 	_, leader := r.LeaderWithID()
 	isVoter := slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
 		return s.ID == rc.node.ID && s.Suffrage == raft.Voter

@@ -7,8 +7,8 @@ import (
 )
 
 // Raft's messages have no field for extensions. So we append a "note" to the address in a message's header, after a
-// space, as in "10.0.0.1:7101 copy". A note is one of the constants below, a candidate's id (see withID), or the text
-// that nodes exchange in a probe.
+// space, as in "10.0.0.1:7101 copy". A note is one of the constants below, a candidate's id (see addressWithID), or the
+// text that nodes exchange in a probe.
 const (
 	// copyNote marks the answers of a node that knows that it is a copy. Older leaders ignore it.
 	copyNote = "copy"
@@ -16,14 +16,14 @@ const (
 	overlapNote = "overlap"
 )
 
-// orderingAddress is what a follower puts into the address field of its answer to a heartbeat, to announce that it puts
-// overlapping appends in order. Older nodes and copies don't announce that, and get one append at a time.
+// orderingAnnouncement is what a follower puts into the address field of its answer to a heartbeat, to announce that it
+// puts overlapping appends in order. Older nodes and copies don't announce that, and get one append at a time.
 //
 // The value reads as the address "ordered" with the note "overlap". No release uses the address in such an answer, so
 // it is free to carry this word. The note has to be exactly "overlap" for the sake of leaders up to version 0.5.0,
 // which look for that note before they overlap appends. Their overlapping appends repeat the earlier entries, and so
 // need no ordering.
-const orderingAddress = "ordered " + overlapNote
+const orderingAnnouncement = "ordered " + overlapNote
 
 // headerWith returns a header with this node's id and address, and with the note unless that is empty.
 func (r *router) headerWith(note []byte) raft.RPCHeader {
@@ -45,20 +45,20 @@ func (r *router) DecodePeer(b []byte) raft.ServerAddress {
 	return r.Network.DecodePeer(address)
 }
 
-// withID returns a candidate's address with its id as the note, to be put into an incoming vote request. The library
-// records a vote under the address alone. Without the id, it would grant the vote again to any other node that has that
-// address in the same term.
-func withID(candidate raft.RPCHeader) []byte {
+// addressWithID returns a candidate's address with its id as the note, to be put into an incoming vote request. The
+// library records a vote under the address alone. Without the id, it would grant the vote again to any other node that
+// has that address in the same term.
+func addressWithID(candidate raft.RPCHeader) []byte {
 	return bytes.Join([][]byte{candidate.Addr, candidate.ID}, []byte(" "))
 }
 
-func isOfCopy(answer *raft.AppendEntriesResponse) bool {
+func isFromCopy(answer *raft.AppendEntriesResponse) bool {
 	return string(noteOf(answer.RPCHeader)) == copyNote
 }
 
 // ordersAppends reports whether a follower's answer to a heartbeat announces that it puts overlapping appends in order.
 func ordersAppends(answer *raft.AppendEntriesResponse) bool {
-	return string(answer.Addr) == orderingAddress
+	return string(answer.Addr) == orderingAnnouncement
 }
 
 func isOverlapping(message any) bool {

@@ -12,9 +12,9 @@ import (
 
 const (
 	// maxHeld and maxHeldBytes limit the held appends to what a leader can have in flight. The leader stops sending
-	// only after it has exceeded pipeline.MaxBytes, so there is room for one more message (messageBytes).
+	// only after it has exceeded pipeline.MaxBytes, so there is room for one more message (maxMessageBytes).
 	maxHeld      = pipeline.Depth
-	maxHeldBytes = pipeline.MaxBytes + messageBytes
+	maxHeldBytes = pipeline.MaxBytes + maxMessageBytes
 	// maxHoldTime is how long an append may wait for its predecessor. That is long enough for a TCP retransmission or a
 	// new connection, and shorter than the leader's timeout for the append. The server's flags can only raise the
 	// leader's timeout, and an append that is refused too early is sent again, so a constant is enough.
@@ -28,8 +28,8 @@ type reorderBuffer struct {
 	node Node
 	held []heldAppend // in the order of arrival; only the receiving goroutine uses it
 
-	storing atomic.Uint64 // the index of the last entry delivered to Raft, which Raft's log may not show yet
-	broken  atomic.Bool   // an append was refused or waited too long, so its successors would wait in vain
+	lastDelivered atomic.Uint64 // the index of the last entry delivered to Raft, which Raft's log may not show yet
+	gaveUp        atomic.Bool   // an append was refused or waited too long, so its successors would wait in vain
 }
 
 type heldAppend struct {
@@ -46,18 +46,18 @@ func (b *reorderBuffer) isEarly(message any) bool {
 	}
 	q := message.(*raft.AppendEntriesRequest)
 	// There is a gap if the entry before the append is neither being stored nor in the log.
-	return q.Term == r.CurrentTerm() && q.PrevLogEntry > max(b.storing.Load(), r.LastIndex())
+	return q.Term == r.CurrentTerm() && q.PrevLogEntry > max(b.lastDelivered.Load(), r.LastIndex())
 }
 
-// hold keeps an early append until next returns it. It returns false if the buffer is full or broken, and the caller
-// must then refuse the append.
+// hold keeps an early append until next returns it. It returns false if the buffer is full or has given up, and the
+// caller must then refuse the append.
 func (b *reorderBuffer) hold(rpc raft.RPC) bool {
 	bytes := pipeline.Bytes(rpc.Command.(*raft.AppendEntriesRequest))
 	total := bytes
 	for _, h := range b.held {
 		total += h.bytes
 	}
-	if b.broken.Load() || len(b.held) == maxHeld || total > maxHeldBytes {
+	if b.gaveUp.Load() || len(b.held) == maxHeld || total > maxHeldBytes {
 		return false
 	}
 	b.held = append(b.held, heldAppend{rpc, bytes, time.Now().Add(maxHoldTime)})
@@ -84,17 +84,17 @@ func (b *reorderBuffer) next(network <-chan raft.RPC, closed <-chan struct{}) (r
 		case rpc := <-network:
 			return rpc, true
 		case <-overdue:
-			b.broken.Store(true) // this makes all held appends due
+			b.gaveUp.Store(true) // this makes all held appends due
 		case <-closed:
 			return raft.RPC{}, false
 		}
 	}
 }
 
-// isDue reports whether a held append should leave the buffer. If the buffer is broken, the append leaves even if
+// isDue reports whether a held append should leave the buffer. If the buffer has given up, the append leaves even if
 // it is still early. The receiver then tries to hold it again, fails, and refuses it.
 func (b *reorderBuffer) isDue(rpc raft.RPC) bool {
-	return b.broken.Load() || !b.isEarly(rpc.Command)
+	return b.gaveUp.Load() || !b.isEarly(rpc.Command)
 }
 
 // withSuccessors merges an append with the held ones that directly follow it in the log, so that they share one flush.
@@ -104,7 +104,7 @@ func (b *reorderBuffer) withSuccessors(rpc raft.RPC, closed <-chan struct{}) raf
 		if !ok {
 			return rpc
 		}
-		rpc = join(rpc, successor, closed)
+		rpc = mergeAppends(rpc, successor, closed)
 	}
 }
 
@@ -126,6 +126,6 @@ func (b *reorderBuffer) noteDelivered(message any) {
 	if !ok || len(q.Entries) == 0 {
 		return
 	}
-	b.storing.Store(q.Entries[len(q.Entries)-1].Index)
-	b.broken.Store(false)
+	b.lastDelivered.Store(q.Entries[len(q.Entries)-1].Index)
+	b.gaveUp.Store(false)
 }

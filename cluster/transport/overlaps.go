@@ -11,11 +11,8 @@ import (
 // lease (P7). So the follower refuses overlapping appends that have to wait too long, and the leader resends their
 // entries in a single append.
 //
-// The receiver's fields that are used here:
-//
-//   - inbox is the unbuffered channel from which Raft's main goroutine takes messages.
-//   - waited is how long consecutive overlapping appends have waited for Raft, in nanoseconds.
-//   - order holds back appends that arrive before their predecessor. It is told of each delivery and each refusal.
+// Raft's main goroutine takes messages from the receiver's inbox. That channel is unbuffered, so a send to it blocks
+// while Raft waits for its disk.
 
 // maxOverlapWait is how long consecutive overlapping appends may wait, in total, for Raft's main goroutine.
 const maxOverlapWait = 40 * time.Millisecond
@@ -28,7 +25,7 @@ func (rc *receiver) answerHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 	select {
 	case answer := <-answers:
 		if resp, ok := answer.Response.(*raft.AppendEntriesResponse); ok {
-			resp.Addr = []byte(orderingAddress) // the announcement is a fixed word in place of the address
+			resp.Addr = []byte(orderingAnnouncement) // a fixed word in place of the address
 		}
 		rpc.Respond(answer.Response, answer.Error)
 	default: // handle has returned without an answer, so Raft has shut down
@@ -41,18 +38,18 @@ func (rc *receiver) answerHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 func (rc *receiver) deliverOverlapping(rpc raft.RPC) {
 	select {
 	case rc.inbox <- rpc:
-		rc.waited.Store(0)
+		rc.overlapWaitNanos.Store(0)
 		rc.order.noteDelivered(rpc.Command)
 		return
 	default:
 	}
 	began := time.Now()
-	defer func() { rc.waited.Add(int64(time.Since(began))) }()
+	defer func() { rc.overlapWaitNanos.Add(int64(time.Since(began))) }()
 	select {
 	case rc.inbox <- rpc:
 		rc.order.noteDelivered(rpc.Command)
 	case <-rc.closed:
-	case <-time.After(maxOverlapWait - time.Duration(rc.waited.Load())):
+	case <-time.After(maxOverlapWait - time.Duration(rc.overlapWaitNanos.Load())):
 		rc.refuseOverlapping(rpc)
 	}
 }
@@ -67,7 +64,7 @@ func (rc *receiver) holdOrRefuse(early raft.RPC) {
 // refuseOverlapping refuses an append, which makes the leader go back to one append at a time, without a backoff.
 // Unlike a refusal by Raft, it logs no warning.
 func (rc *receiver) refuseOverlapping(rpc raft.RPC) {
-	rc.order.broken.Store(true) // the appends after this one need not wait for it any longer
+	rc.order.gaveUp.Store(true) // the appends after this one need not wait for it any longer
 	// Success stays false, and the header has no note (nil).
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: rc.router.headerWith(nil), NoRetryBackoff: true}, nil)
 }

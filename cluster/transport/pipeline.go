@@ -14,8 +14,8 @@ import (
 // This file is the leader's side of overlapping appends. Package pipeline keeps several appends in flight to one
 // follower. This file decides which followers get such a pipeline, and connects it to the transport's sending layers.
 //
-// The decision uses the leader's record of each follower (type follower), which has two measurements: heartbeats, which
-// take a round trip, and appends, which take a round trip and a flush.
+// The decision uses the leader's record of each follower (type follower), which has two measurements: a heartbeat takes
+// a round trip, and an append takes a round trip and a flush.
 
 // minRoundTrip is the shortest round trip at which appends overlap. Below it, larger batches save more time
 // (hashicorp/raft#541).
@@ -25,8 +25,8 @@ var errMoved = errors.New("the member has moved")
 
 // appendGap returns the minimum time between overlapping appends to the follower, or zero if they should not overlap.
 func (f follower) appendGap() time.Duration {
-	roundTrip := f.heartbeats.Min()
-	took, known := f.appends.Median()
+	roundTrip := f.heartbeatTimes.Min()
+	took, known := f.appendTimes.Median()
 	flush := took - roundTrip
 	// Appends don't overlap if none has been timed yet, if the follower can't put them in order, if its last heartbeat
 	// failed, if it is too near, or if its flush is too slow. A flush may take no longer than the round trip, and no
@@ -93,7 +93,7 @@ func (p pipelineTarget) isCurrent() bool {
 
 // Append sends one append of the pipeline. overlaps says whether an earlier append is still in flight.
 func (p pipelineTarget) Append(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, overlaps bool) error {
-	if err := p.t.maySend(args.Term); err != nil { // fails if this node's leadership of the term is over or ending
+	if err := p.t.checkMaySend(args.Term); err != nil {
 		return err
 	}
 	if !p.isCurrent() {
@@ -105,8 +105,7 @@ func (p pipelineTarget) Append(args *raft.AppendEntriesRequest, resp *raft.Appen
 		metrics.IncrCounter([]string{"raft", "replication", "overlapped"}, 1)
 		message.Addr = p.t.router.headerWith([]byte(overlapNote)).Addr // tells the follower that the append overlaps
 	}
-	// A large append is split into several messages, and appendPatiently resends a message that times out.
-	return appendInParts(p.t.appendPatiently, p.id, p.to, &message, resp)
+	return appendInParts(p.t.appendRetryingTimeouts, p.id, p.to, &message, resp)
 }
 
 // refreshCommit puts the current commit index into an append that carries one. A follower works out its lag on the
@@ -128,9 +127,9 @@ func (p pipelineTarget) refreshCommit(args *raft.AppendEntriesRequest) {
 // the cause is a slow disk instead, the follower itself ends the pipeline, by refusing appends.
 func (p pipelineTarget) Acknowledged(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, took time.Duration, overlapped bool) {
 	p.t.followers.update(p.id, args.Term, func(f *follower) {
-		waited := overlapped && took > f.heartbeats.Min()+maxOverlapWait
+		waited := overlapped && took > f.heartbeatTimes.Min()+maxOverlapWait
 		if len(args.Entries) > 0 && !waited {
-			f.appends.Add(took)
+			f.appendTimes.Add(took)
 		}
 		f.noteAnswer(args, resp)
 	})

@@ -50,10 +50,10 @@ func TestOnlyDistantFollowersWithQuickDisksGetAPipeline(t *testing.T) {
 		node distantNode
 		want bool
 	}{
-		"another zone":        {distantNode{roundTrip: 2 * ms, flush: ms, address: orderingAddress}, true},
-		"the same rack":       {distantNode{roundTrip: ms / 5, flush: ms / 10, address: orderingAddress}, false},
-		"the disk dominates":  {distantNode{roundTrip: 2 * ms, flush: 5 * ms, address: orderingAddress}, false},
-		"far, and a slow one": {distantNode{roundTrip: 200 * ms, flush: 80 * ms, address: orderingAddress}, false},
+		"another zone":        {distantNode{roundTrip: 2 * ms, flush: ms, address: orderingAnnouncement}, true},
+		"the same rack":       {distantNode{roundTrip: ms / 5, flush: ms / 10, address: orderingAnnouncement}, false},
+		"the disk dominates":  {distantNode{roundTrip: 2 * ms, flush: 5 * ms, address: orderingAnnouncement}, false},
+		"far, and a slow one": {distantNode{roundTrip: 200 * ms, flush: 80 * ms, address: orderingAnnouncement}, false},
 		"version 0.5.0":       {distantNode{roundTrip: 100 * ms, flush: ms, address: "f:1 overlap"}, false},
 		"an older release":    {distantNode{roundTrip: 100 * ms, flush: ms}, false},
 	} {
@@ -82,7 +82,7 @@ func TestP9_PipelinedAppendsPassEveryCheck(t *testing.T) {
 		"a resignation":  {func(tr *Transport, _ *distantNode) { tr.Resign(1, 0) }, false},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			node := &distantNode{roundTrip: 100 * time.Millisecond, address: orderingAddress}
+			node := &distantNode{roundTrip: 100 * time.Millisecond, address: orderingAnnouncement}
 			tr := leaderOf(t, node)
 			p, err := tr.AppendEntriesPipeline("f", "f:1")
 			if err != nil {
@@ -120,7 +120,7 @@ func (n *scriptedNode) pipelineTo(id raft.ServerID, q *raft.AppendEntriesRequest
 func (n *scriptedNode) measure(id raft.ServerID, roundTrip, flush time.Duration) {
 	onSend(n, func(_ raft.ServerID, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 		time.Sleep(roundTrip + flush*time.Duration(len(q.Entries)))
-		r.Addr = []byte(orderingAddress)
+		r.Addr = []byte(orderingAnnouncement)
 		return nil
 	})
 	n.appendTo(id, appendOf(2, 0, 0))
@@ -173,7 +173,7 @@ func TestP9_APipelinedAppendAnnouncesThePresentCommitIndexOfItsOwnTerm(t *testin
 			expect(t, "it overlaps", isOverlapping(sent), false)
 		}
 
-		// The leadership may end just after maySend.
+		// The leadership may end just after checkMaySend.
 		refreshed := func(term uint64) uint64 {
 			q := &raft.AppendEntriesRequest{Term: term, LeaderCommitIndex: 1}
 			target.refreshCommit(q)
@@ -202,7 +202,7 @@ func TestTheAppendGapNeedsAMeasuredMajority(t *testing.T) {
 
 func TestP7_APipelineEndsWhenTheFollowersDiskBecomesSlow(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		node := &distantNode{roundTrip: 100 * time.Millisecond, address: orderingAddress}
+		node := &distantNode{roundTrip: 100 * time.Millisecond, address: orderingAnnouncement}
 		p, err := leaderOf(t, node).AppendEntriesPipeline("f", "f:1")
 		if err != nil {
 			t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 func TestSlowAppendsEndAPipelineOnlyIfTheyHaveWaitedForNoOther(t *testing.T) {
 	for _, overlapped := range []bool{true, false} {
 		bubble.Test(t, func(t *testing.T) {
-			leader := leaderOf(t, &distantNode{roundTrip: 100 * time.Millisecond, address: orderingAddress})
+			leader := leaderOf(t, &distantNode{roundTrip: 100 * time.Millisecond, address: orderingAnnouncement})
 			target := pipelineTarget{leader, "f", "f:1"}
 			for i := range uint64(3) {
 				target.Acknowledged(entryAfter(8+i), &raft.AppendEntriesResponse{Term: 1, Success: true}, 400*time.Millisecond, overlapped)

@@ -27,7 +27,7 @@ type Identity interface {
 //
 // A probe is a pre-vote request of term 0, which changes nothing in Raft. Its note follows the address in the header.
 func (t *Transport) Probe(id raft.ServerID, at raft.ServerAddress, note []byte) (advertised raft.ServerAddress, answer []byte, err error) {
-	if strings.HasPrefix(string(at), noAddress) { // a placeholder for a member whose address another member has taken
+	if strings.HasPrefix(string(at), noAddressPrefix) { // a placeholder for a member whose address another member has taken
 		return "", nil, errNoAddress
 	}
 	r := t.router
@@ -36,7 +36,7 @@ func (t *Transport) Probe(id raft.ServerID, at raft.ServerAddress, note []byte) 
 	if err := r.Network.RequestPreVote(id, at, question, &resp); err != nil {
 		return "", nil, err
 	}
-	if err := r.checkSender(id, at, resp.RPCHeader); err != nil { // fails if the answer has another id
+	if err := r.checkAnsweredBy(id, at, resp.RPCHeader); err != nil {
 		return "", nil, err
 	}
 	// If a node of version 0.2.0 gets a message whose sender has its own id, it answers with that message's header. The
@@ -54,8 +54,8 @@ func (t *Transport) Identify(id raft.ServerID, at raft.ServerAddress) error {
 	return err
 }
 
-// abstains calls Identity.Abstains, or returns nil if the node has no Identity.
-func (n Node) abstains() error {
+// checkNotCopy returns an error if this node knows that it is a copy. A node without an Identity never is one.
+func (n Node) checkNotCopy() error {
 	if n.Identity == nil {
 		return nil
 	}

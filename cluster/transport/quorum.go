@@ -25,13 +25,13 @@ type quorum struct {
 	self   raft.ServerID                   // this node's id
 	voters func(term uint64) []raft.Server // returns none unless this node leads in the term; must not block
 
-	mu       sync.Mutex              // guards what follows
-	sequence uint64                  // the sequence number of the latest stamp
-	term     uint64                  // the latest term in which a node has accepted an append of this node
-	accepted map[raft.ServerID]stamp // for each node, the stamp of the latest append of that term that it has accepted
-	heard    time.Time               // when accepted last changed
-	waiting  []*confirmation         // the undecided confirmations, oldest first
-	latency  time.Duration           // how long the latest successful confirmation took
+	mu             sync.Mutex              // guards what follows
+	sequence       uint64                  // the sequence number of the latest stamp
+	term           uint64                  // the latest term in which a node has accepted an append of this node
+	accepted       map[raft.ServerID]stamp // for each node, the stamp of the latest append of that term that it has accepted
+	lastAcceptedAt time.Time               // when the map accepted last changed
+	waiting        []*confirmation         // the undecided confirmations, oldest first
+	lastLatency    time.Duration           // how long the latest successful confirmation took
 }
 
 // A confirmation is a pending check that this node still leads in a term. Two reads share a confirmation if no append
@@ -61,8 +61,8 @@ func (n Node) voters(term uint64) (voters []raft.Server) {
 	return voters
 }
 
-// stamp returns a new stamp, for an append that is about to be sent.
-func (q *quorum) stamp() stamp {
+// newStamp returns a new stamp, for an append that is about to be sent.
+func (q *quorum) newStamp() stamp {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.sequence++
@@ -72,7 +72,7 @@ func (q *quorum) stamp() stamp {
 // noteAnswer records a node's answer to an append, and reports whether it counts. It counts if it is a success in the
 // append's term, bears the addressee's id, and does not come from a copy.
 func (q *quorum) noteAnswer(id raft.ServerID, term uint64, sent stamp, answer *raft.AppendEntriesResponse) bool {
-	if !answer.Success || answer.Term != term || string(answer.ID) != string(id) || isOfCopy(answer) {
+	if !answer.Success || answer.Term != term || string(answer.ID) != string(id) || isFromCopy(answer) {
 		return false
 	}
 	q.mu.Lock()
@@ -83,9 +83,9 @@ func (q *quorum) noteAnswer(id raft.ServerID, term uint64, sent stamp, answer *r
 	}
 	if term == q.term && sent.sequence > q.accepted[id].sequence {
 		q.accepted[id] = sent
-		q.heard = time.Now()
+		q.lastAcceptedAt = time.Now()
 	}
-	q.settleLocked()
+	q.completeDecidedLocked()
 	return true
 }
 
@@ -96,22 +96,22 @@ func (q *quorum) silentFor(term uint64) time.Duration {
 	if term != q.term {
 		return 0
 	}
-	return time.Since(q.heard)
+	return time.Since(q.lastAcceptedAt)
 }
 
-// confirmed returns the latest stamp that a majority of the voters has reached in the term. A voter has reached a stamp
-// if it has accepted the append with that stamp, or a later one. For example, if the leader's two followers have
+// majorityStamp returns the latest stamp that a majority of the voters has reached in the term. A voter has reached a
+// stamp if it has accepted the append with that stamp, or a later one. For example, if the leader's two followers have
 // accepted the appends 7 and 9, the result is 9, because the leader itself counts too.
 //
 // It returns the zero stamp if there is none, or if this node doesn't lead in the term.
-func (q *quorum) confirmed(term uint64) stamp {
+func (q *quorum) majorityStamp(term uint64) stamp {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	latest, _ := q.confirmedLocked(term)
+	latest, _ := q.majorityStampLocked(term)
 	return latest
 }
 
-func (q *quorum) confirmedLocked(term uint64) (latest stamp, leads bool) {
+func (q *quorum) majorityStampLocked(term uint64) (latest stamp, leads bool) {
 	voters := q.voters(term)
 	if len(voters) == 0 {
 		return stamp{}, false
@@ -119,7 +119,7 @@ func (q *quorum) confirmedLocked(term uint64) (latest stamp, leads bool) {
 	stamps := make([]stamp, len(voters))
 	for i, voter := range voters {
 		if voter.ID == q.self {
-			stamps[i] = q.nextLocked() // the leader's own agreement is always up to date
+			stamps[i] = q.peekStampLocked() // the leader's own agreement is always up to date
 		} else if term == q.term {
 			stamps[i] = q.accepted[voter.ID]
 		}
@@ -129,20 +129,20 @@ func (q *quorum) confirmedLocked(term uint64) (latest stamp, leads bool) {
 	return stamps[len(stamps)/2], true
 }
 
-// nextLocked returns the stamp that the next append would get, without using it up.
-func (q *quorum) nextLocked() stamp { return stamp{q.sequence + 1, time.Now()} }
+// peekStampLocked returns the stamp that the next append would get, without using it up.
+func (q *quorum) peekStampLocked() stamp { return stamp{q.sequence + 1, time.Now()} }
 
-// request returns a confirmation for which only appends sent from now on count.
-func (q *quorum) request(term uint64) *confirmation {
+// requestConfirmation returns a confirmation for which only appends sent from now on count.
+func (q *quorum) requestConfirmation(term uint64) *confirmation {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	first := q.nextLocked()
+	first := q.peekStampLocked()
 	if c := q.newestLocked(); c != nil && c.term == term && c.first.sequence == first.sequence {
 		return c
 	}
 	c := &confirmation{term: term, first: first, done: make(chan struct{})}
 	q.waiting = append(q.waiting, c)
-	q.settleLocked() // if this node is the only voter, the confirmation succeeds immediately
+	q.completeDecidedLocked() // if this node is the only voter, the confirmation succeeds immediately
 	return c
 }
 
@@ -151,8 +151,8 @@ func (q *quorum) request(term uint64) *confirmation {
 func (q *quorum) pending() (newest *confirmation, latency time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.settleLocked()
-	return q.newestLocked(), q.latency
+	q.completeDecidedLocked()
+	return q.newestLocked(), q.lastLatency
 }
 
 func (q *quorum) newestLocked() *confirmation {
@@ -162,18 +162,18 @@ func (q *quorum) newestLocked() *confirmation {
 	return q.waiting[len(q.waiting)-1]
 }
 
-// settleLocked completes the confirmations that have their majority, and fails those whose term is over.
-func (q *quorum) settleLocked() {
+// completeDecidedLocked completes the confirmations that have their majority, and fails those whose term is over.
+func (q *quorum) completeDecidedLocked() {
 	for len(q.waiting) > 0 {
 		c := q.waiting[0]
-		latest, leads := q.confirmedLocked(c.term)
+		latest, leads := q.majorityStampLocked(c.term)
 		switch {
 		case !leads:
 			c.err = raft.ErrLeadershipLost
 		case latest.sequence < c.first.sequence: // no majority yet, so the newer confirmations must wait too
 			return
 		default: // confirmed
-			q.latency = time.Since(c.first.at)
+			q.lastLatency = time.Since(c.first.at)
 		}
 		close(c.done)
 		q.waiting = q.waiting[1:]

@@ -38,10 +38,10 @@ func TestP9_WhichAnswersConfirmARead(t *testing.T) {
 		"of n2 again":          func(a *answer, _ stamp) { a.addressee, a.ID = "n2", []byte("n2") },
 	} {
 		q := quorumOfFive()
-		earlier := q.stamp()
-		q.request(7)
-		q.noteAnswer("n2", 7, q.stamp(), accepted("n2"))
-		a := &answer{accepted("n3"), "n3", 7, q.stamp()}
+		earlier := q.newStamp()
+		q.requestConfirmation(7)
+		q.noteAnswer("n2", 7, q.newStamp(), accepted("n2"))
+		a := &answer{accepted("n3"), "n3", 7, q.newStamp()}
 		change(a, earlier)
 
 		q.noteAnswer(a.addressee, a.term, a.sent, a.AppendEntriesResponse)
@@ -54,10 +54,10 @@ func TestP9_WhichAnswersConfirmARead(t *testing.T) {
 
 func TestP9_AReadSharesNoConfirmationThatIsUnderWay(t *testing.T) {
 	q := quorumOfFive()
-	first := q.request(7)
-	toN2 := q.stamp()
-	second := q.request(7)
-	q.noteAnswer("n3", 7, q.stamp(), accepted("n3"))
+	first := q.requestConfirmation(7)
+	toN2 := q.newStamp()
+	second := q.requestConfirmation(7)
+	q.noteAnswer("n3", 7, q.newStamp(), accepted("n3"))
 	q.noteAnswer("n2", 7, toN2, accepted("n2"))
 
 	q.voters = func(uint64) []raft.Server { return nil } // the term ends
@@ -75,20 +75,20 @@ func TestP9_AMajorityOfFourIsThreeInOneTerm(t *testing.T) {
 	}
 	q.sequence = 9
 	accept("n2", 7, 2)
-	expect(t, "with two", q.confirmed(7).sequence, 0)
+	expect(t, "with two", q.majorityStamp(7).sequence, 0)
 	accept("n3", 7, 3)
 	accept("n3", 7, 1)
-	expect(t, "with three, and a late answer", q.confirmed(7).sequence, 2)
-	expect(t, "in the next term", q.confirmed(8).sequence, 0)
+	expect(t, "with three, and a late answer", q.majorityStamp(7).sequence, 2)
+	expect(t, "in the next term", q.majorityStamp(8).sequence, 0)
 	accept("n2", 8, 4)
-	expect(t, "with two in that term", q.confirmed(8).sequence, 0)
+	expect(t, "with two in that term", q.majorityStamp(8).sequence, 0)
 	accept("n3", 8, 5)
-	expect(t, "with three in that term", q.confirmed(8).sequence, 4)
+	expect(t, "with three in that term", q.majorityStamp(8).sequence, 4)
 }
 
 func TestP9_OnlyReadsOfOneTermShareAConfirmation(t *testing.T) {
 	q := quorumOfFive()
-	first := q.request(7)
-	expect(t, "in the same term", q.request(7) == first, true)
-	expect(t, "in the next term", q.request(8) == first, false)
+	first := q.requestConfirmation(7)
+	expect(t, "in the same term", q.requestConfirmation(7) == first, true)
+	expect(t, "in the next term", q.requestConfirmation(8) == first, false)
 }

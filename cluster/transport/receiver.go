@@ -16,9 +16,9 @@ type receiver struct {
 	commits   leaderCommits // the commit indexes that leaders have announced, which give this node's lag
 	order     reorderBuffer // holds overlapping appends that have arrived before their predecessor
 
-	inbox      chan raft.RPC // read by Raft's main goroutine; unbuffered, so no message waits in it after its checks
-	installing chan struct{} // a semaphore, held while Raft installs a snapshot
-	waited     atomic.Int64  // nanoseconds that consecutive overlapping appends have waited for Raft (overlaps.go)
+	inbox            chan raft.RPC // read by Raft's main goroutine; unbuffered, so no message waits in it after its checks
+	installSemaphore chan struct{} // held while Raft installs a snapshot
+	overlapWaitNanos atomic.Int64  // how long consecutive overlapping appends have waited for Raft (overlaps.go)
 
 	closed chan struct{}
 	close  func()
@@ -27,14 +27,14 @@ type receiver struct {
 func newReceiver(router *router, candidacy *candidacy, n Node) *receiver {
 	closed := make(chan struct{})
 	return &receiver{
-		node:       n,
-		router:     router,
-		candidacy:  candidacy,
-		order:      reorderBuffer{node: n},
-		inbox:      make(chan raft.RPC),
-		installing: make(chan struct{}, 1),
-		closed:     closed,
-		close:      sync.OnceFunc(func() { close(closed) }),
+		node:             n,
+		router:           router,
+		candidacy:        candidacy,
+		order:            reorderBuffer{node: n},
+		inbox:            make(chan raft.RPC),
+		installSemaphore: make(chan struct{}, 1),
+		closed:           closed,
+		close:            sync.OnceFunc(func() { close(closed) }),
 	}
 }
 
@@ -69,11 +69,11 @@ func (rc *receiver) receive(rpc raft.RPC) {
 	// 2. Record a candidate's address, which may be new, even if a later step refuses the candidate.
 	rc.router.noteCandidate(rpc.Command)
 	// 3. Answer a probe. A probe from a copy of this node has this node's id, so step 4 would swallow it.
-	if rc.answerProbe(rpc) {
+	if rc.answerIfProbe(rpc) {
 		return
 	}
 	// 4. Answer a message that this node has sent to itself.
-	if rc.answerOwn(rpc) {
+	if rc.answerIfFromSelf(rpc) {
 		return
 	}
 	// 5. Hold an append that has overtaken another. When its turn comes, it begins again at step 1.
@@ -98,10 +98,10 @@ func (rc *receiver) receiveAdmitted(rpc raft.RPC) {
 	// for which the library would wrongly refuse them.
 	switch q := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
-		rc.passSnapshot(r, rpc, q)
+		rc.deliverSnapshotIfNeeded(r, rpc, q)
 		return
 	case *raft.TimeoutNowRequest:
-		rc.passTimeoutNow(r, rpc, q)
+		rc.deliverTimeoutNowIfValid(r, rpc, q)
 		return
 	}
 	rpc.Command = rewrite(r, rpc.Command, rc.deliver)
@@ -119,7 +119,7 @@ func (rc *receiver) receiveAdmitted(rpc raft.RPC) {
 // the leader, its next entry would then carry a term that another node leads. If it were a candidate, it could win a
 // term in which nobody voted for it.
 func (rc *receiver) receiveHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
-	if rc.answerOwn(rpc) {
+	if rc.answerIfFromSelf(rpc) {
 		return
 	}
 	heartbeat, ok := rpc.Command.(*raft.AppendEntriesRequest)
@@ -130,9 +130,9 @@ func (rc *receiver) receiveHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 	}
 }
 
-// answerProbe answers a message if it is a probe, that is, a pre-vote request of term 0. The node's Identity, which
+// answerIfProbe answers a message if it is a probe, that is, a pre-vote request of term 0. The node's Identity, which
 // tells members from their copies, provides the note for the answer.
-func (rc *receiver) answerProbe(rpc raft.RPC) (answered bool) {
+func (rc *receiver) answerIfProbe(rpc raft.RPC) (answered bool) {
 	q, ok := rpc.Command.(*raft.RequestPreVoteRequest)
 	if !ok || q.Term != 0 || rc.node.Identity == nil {
 		return false
@@ -142,11 +142,11 @@ func (rc *receiver) answerProbe(rpc raft.RPC) (answered bool) {
 	return true
 }
 
-// answerOwn answers a message that this node has sent to itself. That happens if this node now has the former address
-// of the member that it meant to reach. If the library got such a message, the leader would step down on receiving its
-// own heartbeat. The answer is a refusal with this node's id, which shows the sending side that it has reached the
-// wrong node.
-func (rc *receiver) answerOwn(rpc raft.RPC) (answered bool) {
+// answerIfFromSelf answers a message that this node has sent to itself. That happens if this node now has the former
+// address of the member that it meant to reach. If the library got such a message, the leader would step down on
+// receiving its own heartbeat. The answer is a refusal with this node's id, which shows the sending side that it has
+// reached the wrong node.
+func (rc *receiver) answerIfFromSelf(rpc raft.RPC) (answered bool) {
 	q, ok := rpc.Command.(raft.WithRPCHeader)
 	if !ok || rc.node.ID == "" || string(q.GetRPCHeader().ID) != string(rc.node.ID) {
 		return false
@@ -191,7 +191,7 @@ func (rc *receiver) admit(rpc raft.RPC) {
 		next(rpc)
 		return
 	}
-	if err := rc.node.abstains(); err != nil { // this node is a copy
+	if err := rc.node.checkNotCopy(); err != nil {
 		rpc.Respond(nil, err)
 		return
 	}
@@ -211,7 +211,7 @@ func (rc *receiver) admit(rpc raft.RPC) {
 // refuse answers a message, which may be a snapshot, with an error.
 func refuse(rpc raft.RPC, err error) {
 	if rpc.Reader != nil {
-		go skipSnapshot(rpc, raft.RPCResponse{Error: err}) // discards the snapshot's data, and then answers
+		go discardSnapshot(rpc, raft.RPCResponse{Error: err})
 		return
 	}
 	rpc.Respond(nil, err)
@@ -225,7 +225,7 @@ func (rc *receiver) deliver(rpc raft.RPC) {
 	}
 	select {
 	case rc.inbox <- rpc:
-		rc.waited.Store(0) // this message ends a series of overlapping appends
+		rc.overlapWaitNanos.Store(0) // this message ends a series of overlapping appends
 		rc.order.noteDelivered(rpc.Command)
 	case <-rc.closed:
 	}

@@ -44,18 +44,18 @@ func TestAnOldAppendIsNotResentToANodeThatWasAway(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		network := new(heartbeatsOnly)
 		transport := New(t.Context(), network, Node{
-			Now: time.Now, CommitLimit: func() uint64 { return 0 }, Leads: func(uint64, raft.ServerID) bool { return network.appends <= reportedFailures+1 },
+			Now: time.Now, CommitLimit: func() uint64 { return 0 }, Leads: func(uint64, raft.ServerID) bool { return network.appends <= maxReportedFailures+1 },
 		})
 		defer transport.Close()
 		send := func(prev uint64) {
 			_ = transport.AppendEntries("", "", &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: prev}, new(raft.AppendEntriesResponse))
 		}
-		for range reportedFailures + 1 {
+		for range maxReportedFailures + 1 {
 			time.AfterFunc(time.Second, func() { send(0) })
 			send(1)
 		}
-		if network.appends != reportedFailures+1 {
-			t.Errorf("%d appends were sent, want %d", network.appends, reportedFailures+1)
+		if network.appends != maxReportedFailures+1 {
+			t.Errorf("%d appends were sent, want %d", network.appends, maxReportedFailures+1)
 		}
 	})
 }
@@ -86,7 +86,7 @@ func TestP7_AnAppendThatTimesOutIsRepeatedWhileTheNodeAnswersHeartbeats(t *testi
 		meanwhile func(*scriptedNode)
 		want      int
 	}{
-		"a slow flush":          {longAttempt, io.EOF, answers, patientAttempts},
+		"a slow flush":          {longAttempt, io.EOF, answers, maxAttemptsOnTimeout},
 		"a slow success":        {longAttempt, nil, answers, 1},
 		"a quick failure":       {longAttempt / 2, io.EOF, answers, 1},
 		"no heartbeats":         {2 * longAttempt, io.EOF, func(*scriptedNode) {}, 1},
@@ -136,11 +136,11 @@ func TestRaftSeesOnlyTheFirstFailuresOfANodeThatAnswersHeartbeats(t *testing.T) 
 				elapse(pollEvery)
 			}
 			var result <-chan error
-			for i := range reportedFailures + 1 {
+			for i := range maxReportedFailures + 1 {
 				result = start(func() error { return errorOf(n.appendTo("n4", appendOf(2, 2, 2, 2))) })
 				expect(t, "results before the next heartbeat", len(result), 0)
 				contact()
-				expect(t, "Raft sees the failure", len(result) == 1, i < reportedFailures)
+				expect(t, "Raft sees the failure", len(result) == 1, i < maxReportedFailures)
 			}
 			elapse(retryPause) // another attempt fails
 

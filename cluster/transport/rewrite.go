@@ -15,15 +15,15 @@ func rewrite(r *raft.Raft, request any, deliver func(raft.RPC)) any {
 		return skipApplied(*q, r.AppliedIndex())
 	case *raft.RequestPreVoteRequest:
 		forgetLeader(r, deliver)
-		own := *q
-		own.ID = asVoter(r, q.ID)
-		return &own
+		rewritten := *q
+		rewritten.ID = asVoter(r, q.ID)
+		return &rewritten
 	case *raft.RequestVoteRequest:
-		own := *q
-		// The library records a vote under the candidate's address alone. withID appends the candidate's real id to the
-		// address, so that another node at that address can't get the same vote.
-		own.ID, own.Addr = asVoter(r, q.ID), withID(q.RPCHeader)
-		return &own
+		rewritten := *q
+		// The library records a vote under the candidate's address alone. addressWithID appends the candidate's real id
+		// to the address, so that another node at that address can't get the same vote.
+		rewritten.ID, rewritten.Addr = asVoter(r, q.ID), addressWithID(q.RPCHeader)
+		return &rewritten
 	}
 	return request
 }
@@ -49,7 +49,7 @@ func skipApplied(q raft.AppendEntriesRequest, applied uint64) *raft.AppendEntrie
 // The library refuses candidates that are not voters in this node's configuration. But this node may have missed the
 // promotion of the only candidate that can win. So while this node knows no leader, asVoter substitutes a voter's id for
 // such a candidate's, and the logs alone decide. The library uses the id only for that check: it records the vote under
-// the candidate's address (see withID).
+// the candidate's address (see addressWithID).
 func asVoter(r *raft.Raft, candidate []byte) []byte {
 	if leader, _ := r.LeaderWithID(); leader != "" {
 		return candidate

@@ -57,36 +57,36 @@ func (c *provenConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// renewEvery is how often a renewedConn reconnects while the other node lacks the newest secret.
-const renewEvery = time.Second
+// reconnectEvery is how often a reconnectingConn reconnects while the other node lacks the newest secret.
+const reconnectEvery = time.Second
 
-// renewedConn is a dialled connection that switches to the newest secret by reconnecting between two exchanges. Raft
-// pools its connections for ever, so it would otherwise lose a heartbeat or a vote on each of them when the old secret
-// is dropped. One goroutine uses a renewedConn at a time.
-type renewedConn struct {
+// reconnectingConn is a dialled connection that switches to the newest secret by reconnecting between two exchanges.
+// Raft pools its connections for ever, so it would otherwise lose a heartbeat or a vote on each of them when the old
+// secret is dropped. One goroutine uses a reconnectingConn at a time.
+type reconnectingConn struct {
 	net.Conn
-	secrets Keyring
-	connect func() (_ net.Conn, secret string, _ error) // dials, and returns the secret that was proved
-	secret  string                                      // the secret that was proved on Conn
-	made    time.Time                                   // when the last attempt to connect ended
+	secrets       Keyring
+	connect       func() (_ net.Conn, secret string, _ error) // dials, and returns the secret that was proved
+	secret        string                                      // the secret that was proved on Conn
+	lastAttemptAt time.Time                                   // when the last attempt to connect ended
 }
 
 // SetDeadline is called by Raft at the start of each exchange. It first reconnects if the connection's secret has been
-// dropped, or if there is a newer secret and the last attempt is at least renewEvery ago.
-func (c *renewedConn) SetDeadline(t time.Time) error {
+// dropped, or if there is a newer secret and the last attempt is at least reconnectEvery ago.
+func (c *reconnectingConn) SetDeadline(t time.Time) error {
 	secrets := c.secrets.NodeSecrets()
 	// The secrets are oldest first: at < 0 means that c.secret was dropped, and any position but the last means that
 	// there is a newer secret.
-	if at := slices.Index(secrets, c.secret); at < 0 || at < len(secrets)-1 && time.Since(c.made) >= renewEvery {
-		_ = c.renew() // after a failure, the exchange uses the old connection, and reports any error
+	if at := slices.Index(secrets, c.secret); at < 0 || at < len(secrets)-1 && time.Since(c.lastAttemptAt) >= reconnectEvery {
+		_ = c.reconnect() // after a failure, the exchange uses the old connection, and reports any error
 	}
 	return c.Conn.SetDeadline(t)
 }
 
-// renew replaces the connection with a new one. If connecting fails, it keeps the old connection.
-func (c *renewedConn) renew() error {
+// reconnect replaces the connection with a new one. If connecting fails, it keeps the old connection.
+func (c *reconnectingConn) reconnect() error {
 	next, secret, err := c.connect()
-	c.made = time.Now()
+	c.lastAttemptAt = time.Now()
 	if err != nil {
 		return err
 	}

@@ -74,9 +74,9 @@ func TestARotationCostsNoExchange(t *testing.T) {
 		dialer, listener, out, _, accepts := connected(t)
 		dialer.Store(has)
 		listener.Store("B")
-		out.(*renewedConn).made = time.Now().Add(-renewEvery)
+		out.(*reconnectingConn).lastAttemptAt = time.Now().Add(-reconnectEvery)
 		out.SetDeadline(time.Now().Add(time.Minute))
-		if _, err := io.WriteString(out, "x"); err != nil || out.(*renewedConn).secret != "B" {
+		if _, err := io.WriteString(out, "x"); err != nil || out.(*reconnectingConn).secret != "B" {
 			t.Fatalf("with %s: the connection was not renewed: %v", has, err)
 		}
 		in := <-accepts.greeted

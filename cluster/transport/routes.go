@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// maxHeard limits how many candidates' addresses are kept in router.heard. At the limit, all are forgotten.
-	maxHeard = 64
-	// noAddress is the prefix of the placeholder address that NoAddress returns. It can't be dialled.
-	noAddress = "unknown/"
+	// maxCandidateAddrs limits how many candidates' addresses are kept in router.candidateAddrs. At the limit, all are
+	// forgotten.
+	maxCandidateAddrs = 64
+	// noAddressPrefix is the prefix of the placeholder address that NoAddress returns. It can't be dialled.
+	noAddressPrefix = "unknown/"
 )
 
 // ErrWrongNode means that a message was answered by a different node than its addressee.
@@ -24,7 +25,7 @@ var errNoAddress = errors.New("another member has taken over its address")
 
 // NoAddress returns the placeholder that Raft's configuration holds for a member whose address another member has taken
 // over. The library allows neither duplicate nor empty addresses.
-func NoAddress(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(noAddress + id) }
+func NoAddress(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(noAddressPrefix + id) }
 
 // router is the lowest sending layer. It sends each message to the addressee's current address, and accepts an answer
 // only if the addressee itself gave it. The library assumes that whoever answers at an address is the member recorded
@@ -35,16 +36,16 @@ type router struct {
 	quorum *quorum    // records which appends the voters have accepted, to confirm leadership for reads
 	copies copyFilter // holds back the answers of copies, so that they decide nothing
 
-	mu     sync.Mutex                           // guards what follows
-	routes map[raft.ServerID]raft.ServerAddress // addresses that override those in Raft's configuration
-	heard  map[raft.ServerID]raft.ServerAddress // the addresses that candidates have given as their own
+	mu             sync.Mutex                           // guards what follows
+	routes         map[raft.ServerID]raft.ServerAddress // addresses that override those in Raft's configuration
+	candidateAddrs map[raft.ServerID]raft.ServerAddress // the addresses that candidates have given as their own
 }
 
 func newRouter(network Network, n Node) *router {
 	q := &quorum{self: n.ID, voters: n.voters}
 	return &router{
 		Network: network, node: n, quorum: q, copies: copyFilter{node: n, quorum: q},
-		routes: map[raft.ServerID]raft.ServerAddress{}, heard: map[raft.ServerID]raft.ServerAddress{},
+		routes: map[raft.ServerID]raft.ServerAddress{}, candidateAddrs: map[raft.ServerID]raft.ServerAddress{},
 	}
 }
 
@@ -63,12 +64,12 @@ func (t *Transport) SetRoute(id raft.ServerID, to raft.ServerAddress) {
 func (t *Transport) Routes() (set, heard map[raft.ServerID]raft.ServerAddress) {
 	t.router.mu.Lock()
 	defer t.router.mu.Unlock()
-	return maps.Clone(t.router.routes), maps.Clone(t.router.heard)
+	return maps.Clone(t.router.routes), maps.Clone(t.router.candidateAddrs)
 }
 
-// route returns the address from SetRoute for a member. If there is none, it returns recorded, which is the member's
-// address in Raft's configuration.
-func (r *router) route(id raft.ServerID, recorded raft.ServerAddress) raft.ServerAddress {
+// currentAddress returns the address from SetRoute for a member. If there is none, it returns recorded, which is the
+// member's address in Raft's configuration.
+func (r *router) currentAddress(id raft.ServerID, recorded raft.ServerAddress) raft.ServerAddress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if to, ok := r.routes[id]; ok {
@@ -77,9 +78,10 @@ func (r *router) route(id raft.ServerID, recorded raft.ServerAddress) raft.Serve
 	return recorded
 }
 
-// checkSender returns ErrWrongNode if an answer is not from the node with this id, and then drops the connections to
-// the address. DNS or a proxy may have been outdated when they were opened, and the library would keep them for ever.
-func (r *router) checkSender(id raft.ServerID, at raft.ServerAddress, answer raft.RPCHeader) error {
+// checkAnsweredBy returns ErrWrongNode if an answer is not from the node with this id, and then drops the connections
+// to the address. DNS or a proxy may have been outdated when they were opened, and the library would keep them for
+// ever.
+func (r *router) checkAnsweredBy(id raft.ServerID, at raft.ServerAddress, answer raft.RPCHeader) error {
 	if string(answer.ID) == string(id) {
 		return nil
 	}
@@ -100,15 +102,15 @@ func (r *router) LocalAddr() raft.ServerAddress {
 
 // AppendEntries sends an append to the member's current address, and checks that the member itself has answered.
 func (r *router) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	to = r.route(id, to)
-	sent := r.quorum.stamp() // marks the moment of sending: the answer confirms only reads that began before it
+	to = r.currentAddress(id, to)
+	sent := r.quorum.newStamp() // the answer confirms only reads that began before it
 	err := r.Network.AppendEntries(id, to, args, resp)
 	if err == nil {
-		err = r.checkSender(id, to, resp.RPCHeader)
+		err = r.checkAnsweredBy(id, to, resp.RPCHeader)
 	}
 	if err == nil {
 		r.quorum.noteAnswer(id, args.Term, sent, resp)
-		err = r.copies.await(id, sent, args, resp) // a copy's success waits here until a majority has answered without it
+		err = r.copies.holdUntilDecided(id, sent, args, resp) // a copy's success waits here until a majority has answered without it
 	}
 	if err != nil {
 		*resp = raft.AppendEntriesResponse{} // the library reuses resp, and decoding keeps the fields that an answer omits
@@ -119,45 +121,45 @@ func (r *router) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *ra
 // RequestVote counts a vote only if the addressee itself gave it. For example, the addressee may have been wiped, and
 // now run at the same address with a new id.
 func (r *router) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if r.node.abstains() != nil { // this node is a copy, and so asks for no votes
+	if r.node.checkNotCopy() != nil { // a copy asks for no votes
 		return nil // the vote counts as not granted; an error would make Raft log every attempt
 	}
-	to = r.route(id, to)
+	to = r.currentAddress(id, to)
 	err := r.Network.RequestVote(id, to, args, resp)
-	resp.Granted = err == nil && r.checkSender(id, to, resp.RPCHeader) == nil && resp.Granted
+	resp.Granted = err == nil && r.checkAnsweredBy(id, to, resp.RPCHeader) == nil && resp.Granted
 	return err
 }
 
 // RequestPreVote follows the same rules as RequestVote.
 func (r *router) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if r.node.abstains() != nil {
+	if r.node.checkNotCopy() != nil {
 		return nil
 	}
-	to = r.route(id, to)
+	to = r.currentAddress(id, to)
 	err := r.Network.RequestPreVote(id, to, args, resp)
-	resp.Granted = err == nil && r.checkSender(id, to, resp.RPCHeader) == nil && resp.Granted
+	resp.Granted = err == nil && r.checkAnsweredBy(id, to, resp.RPCHeader) == nil && resp.Granted
 	return err
 }
 
 // InstallSnapshot sends a snapshot. The answer to a snapshot names no sender, so a success counts only once the member
 // has confirmed, by accepting an empty append, that it has the log up to the snapshot.
 func (r *router) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if err := r.Network.InstallSnapshot(id, r.route(id, to), args, resp, data); err != nil || !resp.Success {
+	if err := r.Network.InstallSnapshot(id, r.currentAddress(id, to), args, resp, data); err != nil || !resp.Success {
 		return err
 	}
 	var confirmed raft.AppendEntriesResponse
-	err := r.AppendEntries(id, to, appendAfter(args), &confirmed)
+	err := r.AppendEntries(id, to, emptyAppendAfter(args), &confirmed)
 	resp.Success, resp.Term = confirmed.Success, max(resp.Term, confirmed.Term)
 	return err
 }
 
-// appendAfter returns an empty append that succeeds only at a node that has the log up to the snapshot.
-func appendAfter(s *raft.InstallSnapshotRequest) *raft.AppendEntriesRequest {
+// emptyAppendAfter returns an empty append that succeeds only at a node that has the log up to the snapshot.
+func emptyAppendAfter(s *raft.InstallSnapshotRequest) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term, PrevLogEntry: s.LastLogIndex, PrevLogTerm: s.LastLogTerm}
 }
 
 func (r *router) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return r.Network.TimeoutNow(id, r.route(id, to), args, resp)
+	return r.Network.TimeoutNow(id, r.currentAddress(id, to), args, resp)
 }
 
 // noteCandidate records the sender's address if the message is another node's pre-vote request. A member that has moved
@@ -170,8 +172,8 @@ func (r *router) noteCandidate(message any) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.heard) >= maxHeard {
-		clear(r.heard)
+	if len(r.candidateAddrs) >= maxCandidateAddrs {
+		clear(r.candidateAddrs)
 	}
-	r.heard[raft.ServerID(q.ID)] = r.DecodePeer(q.Addr) // the address without its note
+	r.candidateAddrs[raft.ServerID(q.ID)] = r.DecodePeer(q.Addr) // the address without its note
 }

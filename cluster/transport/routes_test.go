@@ -88,7 +88,7 @@ func TestEveryKindOfMessageFollowsARouteUntilItIsRemoved(t *testing.T) {
 
 func TestTheAddressesOfCandidatesAreBounded(t *testing.T) {
 	withNode(t, func(t *testing.T, n *scriptedNode) {
-		for i := range maxHeard + 2 {
+		for i := range maxCandidateAddrs + 2 {
 			n.send(preVoteOf(headerOf(raft.ServerID(fmt.Sprint("c", i)))))
 		}
 		_, heard := n.transport.Routes()

@@ -16,9 +16,9 @@ func (rc *receiver) withIdleTimeout(rpc raft.RPC) raft.RPC {
 	if rpc.Reader == nil || idle == 0 { // not a snapshot, or no timeout is set
 		return rpc
 	}
-	r, w := net.Pipe()                       // unlike rpc.Reader, a pipe supports read deadlines
-	answer := make(chan raft.RPCResponse, 1) // receives Raft's answer
-	drained := make(chan struct{})           // closed when all of the snapshot's data has been read
+	r, w := net.Pipe() // unlike rpc.Reader, a pipe supports read deadlines
+	raftAnswer := make(chan raft.RPCResponse, 1)
+	drained := make(chan struct{}) // closed when all of the snapshot's data has been read
 	// This goroutine feeds the pipe. It returns when the snapshot or its connection ends.
 	go func() {
 		defer close(drained)
@@ -29,7 +29,7 @@ func (rc *receiver) withIdleTimeout(rpc raft.RPC) raft.RPC {
 	// This goroutine passes Raft's answer on to the sender.
 	go func() {
 		select {
-		case a := <-answer:
+		case a := <-raftAnswer:
 			r.Close()
 			<-drained // the data must be consumed first: after the answer, the connection's next message is read
 			rpc.RespChan <- a
@@ -37,7 +37,7 @@ func (rc *receiver) withIdleTimeout(rpc raft.RPC) raft.RPC {
 			r.Close()
 		}
 	}()
-	return raft.RPC{Command: rpc.Command, Reader: idleReader{r, idle}, RespChan: answer}
+	return raft.RPC{Command: rpc.Command, Reader: idleReader{r, idle}, RespChan: raftAnswer}
 }
 
 // idleReader reads from a pipe. Once a read has waited longer than idle, that read and all later ones fail.

@@ -11,9 +11,9 @@ import (
 // This file refuses messages with absurdly high terms. Each election needs a greater term than all before it. So a
 // single message with the greatest possible term would end all elections, on every node, for good.
 const (
-	// firstTerms is the limit's value in the year 2000, and the least that it can be. Real elections never get that
+	// baseTermLimit is the limit's value in the year 2000, and the least that it can be. Real elections never get that
 	// far, so even a node whose clock is wrong accepts all real terms.
-	firstTerms = 1 << 40
+	baseTermLimit = 1 << 40
 	// termsPerSecond is added to the limit for each second since the year 2000. An attacker can push the term up to the
 	// limit, but the limit rises faster than elections use terms, so there are always terms left.
 	termsPerSecond = 1000
@@ -24,7 +24,7 @@ const (
 // would refuse each other's messages for ever.
 func TermLimit(now time.Time) uint64 {
 	seconds := now.Unix() - time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
-	return firstTerms + termsPerSecond*uint64(max(seconds, 0))
+	return baseTermLimit + termsPerSecond*uint64(max(seconds, 0))
 }
 
 // termLimiter is the sending layer that turns an answer with a term above TermLimit into an error.
@@ -35,21 +35,21 @@ type termLimiter struct {
 
 // checkTermLimit returns an error if a request or an answer mentions a term above TermLimit.
 func checkTermLimit(message any, now time.Time) error {
-	if term, limit := latestTerm(message), TermLimit(now); term > limit {
+	if term, limit := highestTerm(message), TermLimit(now); term > limit {
 		return fmt.Errorf("refused a message of term %d: no cluster can have had more than %d elections by now", term, limit)
 	}
 	return nil
 }
 
-// latestTerm returns the greatest term that a Raft message mentions.
-func latestTerm(message any) uint64 {
+// highestTerm returns the greatest term that a Raft message mentions.
+func highestTerm(message any) uint64 {
 	switch m := message.(type) {
 	case *raft.AppendEntriesRequest:
-		latest := max(m.Term, m.PrevLogTerm)
+		highest := max(m.Term, m.PrevLogTerm)
 		for _, e := range m.Entries {
-			latest = max(latest, e.Term)
+			highest = max(highest, e.Term)
 		}
-		return latest
+		return highest
 	case *raft.RequestVoteRequest:
 		return max(m.Term, m.LastLogTerm)
 	case *raft.RequestPreVoteRequest:

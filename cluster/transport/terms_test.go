@@ -78,6 +78,6 @@ func TestP9_NothingIsLearnedFromARequestWithAnAbsurdTerm(t *testing.T) {
 }
 
 func TestTheTermLimitGrowsFromTheYear2000(t *testing.T) {
-	expect(t, "in 1970", TermLimit(time.Unix(0, 0)), firstTerms)
-	expect(t, "after a second", TermLimit(time.Date(2000, 1, 1, 0, 0, 1, 0, time.UTC)), firstTerms+termsPerSecond)
+	expect(t, "in 1970", TermLimit(time.Unix(0, 0)), baseTermLimit)
+	expect(t, "after a second", TermLimit(time.Date(2000, 1, 1, 0, 0, 1, 0, time.UTC)), baseTermLimit+termsPerSecond)
 }

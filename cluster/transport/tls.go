@@ -15,7 +15,7 @@ import (
 const expiryCheckEvery = time.Second
 
 // tlsLayer adds mutual TLS to the connections between nodes: before anything else, both sides present a certificate
-// from the cluster's CA. It tracks the open connections, so that sweep can close those that are no longer valid.
+// from the cluster's CA. It tracks the open connections, so that it can close those that are no longer valid.
 type tlsLayer struct {
 	certs *certs.Source // has the node's certificate and the trusted CAs, and performs the handshakes
 
@@ -27,9 +27,9 @@ type tlsLayer struct {
 // longer trusted. Raft keeps its connections for ever, so their certificates would otherwise never be checked again.
 type expiringConn struct {
 	net.Conn
-	raw net.Conn  // the connection below TLS
-	end time.Time // when the first of its certificates expires
-	of  *tlsLayer // the layer that tracks this connection
+	raw       net.Conn  // the connection below TLS
+	expiresAt time.Time // when the first of its certificates expires
+	layer     *tlsLayer // the layer that tracks this connection
 
 	chains [][]*x509.Certificate // the peer's verified certificate chains
 }
@@ -42,27 +42,27 @@ func newTLSLayer(c *certs.Source) *tlsLayer {
 	return &tlsLayer{certs: c, open: make(map[*expiringConn]struct{})}
 }
 
-// accepted performs the TLS handshake on a connection that another node has opened.
-func (s *tlsLayer) accepted(raw net.Conn, timeout time.Duration) (net.Conn, error) {
+// handshakeAsServer performs the TLS handshake on a connection that another node has opened.
+func (s *tlsLayer) handshakeAsServer(raw net.Conn, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return s.track(s.certs.Server(ctx, raw))
 }
 
-// dialled performs the TLS handshake on a connection that this node has opened to address.
-func (s *tlsLayer) dialled(raw net.Conn, address string, timeout time.Duration) (net.Conn, error) {
+// handshakeAsClient performs the TLS handshake on a connection that this node has opened to address.
+func (s *tlsLayer) handshakeAsClient(raw net.Conn, address string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return s.track(s.certs.Client(ctx, raw, certs.HostOf(address)))
 }
 
-// track takes the results of a handshake, and adds a successful connection to those that sweep checks. end is when the
-// first certificate of either side expires.
-func (s *tlsLayer) track(c *tls.Conn, end time.Time, err error) (net.Conn, error) {
+// track takes the results of a handshake, and adds a successful connection to those that closeInvalid checks. expiresAt
+// is when the first certificate of either side expires.
+func (s *tlsLayer) track(c *tls.Conn, expiresAt time.Time, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &expiringConn{Conn: c, raw: c.NetConn(), end: end, of: s, chains: c.ConnectionState().VerifiedChains}
+	t := &expiringConn{Conn: c, raw: c.NetConn(), expiresAt: expiresAt, layer: s, chains: c.ConnectionState().VerifiedChains}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open[t] = struct{}{}
@@ -70,15 +70,15 @@ func (s *tlsLayer) track(c *tls.Conn, end time.Time, err error) (net.Conn, error
 }
 
 func (t *expiringConn) Close() error {
-	t.of.mu.Lock()
-	delete(t.of.open, t)
-	t.of.mu.Unlock()
+	t.layer.mu.Lock()
+	delete(t.layer.open, t)
+	t.layer.mu.Unlock()
 	return t.Conn.Close()
 }
 
-// sweep closes connections whose certificates are no longer valid, until done is closed. Raft then
+// closeInvalid closes connections whose certificates are no longer valid, until done is closed. Raft then
 // opens others, with new certificates.
-func (s *tlsLayer) sweep(done <-chan struct{}) {
+func (s *tlsLayer) closeInvalid(done <-chan struct{}) {
 	for ticks := time.Tick(expiryCheckEvery); ; {
 		select {
 		case <-done:
@@ -90,7 +90,7 @@ func (s *tlsLayer) sweep(done <-chan struct{}) {
 		s.mu.Lock()
 		for c := range s.open {
 			// A certificate has expired, or the CAs that vouched for the peer are no longer among the trusted ones.
-			if now.After(c.end) || s.certs.Dropped(c.chains) {
+			if now.After(c.expiresAt) || s.certs.Dropped(c.chains) {
 				expired = append(expired, c)
 			}
 		}

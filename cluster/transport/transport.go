@@ -68,19 +68,19 @@ const CaughtUp = 100
 const (
 	// pollEvery is how often a waiting goroutine checks its condition, such as whether an unreachable node is back.
 	pollEvery = 10 * time.Millisecond
-	// reportedFailures is how many failed appends in a row Raft gets to see, and logs.
-	reportedFailures = 3
-	// patientAttempts is how often an append may time out before it counts as failed (see appendPatiently). Three
-	// timeouts together are longer than a flush may take by default, and they grow with the election timeout. A
+	// maxReportedFailures is how many failed appends in a row Raft gets to see, and logs.
+	maxReportedFailures = 3
+	// maxAttemptsOnTimeout is how often an append may time out before it counts as failed (see appendRetryingTimeouts).
+	// Three timeouts together are longer than a flush may take by default, and they grow with the election timeout. A
 	// follower whose flushes take even longer only falls behind.
-	patientAttempts = 3
+	maxAttemptsOnTimeout = 3
 	// longAttempt tells timeouts from other failures: an append that fails after at least this long counts as timed
 	// out.
 	longAttempt = 500 * time.Millisecond
 	// retryPause is the fixed delay between retries, which replaces Raft's exponential backoff.
 	retryPause = 100 * time.Millisecond
-	// messageBytes limits the size of the entries in one message, which has to arrive within a fixed timeout.
-	messageBytes = 2 << 20
+	// maxMessageBytes limits the size of the entries in one message, which has to arrive within a fixed timeout.
+	maxMessageBytes = 2 << 20
 )
 
 // ErrResigned is the error of the messages that Resign suppresses.
@@ -116,11 +116,11 @@ func New(ctx context.Context, network Network, n Node) *Transport {
 	limited := commitLimiter{checked, n.CommitLimit} // caps the announced commit index
 	// These two layers serve this node when it stands for election: voteRetrier retries its vote requests, and the
 	// candidacy tracks which votes it waits for.
-	standing := newCandidacy(voteRetrier{limited, ctx, n})
-	t := &Transport{Network: standing, ctx: ctx, node: n, router: router, receiver: newReceiver(router, standing, n)}
+	candidacy := newCandidacy(voteRetrier{limited, ctx, n})
+	t := &Transport{Network: candidacy, ctx: ctx, node: n, router: router, receiver: newReceiver(router, candidacy, n)}
 	t.resigned.Store(new(resignation))
-	router.copies.pause = t.pause // the router sleeps with this while it holds back a copy's answer
-	t.extra = &extraHeartbeats{router: router, maySend: t.maySend, wake: make(chan struct{}, 1), inFlight: map[raft.ServerID]int{}}
+	router.copies.sleepIfReplicating = t.sleepIfReplicating
+	t.extra = &extraHeartbeats{router: router, checkMaySend: t.checkMaySend, wake: make(chan struct{}, 1), inFlight: map[raft.ServerID]int{}}
 	go t.extra.run(ctx)
 	go t.receiver.run(network)
 	return t
@@ -158,7 +158,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args
 
 // AppendEntries sends a heartbeat once, and any other append in parts and with retries.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if err := t.maySend(args.Term); err != nil { // fails if this node's leadership of the term is over or ending
+	if err := t.checkMaySend(args.Term); err != nil {
 		return err
 	}
 	if heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0; heartbeat {
@@ -199,7 +199,7 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, args 
 func firstMessage(entries []*raft.Log) []*raft.Log {
 	size := 0
 	for i, e := range entries {
-		if size += len(e.Data); size > messageBytes && i > 0 {
+		if size += len(e.Data); size > maxMessageBytes && i > 0 {
 			return entries[:i]
 		}
 	}
@@ -215,44 +215,44 @@ func (t *Transport) replicate(id raft.ServerID, to raft.ServerAddress, args *raf
 	}
 	for {
 		began := time.Now()
-		err := t.appendPatiently(id, to, args, resp)
+		err := t.appendRetryingTimeouts(id, to, args, resp)
 		if err == nil {
 			break
 		}
 		t.followers.update(id, args.Term, func(f *follower) { f.failures++ })
-		failed := time.Now()
+		failedAt := time.Now()
 		t.awaitContact(id, args.Term, began)
 		// A follower that was unreachable for a while may have restarted. It then needs a new append, with the current
 		// commit index.
-		wasAway := time.Since(failed) > retryPause
+		wasAway := time.Since(failedAt) > retryPause
 		// Raft gets the error if the follower was away, if this is one of the first failures, if the follower's address
 		// has changed, or if this node no longer replicates to it. Otherwise the loop retries after the pause.
-		if f := t.followers.get(id); wasAway || f.failures <= reportedFailures || f.addr != to || !t.pause(id, args.Term, retryPause) {
+		if f := t.followers.get(id); wasAway || f.failures <= maxReportedFailures || f.addr != to || !t.sleepIfReplicating(id, args.Term, retryPause) {
 			return err
 		}
 	}
 	t.followers.update(id, max(args.Term, resp.Term), func(f *follower) { f.noteAnswer(args, resp) })
 	if couldNotStore(args, resp) { // for example, the follower's disk is full
 		// Wait briefly here, and tell Raft to skip its own backoff.
-		resp.NoRetryBackoff = t.pause(id, args.Term, retryPause)
+		resp.NoRetryBackoff = t.sleepIfReplicating(id, args.Term, retryPause)
 	}
 	return nil
 }
 
-// appendPatiently sends an append, and resends it unchanged if it times out at a follower that still answers heartbeats:
-// the follower's flush may take longer than the timeout. Raft would retry with additional entries, which need another
-// flush, so no append would ever be acknowledged.
-func (t *Transport) appendPatiently(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+// appendRetryingTimeouts sends an append, and resends it unchanged if it times out at a follower that still answers
+// heartbeats: the follower's flush may take longer than the timeout. Raft would retry with additional entries, which
+// need another flush, so no append would ever be acknowledged.
+func (t *Transport) appendRetryingTimeouts(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for attempt := 1; ; attempt++ {
 		began := time.Now()
 		err := t.Network.AppendEntries(id, to, args, resp)
-		if err == nil || attempt == patientAttempts || time.Since(began) < longAttempt {
+		if err == nil || attempt == maxAttemptsOnTimeout || time.Since(began) < longAttempt {
 			return err
 		}
 		f := t.followers.get(id)
-		// Give up if the follower has not answered a heartbeat recently (f.heard), if its address has changed, or if
-		// this node no longer replicates to it.
-		if time.Since(f.heard) > longAttempt || f.addr != to || t.hasResigned(args.Term) || !t.node.Leads(args.Term, id) {
+		// Give up if the follower has not answered a heartbeat recently, if its address has changed, or if this node no
+		// longer replicates to it.
+		if time.Since(f.heartbeatAnsweredAt) > longAttempt || f.addr != to || t.hasResigned(args.Term) || !t.node.Leads(args.Term, id) {
 			return err
 		}
 		// A follower that is busy with a flush refuses appends that are marked as overlapping. The retry must wait for
@@ -264,12 +264,12 @@ func (t *Transport) appendPatiently(id raft.ServerID, to raft.ServerAddress, arg
 // InstallSnapshot sends a snapshot, but first asks whether the node still needs it. A slow disk can take longer than
 // the network's timeout to store a snapshot, and Raft would then send it again for ever.
 func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if err := t.maySend(args.Term); err != nil {
+	if err := t.checkMaySend(args.Term); err != nil {
 		return err
 	}
-	// appendAfter builds an empty append that succeeds only if the node has the log up to the snapshot's end.
+	// This empty append succeeds only if the node has the log up to the snapshot's end.
 	var check raft.AppendEntriesResponse
-	if err := t.replicate(id, to, appendAfter(args), &check); err != nil {
+	if err := t.replicate(id, to, emptyAppendAfter(args), &check); err != nil {
 		return err
 	}
 	if check.Success || check.Term > args.Term { // the node needs no snapshot, or this leader has been deposed
@@ -278,14 +278,14 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 		return nil
 	}
 	began := time.Now()
-	sending := func() error { // runs before each piece of the snapshot is sent
+	beforeEachPiece := func() error {
 		if t.hasResigned(args.Term) || !t.node.Leads(args.Term, id) {
 			return raft.ErrLeadershipLost // stop sending: the receiver cannot vote while a snapshot trickles in
 		}
 		t.followers.update(id, args.Term, func(f *follower) { f.noteSnapshotPiece(began) })
 		return nil
 	}
-	err := t.Network.InstallSnapshot(id, to, args, resp, notifyingReader{data, sending})
+	err := t.Network.InstallSnapshot(id, to, args, resp, notifyingReader{data, beforeEachPiece})
 	if err != nil {
 		t.awaitContact(id, args.Term, began)
 	}
@@ -308,13 +308,13 @@ func (r notifyingReader) Read(b []byte) (int, error) {
 // awaitContact waits until the node has answered a heartbeat after the time since, or until this node no longer
 // replicates to it.
 func (t *Transport) awaitContact(id raft.ServerID, term uint64, since time.Time) {
-	for !t.followers.get(id).heard.After(since) && t.pause(id, term, pollEvery) {
+	for !t.followers.get(id).heartbeatAnsweredAt.After(since) && t.sleepIfReplicating(id, term, pollEvery) {
 	}
 }
 
-// pause sleeps for d and returns true. It returns false without sleeping if this node no longer replicates to the node
-// id in this term, and returns false early if the transport's context is done.
-func (t *Transport) pause(id raft.ServerID, term uint64, d time.Duration) (waited bool) {
+// sleepIfReplicating sleeps for d and returns true. It returns false without sleeping if this node no longer replicates
+// to the node id in this term, and returns false early if the transport's context is done.
+func (t *Transport) sleepIfReplicating(id raft.ServerID, term uint64, d time.Duration) (waited bool) {
 	return !t.hasResigned(term) && t.node.Leads(term, id) && await.Sleep(t.ctx, d)
 }
 

@@ -41,9 +41,9 @@ func TestP9_FollowersAreToldOfNoCommitBeforeTheLeadersOwnWrite(t *testing.T) {
 
 func TestP9_ALargeAppendIsSentInPartsUpToTheFirstFailure(t *testing.T) {
 	q := appendOf(2, 2, 1, 2, 2, 2, 2)
-	q.Entries[0].Data = make([]byte, messageBytes+1)
+	q.Entries[0].Data = make([]byte, maxMessageBytes+1)
 	for _, entry := range q.Entries[1:] {
-		entry.Data = q.Entries[0].Data[:messageBytes/2]
+		entry.Data = q.Entries[0].Data[:maxMessageBytes/2]
 	}
 	for name, c := range map[string]struct {
 		answer raft.AppendEntriesResponse
