@@ -10,7 +10,7 @@ import (
 	"fencepost/integrations/internal/leasename"
 )
 
-// An Elector has one scheduler run all jobs, until it fails or resigns.
+// An Elector elects one of several schedulers as the leader, which runs all jobs until it fails or resigns.
 type Elector struct {
 	client *client.Client
 	name   string
@@ -22,14 +22,16 @@ type Elector struct {
 
 var _ gocron.Elector = (*Elector)(nil)
 
-// NewElector makes an Elector for gocron.WithDistributedElector. The schedulers that name the same
-// lease have one leader.
+// NewElector returns an Elector for gocron.WithDistributedElector. All schedulers that use the same lease name elect
+// one leader among themselves.
 func NewElector(c *client.Client, name string, opts ...client.AcquireOption) *Elector {
 	return &Elector{client: c, name: leasename.Of(name), opts: opts, asking: make(chan struct{}, 1)}
 }
 
-// IsLeader is called before each run. An error skips the run. The leader asks nobody, the others try to
-// become the leader. It takes five seconds at most.
+// IsLeader returns nil if this scheduler is the leader. gocron calls it before each run, and skips the run on an error.
+//
+// On the leader, IsLeader sends no request. On any other scheduler, it tries to acquire the lease, for at most five
+// seconds.
 func (e *Elector) IsLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
@@ -51,11 +53,13 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 	return nil
 }
 
-// Lease is that of this scheduler as the leader; nil if it has never led. Jobs write with its token. Read it
-// once, when the job begins: a scheduler that leads again has another lease.
+// Lease returns the lease that this scheduler acquired most recently, or nil if it has never been the leader. A job
+// writes with that lease's fencing token. Call Lease once, when the job begins: if the scheduler loses its leadership
+// and regains it, Lease returns a different lease.
 func (e *Elector) Lease() *client.Lease { return e.lease.Load() }
 
-// Resign lets another scheduler lead at once. Call it when the scheduler has shut down.
+// Resign releases the lease, so that another scheduler can become the leader immediately. Call it after the scheduler
+// has shut down.
 func (e *Elector) Resign(ctx context.Context) error {
 	if lease := e.Lease(); lease != nil {
 		return lease.Release(ctx)

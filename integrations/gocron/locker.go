@@ -1,5 +1,5 @@
-// Package gocron has one of several gocron schedulers run each job. A [Locker] chooses one for each
-// run, an [Elector] one for all jobs.
+// Package gocron makes sure that only one of several gocron schedulers runs each job. A [Locker] chooses a scheduler
+// for each run. An [Elector] chooses one scheduler for all jobs.
 package gocron
 
 import (
@@ -18,9 +18,11 @@ import (
 // answerTime is how long a scheduler tries to reach the cluster before a run, and after it.
 const answerTime = 5 * time.Second
 
-// A Locker has each run of a job made by one scheduler only. The lease of a run has the job's name, so
-// applications that share a cluster need different names for their jobs. A name that no lease can have, such
-// as "GET /api/", is made valid and gets a checksum.
+// A Locker lets only one scheduler execute each run of a job. That scheduler holds a lease with the job's name, so
+// applications that share a cluster need different names for their jobs.
+//
+// If a job's name is not a valid lease name, such as "GET /api/", its invalid parts are replaced or cut off, and a
+// checksum is appended.
 type Locker struct {
 	client *client.Client
 	least  time.Duration
@@ -32,16 +34,20 @@ type Locker struct {
 
 var _ gocron.Locker = (*Locker)(nil)
 
-// NewLocker makes a Locker for gocron.WithDistributedLocker. The clocks of the machines differ, so a
-// scheduler may ask when another one has finished a short job already. To keep it from running the
-// job again, each lease is held for at least this long. That must be less than the time between two runs,
-// and at least twice the difference of the clocks.
+// NewLocker returns a Locker for gocron.WithDistributedLocker.
+//
+// least is the minimum time for which each run holds its lease. The machines' clocks differ, so one scheduler may start
+// a run after another has already finished it. The lease must still be held then, or the job would run twice. Choose
+// a value that is at least twice the difference between the clocks, and less than the time between two runs.
 func NewLocker(c *client.Client, least time.Duration, opts ...client.AcquireOption) *Locker {
 	return &Locker{client: c, least: least, opts: opts, runs: make(map[string]*client.Lease)}
 }
 
-// Lock is called before each run. An error skips the run. In an outage, Lock gives up after half of the least
-// time. Otherwise it could get the lease when another scheduler has made the same run already.
+// Lock acquires the job's lease. gocron calls it before each run, and skips the run on an error.
+//
+// If the cluster is unreachable, Lock gives up after five seconds, or after half of [NewLocker]'s minimum hold time if
+// that is shorter and not zero. With a longer wait, it could get the lease after another scheduler has finished the
+// same run.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	limit := answerTime
 	if l.least > 0 {
@@ -67,8 +73,9 @@ func logSkip(ctx context.Context, name string, err error) {
 	}
 }
 
-// Lease is that of the newest run of a job in this process, or nil. The job writes with its token. Read it
-// once, when the job begins: if the run loses its lease, a later call may return that of the next run.
+// Lease returns the lease of the job's newest run in this process, or nil if that run has ended or there was none. The
+// job writes with that lease's fencing token. Call Lease once, when the job begins: if the run loses its lease, a later
+// call may return the lease of the next run.
 func (l *Locker) Lease(job string) *client.Lease {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,7 +98,8 @@ type run struct {
 	until  time.Time
 }
 
-// Unlock is called after the run.
+// Unlock releases the lease. gocron calls it after the run. If the minimum hold time has not yet passed, Unlock returns
+// immediately, and the release follows in the background.
 func (r run) Unlock(ctx context.Context) error {
 	r.locker.forget(r)
 	if early := time.Until(r.until); early > 0 {

@@ -1,5 +1,5 @@
-// Package goose has one of several processes migrate a database. The database itself refuses the
-// migrations of one that has lost its lease: see package guard.
+// Package goose lets only one of several processes migrate a database at a time. If that process loses its lease and
+// another takes over, the database itself refuses the former holder's migrations: see package guard.
 package goose
 
 import (
@@ -22,9 +22,12 @@ import (
 // dialects are those of databases that can undo a migration. MariaDB commits each change of a table at once.
 var dialects = map[goose.Dialect]guard.Dialect{goose.DialectPostgres: guard.Postgres, goose.DialectSQLite3: guard.SQLite}
 
-// NewProvider is goose.NewProvider for processes that share a lease. Whoever does not hold it waits.
-// The database needs the schema of package guard. Each table of versions (goose.WithTableName, or one in
-// each schema) can have a lease of its own.
+// NewProvider is like goose.NewProvider, but the provider holds the named lease while it migrates. If another process
+// holds the lease, the provider waits for it. The database must be PostgreSQL or SQLite, and needs the SQL guard (see
+// package guard).
+//
+// If a database has several version tables, through goose.WithTableName or one in each schema, each table can use a
+// different lease.
 func NewProvider(c *client.Client, lease string, dialect goose.Dialect, db *sql.DB, migrations fs.FS, opts ...goose.ProviderOption) (*goose.Provider, error) {
 	guarded, ok := dialects[dialect]
 	if !ok {
@@ -69,8 +72,8 @@ type session struct {
 const limitPauses = `SELECT count(set_config('idle_in_transaction_session_timeout', '10s', false)) > 0
 	WHERE current_setting('idle_in_transaction_session_timeout') = '0'`
 
-// SessionLock waits for the lease, and has the database refuse earlier holders before goose looks which
-// migrations are missing.
+// SessionLock waits for the lease, and then fences the version table. So the database refuses former holders before
+// goose checks which migrations are pending.
 func (m *migrator) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	select {
 	case m.turn <- struct{}{}:
@@ -122,8 +125,8 @@ func (m *migrator) fence(ctx context.Context, conn *sql.Conn) error {
 // answerTime is how long goose waits at most for the cluster, and then for the database, when it has finished.
 const answerTime = 5 * time.Second
 
-// SessionUnlock gives the lease back. A failure is no error, because goose would return it although all
-// migrations were made. The lease ends by its TTL then.
+// SessionUnlock releases the lease. It ignores a failure, because goose would return that error even though all
+// migrations succeeded. The lease then expires after its TTL.
 func (m *migrator) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	defer func() { <-m.turn }()
 	s := m.session.Swap(nil)
@@ -138,7 +141,8 @@ func (m *migrator) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-// Insert records that a migration was made. If the token is outdated, all of the migration is undone.
+// Insert records that a migration was applied. If the fencing token is stale, Insert fails, and goose rolls back the
+// migration's transaction.
 func (m *migrator) Insert(ctx context.Context, db database.DBTxConn, r database.InsertRequest) error {
 	return m.guarded(ctx, db, func(db database.DBTxConn) error { return m.Store.Insert(ctx, db, r) })
 }

@@ -1,5 +1,5 @@
-// Package k8s has Kubernetes controllers elect their leader with a fencepost lease. So the candidates
-// can be in different clusters, and what the leader writes can be guarded by its token.
+// Package k8s lets Kubernetes controllers elect their leader with a fencepost lease. The candidates can then run in
+// different Kubernetes clusters, and the leader can guard its writes with a fencing token.
 //
 //	lock := k8s.New(c, "my-controller", podName)
 //	leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{Lock: lock, ...})
@@ -19,8 +19,8 @@ import (
 	"fencepost/integrations/internal/leasename"
 )
 
-// A Lock is a resourcelock.Interface. The TTL of its lease is the LeaseDuration of the election.
-// Each candidate has its own.
+// A Lock implements client-go's resourcelock.Interface with a fencepost lease. The election's LeaseDuration becomes
+// the lease's TTL. Each candidate needs its own Lock.
 type Lock struct {
 	client         *client.Client
 	name, identity string
@@ -38,27 +38,32 @@ type term struct {
 
 var _ resourcelock.Interface = (*Lock)(nil)
 
-// New is one candidate for the lease of this name. Its identity is shown to the others.
-// A name that no lease can have, such as "/controller", is made valid and gets a checksum.
+// New returns the Lock with which one candidate competes for the named lease. Other candidates see identity as the
+// lease's holder.
+//
+// If name is not a valid lease name, such as "/controller", New derives a valid one from it: see [Lock.Name].
 func New(c *client.Client, name, identity string) *Lock {
 	return &Lock{client: c, name: leasename.Of(name), identity: identity}
 }
 
-// Name is the lease's.
+// Name returns the name of the lease. That is the name given to [New], unless it was invalid: then its invalid parts
+// are replaced or cut off, and a checksum is appended.
 func (l *Lock) Name() string { return l.name }
 
-// Token is the leader's fencing token, and 0 if this candidate does not lead. Read it once, when
-// OnStartedLeading begins, and write with it: a later election has another one.
+// Token returns this candidate's fencing token, or 0 if it is not the leader. Read it once, at the start of
+// OnStartedLeading, and use it for all writes: if the candidate is elected again, Token returns a different one.
 func (l *Lock) Token() uint64 { return l.current().token }
 
-// Identity is the candidate's.
+// Identity returns the identity given to [New].
 func (l *Lock) Identity() string { return l.identity }
 
-// Describe is for logs.
+// Describe returns a description of the lock, for client-go's log messages.
 func (l *Lock) Describe() string { return "fencepost lease " + l.name }
 
-// Get tells who leads. The election would wait until it has seen no change for a whole LeaseDuration.
-// But the cluster knows when the leader's time is up, so each answer counts as a change.
+// Get returns a record that names the current leader, if there is one.
+//
+// client-go considers a leader expired once the record's raw bytes have not changed for a whole LeaseDuration. Here
+// the fencepost cluster decides when the lease expires, so Get returns different bytes on each call.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	if l.name == "" {
 		return nil, nil, errors.New("the lease's name is empty")
@@ -82,12 +87,13 @@ func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []b
 	return r, []byte(rand.Text()), nil
 }
 
-// Create is Update.
+// Create does the same as [Lock.Update].
 func (l *Lock) Create(ctx context.Context, r resourcelock.LeaderElectionRecord) error {
 	return l.Update(ctx, r)
 }
 
-// Update acquires, renews or releases the lease.
+// Update acquires the lease, or renews it if this candidate is the leader. If the record has no HolderIdentity, Update
+// releases the lease.
 func (l *Lock) Update(ctx context.Context, r resourcelock.LeaderElectionRecord) error {
 	t := l.current()
 	ctx, cancel := t.limit(ctx)
@@ -131,7 +137,8 @@ func (l *Lock) acquire(ctx context.Context, ttl time.Duration) error {
 	return err
 }
 
-// RecordEvent is called when this candidate has become the leader, and when it has stopped leading.
+// RecordEvent is called by client-go when this candidate becomes the leader, and when it stops leading. In the second
+// case, the Lock forgets its fencing token.
 func (l *Lock) RecordEvent(event string) {
 	if event == "stopped leading" {
 		l.set(term{})

@@ -79,7 +79,7 @@ func (p *Pool) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 }
 
 // SendBatch runs a batch in a guarded transaction of its own.
-// It refuses a batch that begins a transaction: call Begin, and send the batch in that.
+// It refuses a batch that begins a transaction: call Begin instead, and send the batch in that transaction.
 func (p *Pool) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
 	results := &bufferedBatch{unread: batch.QueuedQueries}
 	queries := queriesOf(batch)

@@ -28,7 +28,8 @@ import (
 // A statement or batch outside a transaction gets one of its own, which commits before the call returns. If its results
 // exceed 16 MiB, it commits while they are read or closed. Check the error of Rows.Err, Row.Scan or BatchResults.Close.
 //
-// After a loss or a refusal, a job can't undo its session settings and locks. If it has made any, the original pool is reset.
+// Once the lease is lost or a statement is refused, a job may be unable to undo its session settings and locks. So if
+// it may have made any, the Pool resets the underlying pgxpool.Pool, which replaces all its connections.
 type Pool struct {
 	pool  *pgxpool.Pool
 	scope *fencing.Scope
@@ -43,7 +44,8 @@ func Bind(ctx context.Context, pool *pgxpool.Pool, lease guard.Lease, resources 
 	return bind(ctx, pool, nil, lease, resources)
 }
 
-// Bind returns a Pool that is bound to a further lease. Its transactions guard the resources of both.
+// Bind returns a new Pool that is bound to both p's lease and the given one. Its transactions guard the resources of
+// both leases.
 func (p *Pool) Bind(ctx context.Context, lease guard.Lease, resources ...string) (*Pool, error) {
 	return bind(ctx, p.pool, p.scope, lease, resources)
 }
@@ -68,15 +70,15 @@ func bind(ctx context.Context, pool *pgxpool.Pool, outer *fencing.Scope, lease g
 	return &Pool{pool: pool, scope: scope}, nil
 }
 
-// Close refuses all further statements, and the commit of a transaction that is still open.
-// It leaves the original pool open.
+// Close makes all further statements fail, and also the commit of any transaction that is still open. It does not
+// close the underlying pgxpool.Pool.
 func (p *Pool) Close() { p.scope.Close() }
 
 // Begin starts a guarded transaction.
 func (p *Pool) Begin(ctx context.Context) (pgx.Tx, error) { return p.BeginTx(ctx, pgx.TxOptions{}) }
 
-// BeginTx starts a guarded transaction with options. A read-only one needs no guard.
-// The transaction's methods Conn and LargeObjects work inside it, but don't check the lease.
+// BeginTx starts a guarded transaction with options. A read-only transaction doesn't call the SQL guard.
+// Statements sent through the transaction's Conn or LargeObjects run inside it, but don't check the lease.
 func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error) {
 	var driver *driverTx
 	begin := func(ctx context.Context) (_ fencing.DriverTx, err error) {

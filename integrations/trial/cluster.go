@@ -1,5 +1,5 @@
-// Package trial tests programs that use our leases: with three real nodes, of which the leader is
-// killed, and with processes that are stopped and killed while they hold the lease.
+// Package trial helps to test the integrations under failures. It runs three real nodes and kills their leader, and it
+// pauses and kills processes while they hold a lease.
 package trial
 
 import (
@@ -12,7 +12,7 @@ import (
 	"fencepost/scripts/testkit/poll"
 )
 
-// A Cluster is three nodes of a test.
+// A Cluster is a cluster of three nodes that a test has started.
 type Cluster struct {
 	t      testing.TB
 	nodes  *nodes.TestCluster
@@ -20,7 +20,7 @@ type Cluster struct {
 	Client *client.Client
 }
 
-// Start starts the nodes of FENCEPOST_BIN, or else of this checkout.
+// Start starts a cluster. It runs the program that FENCEPOST_BIN names, or else one built from this checkout.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
 	program := os.Getenv("FENCEPOST_BIN")
@@ -37,7 +37,7 @@ func Start(t testing.TB) *Cluster {
 	return c
 }
 
-// KillLeader kills the leader with signal 9. The node starts again when meanwhile has returned.
+// KillLeader kills the leader with SIGKILL, calls meanwhile, and then restarts the killed node.
 func (c *Cluster) KillLeader(meanwhile func()) {
 	c.t.Helper()
 	leader := c.nodes.Leader()
@@ -46,7 +46,7 @@ func (c *Cluster) KillLeader(meanwhile func()) {
 	c.nodes.Restart(leader)
 }
 
-// Eventually polls until done, within a bound that only a fault exceeds.
+// Eventually polls until done returns true. It fails the test after a generous timeout.
 func Eventually(t testing.TB, what string, done func() bool) {
 	t.Helper()
 	poll.Eventually(t, what, done)

@@ -11,8 +11,9 @@ import (
 	"fencepost/client"
 )
 
-// Fake is a client for tests in fake time. A function answers in place of the cluster: call is the last part of the path, such as
-// "renew". If it returns nil, there is no answer.
+// Fake returns a client for tests that use fake time. The function answer takes the cluster's place: it gets the last
+// segment of a request's path, such as "renew", and returns the response's body. If it returns nil, the request hangs
+// until its context is done.
 func Fake(t testing.TB, answer func(call string) any) *client.Client {
 	t.Helper()
 	c, err := client.New([]string{"http://n1", "http://n2"}, client.WithTransport(fake(answer)))

@@ -15,8 +15,8 @@ import (
 // history is the key that all holders write to. Each adds lines to what it has read.
 const history = "history"
 
-// Work is what a program does while it holds its lease. It does not notice that it has lost it, but goes on
-// until a write is refused.
+// Work writes with the token until a write is refused as stale. A program calls it once it holds its lease. Work
+// deliberately does not check whether the lease has been lost.
 func Work(c *client.Client, token uint64) {
 	ctx := context.Background()
 	for n := 0; ; n++ {
@@ -42,9 +42,11 @@ func Work(c *client.Client, token uint64) {
 	}
 }
 
-// Holders runs a program that calls Work when it is its turn, in three processes. The leader of the cluster is
-// killed, a holder is stopped, and goes on when another one has taken over, and a holder is killed. No two of
-// them ever write beside each other.
+// Holders runs a program in three processes, and checks that no holder writes after its successor has, and that no
+// write is lost. The program must call Work whenever it gets the lease.
+//
+// During the test, Holders kills the cluster's leader, pauses a holder until another has taken over, and kills a
+// holder.
 func Holders(t *testing.T, program string) {
 	c := Start(t)
 	p := c.Processes()

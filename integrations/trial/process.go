@@ -17,10 +17,11 @@ const (
 	programVariable   = "FENCEPOST_TRIAL_PROGRAM"
 )
 
-// A Program is what a process of a test does. It prints a line for what happens.
+// A Program is the code that a test's child process runs. It reports each event by printing a line.
 type Program func(c *client.Client) error
 
-// Main is the TestMain of a package. Its tests start their own file again, to run these programs.
+// Main implements a package's TestMain. Normally it runs the tests. [Processes.Start] runs the test binary again as a
+// child process, and there Main runs one of the programs instead.
 func Main(m *testing.M, programs map[string]Program) {
 	name := os.Getenv(programVariable)
 	if name == "" {
@@ -36,7 +37,8 @@ func Main(m *testing.M, programs map[string]Program) {
 	}
 }
 
-// Processes run programs, and can be stopped and killed. Their numbers begin with 0.
+// Processes is a group of child processes that a test can pause and kill. They are numbered from 0, in the order in
+// which they were started.
 type Processes struct {
 	cluster *Cluster
 	all     []*exec.Cmd
@@ -45,13 +47,13 @@ type Processes struct {
 	said []Line
 }
 
-// A Line was printed by a process.
+// A Line is a line of output. By is the number of the process that printed it.
 type Line struct {
 	By   int
 	Text string
 }
 
-// Processes are none in the beginning.
+// Processes returns an empty group of processes. They are killed when the test ends.
 func (c *Cluster) Processes() *Processes {
 	p := &Processes{cluster: c}
 	c.t.Cleanup(func() {
@@ -62,7 +64,7 @@ func (c *Cluster) Processes() *Processes {
 	return p
 }
 
-// Start starts a program with these additions to its environment.
+// Start runs the named program in a new process, and adds env to its environment.
 func (p *Processes) Start(program string, env ...string) {
 	p.cluster.t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -85,7 +87,7 @@ func (p *Processes) Stop(by int) {
 	}
 }
 
-// Continue lets a stopped process go on.
+// Continue resumes a stopped process.
 func (p *Processes) Continue(by int) {
 	p.cluster.t.Helper()
 	p.signal(by, syscall.SIGCONT)
@@ -98,20 +100,20 @@ func (p *Processes) signal(by int, s syscall.Signal) {
 	}
 }
 
-// Kill ends a process with signal 9. Then all that it has printed is known.
+// Kill kills a process with SIGKILL, and waits for it. Afterwards, Lines includes all its output.
 func (p *Processes) Kill(by int) {
 	p.all[by].Process.Kill() // it fails only if it has ended
 	p.all[by].Wait()
 }
 
-// Lines are all until now.
+// Lines returns the lines that all processes have printed so far.
 func (p *Processes) Lines() []Line {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.said
 }
 
-// Await waits for a line, and returns the first that matches. Those before the number from don't count.
+// Await returns the first line that matches, and waits for one if necessary. It ignores the lines before index from.
 func (p *Processes) Await(what string, from int, matches func(Line) bool) (found Line) {
 	p.cluster.t.Helper()
 	Eventually(p.cluster.t, what, func() bool {

@@ -1,4 +1,4 @@
-// Package leasename turns the names that other programs allow into names of leases.
+// Package leasename converts names from other libraries, such as a job's name, to valid lease names.
 package leasename
 
 import (
@@ -10,8 +10,9 @@ import (
 
 const maxBytes = 512
 
-// Of is name itself if a lease can have it. Otherwise it is name with "_" for what is not allowed,
-// and a checksum that keeps it apart from others. The empty name is a mistake, and stays invalid.
+// Of returns name unchanged if it is a valid lease name. Otherwise it trims spaces, replaces the invalid parts with
+// "_", shortens the name if necessary, and appends a checksum, so that different names stay different. An empty name
+// is the caller's mistake, and stays empty.
 //
 // Processes of different versions must agree on the result, so it can never change.
 func Of(name string) string {
