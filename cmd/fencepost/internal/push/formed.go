@@ -10,50 +10,43 @@ import (
 )
 
 // This file keeps the nodes from forming a second, empty cluster, which would issue the first cluster's fencing
-// tokens again. Once a cluster has formed, a push turns on join-only in its folders and on its machines. The names
-// here call that "protecting" them.
+// tokens again. Once a cluster has formed, a push turns on join-only in its folders and on its machines.
 //
-// --new-cluster "lifts" the protection: it removes join-only on the machines, but not in the folders. So any later
-// push restores the setting, even if this one is interrupted.
-//
-// For a node n, n.Files[name] is a file in its folder, and n.has(name) is that file on its machine. p.reached() lists
-// the nodes for which nothing has failed so far. p.latestStatus() is the status of the most up-to-date member that has
-// answered, or nil if none has.
+// --new-cluster removes join-only on the machines, but not in the folders. So any later push restores the setting,
+// even if this one is interrupted.
 
 // hasData reports whether the node's data directory belongs to a cluster.
 func (n *node) hasData() bool { return n.machine.data.ClusterID != "" }
 
 // clusterExists reports whether a node that the push has reached belongs to a cluster.
 func (p *push) clusterExists() bool {
-	return p.latestStatus() != nil || slices.ContainsFunc(p.reached(), (*node).hasData)
+	return p.latestStatus() != nil || slices.ContainsFunc(p.withoutFailure(), (*node).hasData)
 }
 
 // hasFormed reports whether these nodes have ever formed a cluster. The cluster directory records the cluster's ID
-// (p.export.Cluster) once a push has seen it. But this copy of the directory may lack that record, so hasFormed also
-// looks for other evidence.
+// once a push has seen it. But this copy of the directory may lack that record, so hasFormed also looks for other
+// evidence.
 func (p *push) hasFormed() bool {
-	// Evidence is a member's data in a directory that the unit does not use (otherDataDir), or the join-only line that
-	// a push adds (the "formed mark"), on the machine or in the folder.
 	hasEvidence := func(n *node) bool {
-		return n.machine.otherDataDir != "" || setup.HasFormedMark(n.has(configFile)) || setup.HasFormedMark(n.Files[configFile])
+		return n.machine.strayDataDir != "" || setup.HasPushedJoinOnly(n.onMachine(configFile)) || setup.HasPushedJoinOnly(n.Files[configFile])
 	}
-	return p.export.Cluster() != "" || p.clusterExists() || slices.ContainsFunc(p.reached(), hasEvidence)
+	return p.export.ClusterID() != "" || p.clusterExists() || slices.ContainsFunc(p.withoutFailure(), hasEvidence)
 }
 
-// refusalToStart returns an error if --start would form an empty cluster in place of a former one. That is the case
-// if a cluster has formed before, all machines were reached, and none has its data. --new-cluster overrides the
+// refuseToReplaceCluster returns an error if --start would form an empty cluster in place of a former one. That is the
+// case if a cluster has formed before, all machines were reached, and none has its data. --new-cluster overrides the
 // refusal.
-func (p *push) refusalToStart() error {
-	if !p.Start || p.NewCluster || !p.hasFormed() || p.clusterExists() || len(p.reached()) < len(p.nodes) {
+func (p *push) refuseToReplaceCluster() error {
+	if !p.Start || p.NewCluster || !p.hasFormed() || p.clusterExists() || len(p.withoutFailure()) < len(p.nodes) {
 		return nil
 	}
 	cluster := "their former cluster"
-	if id := p.export.Cluster(); id != "" {
+	if id := p.export.ClusterID(); id != "" {
 		cluster = "cluster " + id
 	}
 	elsewhere := ""
-	for _, n := range p.where(func(n *node) bool { return n.machine.otherDataDir != "" }) {
-		elsewhere += n.Name + " " + n.otherDataNote() + ".\n"
+	for _, n := range p.where(func(n *node) bool { return n.machine.strayDataDir != "" }) {
+		elsewhere += n.Name + " " + n.strayDataNote() + ".\n"
 	}
 	return fmt.Errorf("no machine was changed: none has the data of %s, so the nodes would form a new one, without keys and with low fencing tokens.\n%s"+
 		"If the nodes have moved, bring their data directories. If the data is lost, follow 'All nodes are lost' in docs/operations/lost.md", cluster, elsewhere)
@@ -63,35 +56,34 @@ func (p *push) refusalToStart() error {
 // happen if the node was once started by hand, with another data directory than the unit's. The unit would then start
 // empty, and join as a new member of the same name.
 func (p *push) wouldReplaceItself(n *node) bool {
-	if n.hasData() || n.machine.otherDataDir == "" {
+	if n.hasData() || n.machine.strayDataDir == "" {
 		return false
 	}
 	if latest := p.latestStatus(); latest != nil {
-		// otherID is the member ID in that other data directory.
-		return slices.Contains(latest.Members, n.machine.otherID)
+		return slices.Contains(latest.Members, n.machine.strayMemberID)
 	}
 	// No member has answered, so assume that the other data is still needed, unless the user wants a new cluster.
 	return !p.NewCluster
 }
 
-func (n *node) otherDataNote() string {
-	return fmt.Sprintf("has data in %s, but its unit uses %s", n.machine.otherDataDir, n.machine.service.dataDir)
+func (n *node) strayDataNote() string {
+	return fmt.Sprintf("has data in %s, but its unit uses %s", n.machine.strayDataDir, n.machine.service.dataDir)
 }
 
 // planJoinOnly turns on join-only in the folders if the cluster has formed. If --new-cluster is given and no cluster
-// exists, it also sets each node's liftedConfig, so that the machines get a configuration without join-only.
+// exists, it also sets each node's configWithoutJoinOnly, so that the machines get a configuration without join-only.
 func (p *push) planJoinOnly() error {
 	formed := p.hasFormed()
-	lift := p.NewCluster && !p.clusterExists()
+	removeOnMachines := p.NewCluster && !p.clusterExists()
 	for _, n := range p.nodes {
 		var err error
 		if formed {
-			err = p.protectFolder(n)
+			err = p.addJoinOnlyToFolder(n)
 		}
-		n.liftedConfig = nil
-		// A "special" file, such as a symbolic link, is never replaced, so its join-only can't be lifted.
-		if err == nil && lift && !n.machine.files[configFile].special {
-			n.liftedConfig, err = setup.WithoutJoinOnly(n.Files[configFile])
+		n.configWithoutJoinOnly = nil
+		// A push never replaces a symbolic link, so it can't remove join-only there.
+		if err == nil && removeOnMachines && !n.machine.files[configFile].notRegular {
+			n.configWithoutJoinOnly, err = setup.WithoutJoinOnly(n.Files[configFile])
 		}
 		if err != nil {
 			return fmt.Errorf("changing join-only in the %s of %s: %w", configFile, n.Name, err)
@@ -100,20 +92,20 @@ func (p *push) planJoinOnly() error {
 	return nil
 }
 
-// protectFolder turns on join-only in the configuration in a node's folder, both in n.Files and on disk. There are two
-// exceptions, for which n.unprotected gets a message for the report:
+// addJoinOnlyToFolder turns on join-only in the configuration in a node's folder, both in n.Files and on disk. There
+// are two exceptions, for which n.joinOnlyWarning gets a message for the report:
 //   - The machine's configuration is a symbolic link with other content. A push does not replace links, so the folder
 //     gets the machine's content.
 //   - The node is too old for join-only. The setting is then removed.
-func (p *push) protectFolder(n *node) error {
+func (p *push) addJoinOnlyToFolder(n *node) error {
 	config, err := setup.WithJoinOnly(n.Files[configFile])
 	switch {
-	case n.failure != nil: // nothing is known about the machine, so protect the folder anyway
-	case n.machine.files[configFile].special && !bytes.Equal(config, n.has(configFile)):
-		n.unprotected = "has no join-only, because its " + configFile + " is a symbolic link: add the setting there and in its folder"
-		config = n.has(configFile)
+	case n.failure != nil: // nothing is known about the machine, so add the setting anyway
+	case n.machine.files[configFile].notRegular && !bytes.Equal(config, n.onMachine(configFile)):
+		n.joinOnlyWarning = "has no join-only, because its " + configFile + " is a symbolic link: add the setting there and in its folder"
+		config = n.onMachine(configFile)
 	case n.predatesJoinOnly():
-		n.unprotected = "is too old for join-only, which keeps empty nodes from forming a new cluster: upgrade it, and push again"
+		n.joinOnlyWarning = "is too old for join-only, which keeps empty nodes from forming a new cluster: upgrade it, and push again"
 		config, err = setup.WithoutJoinOnly(config)
 	}
 	if err != nil || bytes.Equal(config, n.Files[configFile]) {
@@ -124,7 +116,7 @@ func (p *push) protectFolder(n *node) error {
 		return nil
 	}
 	if err := p.export.SaveConfig(n.Node, config); err != nil { // in CI, the directory may be read-only
-		n.unprotected = "join-only could not be saved in its folder, so don't copy that by hand: " + err.Error()
+		n.joinOnlyWarning = "join-only could not be saved in its folder, so don't copy that by hand: " + err.Error()
 	}
 	return nil
 }
@@ -132,9 +124,9 @@ func (p *push) protectFolder(n *node) error {
 // predatesJoinOnly reports whether the node's version is too old to know join-only, and would refuse to start with
 // it.
 func (n *node) predatesJoinOnly() bool {
-	// machine.joinOnly is what the installed program's --help has shown, or "" if the program could not be run.
-	if n.machine.joinOnly != "" {
-		return n.machine.joinOnly == "unsupported"
+	// Prefer what the installed program's --help has shown.
+	if n.machine.joinOnlySupport != "" {
+		return n.machine.joinOnlySupport == "unsupported"
 	}
 	// The program was not found on the machine, perhaps because it runs in a container, so judge by the node's status.
 	// Every version that reports its voters also supports join-only. So the node is too old if it is a member that has
@@ -147,24 +139,24 @@ func (n *node) predatesJoinOnly() bool {
 //
 // The previous stage, startNodes, waits only for the nodes that it has started itself, and that may be none. systemd
 // keeps restarting a node that exits because of join-only, so the nodes may have come up as soon as the setting was
-// lifted.
+// removed.
 func (p *push) awaitCluster(ctx context.Context) {
 	cannotForm := func(n *node) bool {
 		// The node is stopped, the push has abandoned it, it may not be using its files, or its start has failed.
-		return !n.running || n.failure != nil || n.unconfirmed != nil || n.unitFailure != nil
+		return !n.running || n.failure != nil || n.filesUnconfirmed != nil || n.unitFailure != nil
 	}
 	repeatUntil(ctx, p.Wait, func() bool {
 		if p.clusterExists() || slices.ContainsFunc(p.nodes, cannotForm) {
 			return true
 		}
-		inParallel(p.nodes, func(n *node) { n.observe(ctx) }) // asks each node for its status again
+		inParallel(p.nodes, func(n *node) { n.observe(ctx) })
 		return false
 	})
 }
 
-// protectNewCluster is the last stage of a push. If a cluster exists, which may have formed only during this push, it
-// saves the cluster's ID, and turns on join-only in the folders and on the machines.
-func (p *push) protectNewCluster(ctx context.Context) error {
+// installJoinOnlyIfFormed is the last stage of a push. If a cluster exists, which may have formed only during this
+// push, it saves the cluster's ID, and turns on join-only in the folders and on the machines.
+func (p *push) installJoinOnlyIfFormed(ctx context.Context) error {
 	if p.DryRun {
 		return nil
 	}
@@ -175,8 +167,8 @@ func (p *push) protectNewCluster(ctx context.Context) error {
 	if latest == nil {
 		return nil
 	}
-	if latest.ClusterID != p.export.Cluster() {
-		if err := p.export.SetCluster(latest.ClusterID); err != nil {
+	if latest.ClusterID != p.export.ClusterID() {
+		if err := p.export.SetClusterID(latest.ClusterID); err != nil {
 			return err
 		}
 	}

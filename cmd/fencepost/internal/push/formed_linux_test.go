@@ -108,7 +108,7 @@ func TestJoinOnlyHidesNoChangeOnTheMachine(t *testing.T) {
 		"changed, and the note touched": func(s, _ *site) {
 			s.copy().push(Options{}, exit.Done)
 			s.rewrite(read(s.on("n1", machineConfig)) + "  max-leases: 5000\n")
-			must(0, os.Chmod(s.on("n1", "etc/"+unprotectedFile), 0o600))
+			must(0, os.Chmod(s.on("n1", "etc/"+formerConfigFile), 0o600))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

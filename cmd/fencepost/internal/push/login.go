@@ -50,8 +50,7 @@ func sshWouldAsk(err error) bool {
 // that there is no terminal.
 func (t *Terminal) answerSudo(ctx context.Context, n *node) error {
 	if t == nil {
-		// session.failure closes the session, and returns what sudo has printed as an error.
-		return fmt.Errorf("%w; to type a password for sudo, run the command in a terminal", n.session.failure())
+		return fmt.Errorf("%w; to type a password for sudo, run the command in a terminal", n.session.closeWithError())
 	}
 	prompt := fmt.Sprintf("Password for sudo on %s: ", n.Host)
 	if t.password != "" {

@@ -29,8 +29,8 @@ import (
 const restartFile = ".push-restart"
 
 // isBookkeepingFile reports whether a file is one that a push leaves for later pushes, rather than one from the folder.
-// unprotectedFile records the checksum and time that the configuration had before a push added join-only.
-func isBookkeepingFile(name string) bool { return name == restartFile || name == unprotectedFile }
+// formerConfigFile records the checksum and time that the configuration had before a push added join-only.
+func isBookkeepingFile(name string) bool { return name == restartFile || name == formerConfigFile }
 
 // A machine is what a push has found on a node's host.
 type machine struct {
@@ -42,15 +42,15 @@ type machine struct {
 	data        datadir.Identity // the identity in the node's data directory; zero if there is none
 	service     service
 
-	// otherDataDir is usually "". A node that was once started by hand may have left a member's data in the directory
-	// that its configuration names, while its unit uses another. otherDataDir is then that configured directory.
-	otherDataDir string
-	otherID      string // the member ID in otherDataDir
-	joinOnly     string // whether the installed program knows join-only: "supported", "unsupported", or "" if unknown
+	// strayDataDir is usually "". A node that was once started by hand may have left a member's data in the directory
+	// that its configuration names, while its unit uses another. strayDataDir is then that configured directory.
+	strayDataDir    string
+	strayMemberID   string // the member ID in strayDataDir
+	joinOnlySupport string // whether the installed program knows join-only: "supported", "unsupported", or "" if unknown
 }
 
-// lacks reports whether the machine is known not to have an IP address.
-func (m *machine) lacks(ip netip.Addr) bool {
+// lacksAddress reports whether the machine is known not to have an IP address.
+func (m *machine) lacksAddress(ip netip.Addr) bool {
 	return len(m.addresses) > 0 && !slices.Contains(m.addresses, ip.String()) && !slices.Contains(m.addresses, hex.EncodeToString(ip.AsSlice()))
 }
 
@@ -59,7 +59,7 @@ type file struct {
 	checksum      string
 	content       []byte // nil for private keys, and for other files that a push need not parse
 	ownerID, mode string
-	special       bool      // it is a symbolic link, or not a regular file
+	notRegular    bool      // it is a symbolic link, or not a regular file
 	written       time.Time // when it last changed, converted to the clock of the computer that runs the push
 }
 
@@ -107,7 +107,7 @@ func (n *node) inspect() error {
 		return err
 	}
 	// Look for each file of the node's folder (n.Files), and for the bookkeeping files.
-	names := append(slices.Collect(maps.Keys(n.Files)), restartFile, unprotectedFile)
+	names := append(slices.Collect(maps.Keys(n.Files)), restartFile, formerConfigFile)
 	if n.machine.files, err = n.describe(names, skew); err != nil {
 		return err
 	}
@@ -118,16 +118,15 @@ func (n *node) inspect() error {
 	if err != nil {
 		return err
 	}
-	n.machine.joinOnly = fields(lines)["join-only"]
+	n.machine.joinOnlySupport = fields(lines)["join-only"]
 	return n.findData()
 }
 
 // findData reads the identity in the node's data directory, which is the unit's --data-dir, or else the configuration's
-// data-dir. If the two differ, it also checks whether the latter has a member's data (see machine.otherDataDir).
+// data-dir. If the two differ, it also checks whether the latter has a member's data (see machine.strayDataDir).
 func (n *node) findData() (err error) {
-	// If the configuration on the machine (n.has) names no data directory, assume "data", which 'fencepost init'
-	// writes.
-	configured := cmp.Or(parseConfig(n.has(configFile)).DataDir, "data")
+	// If the configuration on the machine names no data directory, assume "data", which 'fencepost init' writes.
+	configured := cmp.Or(parseConfig(n.onMachine(configFile)).DataDir, "data")
 	if !path.IsAbs(configured) {
 		configured = path.Join(n.machine.directory, configured)
 	}
@@ -137,8 +136,8 @@ func (n *node) findData() (err error) {
 	}
 	other, err := n.readIdentity(configured)
 	if other.ClusterID != "" && other.ID != n.machine.data.ID {
-		n.machine.otherID = other.ID
-		n.machine.otherDataDir = configured
+		n.machine.strayMemberID = other.ID
+		n.machine.strayDataDir = configured
 	}
 	return err
 }
@@ -180,7 +179,7 @@ func parseTime(text string) (time.Time, error) {
 // describe returns those of the named files that exist on the machine. It fetches the content only of the files that
 // a push parses. skew is the result of clockSkew, and is subtracted from the files' times.
 func (n *node) describe(names []string, skew time.Duration) (map[string]file, error) {
-	needContent := []string{configFile, permissionsFile, "api.crt", "api-ca.crt", "raft.crt", "raft-ca.crt", restartFile, unprotectedFile, "node.json"}
+	needContent := []string{configFile, permissionsFile, "api.crt", "api-ca.crt", "raft.crt", "raft-ca.crt", restartFile, formerConfigFile, "node.json"}
 	var commands []string
 	for i, name := range names {
 		content := ""
@@ -212,7 +211,7 @@ func parseFile(answer string, skew time.Duration) (file, error) {
 		return file{}, errors.New("the machine's answer is incomplete")
 	}
 	written, err := parseTime(words[4])
-	f := file{special: words[0] != "regular", checksum: words[1], ownerID: words[2], mode: words[3], written: written.Add(-skew)}
+	f := file{notRegular: words[0] != "regular", checksum: words[1], ownerID: words[2], mode: words[3], written: written.Add(-skew)}
 	if err == nil && len(words) > 5 {
 		f.content, err = base64.StdEncoding.DecodeString(words[5])
 	}
@@ -221,7 +220,7 @@ func parseFile(answer string, skew time.Duration) (file, error) {
 
 // readService updates n.machine.service, from the machine's listening sockets and from 'systemctl show'.
 func (n *node) readService() error {
-	port := cmp.Or(parseConfig(n.has(configFile)).listenPort(), n.Port)
+	port := cmp.Or(parseConfig(n.onMachine(configFile)).listenPort(), n.Port)
 	// The port is passed in hex, as /proc/net/tcp lists it.
 	lines, err := n.session.call(command("service_state", fmt.Sprintf("%04X", port)))
 	if err != nil {
@@ -243,9 +242,9 @@ func (n *node) readService() error {
 	return nil
 }
 
-// has returns the content of a file on the machine. It returns nil if the file is missing, if its content was not
+// onMachine returns the content of a file on the machine. It returns nil if the file is missing, if its content was not
 // fetched, or if it is an unedited sample from the operating system package.
-func (n *node) has(name string) []byte {
+func (n *node) onMachine(name string) []byte {
 	if f := n.machine.files[name]; !isSample(f.checksum) {
 		return f.content
 	}

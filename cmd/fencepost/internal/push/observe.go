@@ -21,13 +21,10 @@ import (
 
 // Running nodes reload their certificates and permissions automatically. This file asks a node's API which files the
 // node is using, so that a push can confirm that the installed files have taken effect.
-//
-// For a node n, n.has(name) returns the content of a file on its machine, and n.Files[name] that of the file in its
-// folder. n.API() is the host:port of its API.
 
 const (
-	pollInterval = 500 * time.Millisecond
-	requestLimit = 5 * time.Second // the timeout of one request to a node
+	pollInterval   = 500 * time.Millisecond
+	requestTimeout = 5 * time.Second
 	// reloadTime is how long after a change a node has definitely checked its TLS files. It checks them at least
 	// every three seconds.
 	reloadTime = 5 * time.Second
@@ -35,7 +32,7 @@ const (
 
 // observe finds out whether the node runs, and whether it uses the files on its machine. It updates these fields:
 //   - n.running, and n.status, which is the node's answer or nil.
-//   - n.unconfirmed: why a running node is not known to use its files, or nil.
+//   - n.filesUnconfirmed: why a running node is not known to use its files, or nil.
 //   - n.failure: the error from reading the state of the node's process over ssh, or nil.
 func (n *node) observe(ctx context.Context) {
 	n.failure = n.readService()
@@ -43,26 +40,26 @@ func (n *node) observe(ctx context.Context) {
 		return
 	}
 	n.status = nil
-	n.unconfirmed = nil
+	n.filesUnconfirmed = nil
 	n.running = n.machine.service.running()
-	// No folder has been installed yet, so there is no node secret with which to ask.
-	if n.isNew() {
+	// There is no node secret with which to ask.
+	if n.neverInstalled() {
 		return
 	}
 	status, served, err := n.askStatus(ctx)
 	if err != nil {
 		if n.running {
-			n.unconfirmed = fmt.Errorf("runs, but its API at %s does not say what it uses: %w", n.API(), err)
+			n.filesUnconfirmed = fmt.Errorf("runs, but its API at %s does not say what it uses: %w", n.API(), err)
 		}
 		return
 	}
 	n.status, n.running = status, true // a node in a container may answer without a socket on its host
-	n.unconfirmed = n.compare(status, served)
+	n.filesUnconfirmed = n.checkUsesFiles(status, served)
 }
 
-// compare returns nil if the node uses the permissions and TLS files on its machine, and otherwise an error that
+// checkUsesFiles returns nil if the node uses the permissions and TLS files on its machine, and otherwise an error that
 // describes the difference. served is the certificate that the node presented when it sent status.
-func (n *node) compare(status *cluster.PeerStatus, served *x509.Certificate) error {
+func (n *node) checkUsesFiles(status *cluster.PeerStatus, served *x509.Certificate) error {
 	if status.Name != n.Name {
 		return fmt.Errorf("node %s answers at %s", status.Name, n.API())
 	}
@@ -76,17 +73,17 @@ func (n *node) compare(status *cluster.PeerStatus, served *x509.Certificate) err
 		}
 	}
 	const advice = "check that it runs with the pushed " + configFile
-	if policy := parsePolicy(n.has(permissionsFile)); policy == nil || status.Permissions != policy.Digest() {
+	if policy := parsePolicy(n.onMachine(permissionsFile)); policy == nil || status.Permissions != policy.Digest() {
 		return errors.New("uses other permissions: " + advice)
 	}
-	if chain := certificatesIn(n.has("api.crt")); len(chain) == 0 || !served.Equal(chain[0]) {
+	if chain := certificatesIn(n.onMachine("api.crt")); len(chain) == 0 || !served.Equal(chain[0]) {
 		return errors.New("shows another certificate: " + advice)
 	}
-	// Check the TLS files of both ports. use is the port's name in the status, and name is the base name of its files.
-	// bundle is the file of trusted CAs.
-	for use, name := range map[string]string{"http": "api", "raft": "raft"} {
+	// Check the TLS files of both ports. portName is the port's name in the status, and name is the base name of its
+	// files. bundle is the file of trusted CAs.
+	for portName, name := range map[string]string{"http": "api", "raft": "raft"} {
 		cert, bundle := n.machine.files[name+".crt"], n.machine.files[name+"-ca.crt"]
-		i := slices.IndexFunc(status.Condition.Files, func(f cluster.ReloadedFile) bool { return f.Use == use })
+		i := slices.IndexFunc(status.Condition.Files, func(f cluster.ReloadedFile) bool { return f.Use == portName })
 		switch {
 		case i >= 0 && status.Condition.Files[i].Digest == certs.Digest(cert.content, bundle.content): // the node uses these files
 		case i < 0 || status.Condition.Files[i].Digest != "": // the port has no TLS, or uses other files
@@ -106,7 +103,7 @@ func (n *node) compare(status *cluster.PeerStatus, served *x509.Certificate) err
 func (n *node) askStatus(ctx context.Context) (*cluster.PeerStatus, *x509.Certificate, error) {
 	n.askedAt = time.Now()
 	err := errors.New("its permissions file is not valid")
-	for _, secret := range secretsIn(n.has(permissionsFile)) {
+	for _, secret := range secretsIn(n.onMachine(permissionsFile)) {
 		policy := access.Policy{NodeSecret: secret}
 		proof := policy.Sign(access.Request{Method: http.MethodGet, Host: n.API(), Target: cluster.PeerStatusPath}, nil)
 		var body []byte
@@ -122,8 +119,8 @@ func (n *node) askStatus(ctx context.Context) (*cluster.PeerStatus, *x509.Certif
 	return nil, nil, err
 }
 
-// ready returns nil if the node reports that it is ready, and otherwise the reason.
-func (n *node) ready(ctx context.Context) error {
+// checkReady returns nil if the node reports that it is ready, and otherwise the reason.
+func (n *node) checkReady(ctx context.Context) error {
 	_, _, err := n.get(ctx, "/readyz", "") // "": no Authorization header
 	return err
 }
@@ -139,7 +136,7 @@ func (n *node) get(ctx context.Context, path, authorization string) ([]byte, *x5
 		request.Header.Set("Authorization", authorization)
 	}
 	client := http.Client{
-		Timeout:       requestLimit,
+		Timeout:       requestTimeout,
 		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: n.tlsConfig(), DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
@@ -161,7 +158,7 @@ func (n *node) get(ctx context.Context, path, authorization string) ([]byte, *x5
 // in the folder or on the machine. The certificate may have expired, or be for the node's previous address, because
 // the push may be needed to replace exactly such a certificate.
 func (n *node) tlsConfig() *tls.Config {
-	cas := slices.Concat(certificatesIn(n.Files["api-ca.crt"]), certificatesIn(n.has("api-ca.crt")))
+	cas := slices.Concat(certificatesIn(n.Files["api-ca.crt"]), certificatesIn(n.onMachine("api-ca.crt")))
 	config := &tls.Config{
 		InsecureSkipVerify: true, // VerifyConnection checks the certificate instead
 		VerifyConnection: func(state tls.ConnectionState) error {

@@ -64,31 +64,32 @@ type node struct {
 	running bool
 	askedAt time.Time           // when the node's status was last requested
 	status  *cluster.PeerStatus // nil if the node has not answered
-	// unconfirmed is the reason why a running node is not known to use the files on its machine. It is nil if the
+	// filesUnconfirmed is the reason why a running node is not known to use the files on its machine. It is nil if the
 	// node uses them, or is stopped.
-	unconfirmed error
+	filesUnconfirmed error
 
-	// liftedConfig is nil, except with --new-cluster while no cluster exists. It is then the folder's configuration
-	// with join-only removed ("lifted"), and is installed in place of the folder's, so that the nodes can form a
+	// configWithoutJoinOnly is nil, except with --new-cluster while no cluster exists. It is then the folder's
+	// configuration with join-only removed, and is installed in place of the folder's, so that the nodes can form a
 	// cluster.
-	liftedConfig []byte
+	configWithoutJoinOnly []byte
 
 	outcome
 }
 
 // outcome records what the push has done with a node, for the report.
 type outcome struct {
-	installed   []string // the names of the files that were installed
-	overwritten []string // the names of the files with a conflict that --overwrite allows the push to replace
-	held        []string // messages that explain why a rotation holds back some of the folder's files
-	unprotected string   // a message that explains why the machine or the folder lacks join-only, or ""
-	action      string   // "started", "restarted" or ""
-	unitFailure error    // why the node was not started or restarted as requested, or is not ready afterwards
+	installed       []string // the names of the files that were installed
+	overwritten     []string // the names of the files with a conflict that --overwrite allows the push to replace
+	heldBackNotes   []string // messages that explain why a rotation holds back some of the folder's files
+	joinOnlyWarning string   // a message that explains why the machine or the folder lacks join-only, or ""
+	unitAction      string   // "started", "restarted" or ""
+	unitFailure     error    // why the node was not started or restarted as requested, or is not ready afterwards
 }
 
-// isNew reports whether no folder has been installed on the node's machine yet. (n.has returns the content of a file on
-// the machine, or nil.)
-func (n *node) isNew() bool { return n.has(permissionsFile) == nil && n.has("raft.crt") == nil }
+// neverInstalled reports whether no folder has been installed on the node's machine yet.
+func (n *node) neverInstalled() bool {
+	return n.onMachine(permissionsFile) == nil && n.onMachine("raft.crt") == nil
+}
 
 // A push is one run of 'fencepost init push'.
 type push struct {
@@ -113,13 +114,12 @@ func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) 
 	if err := p.lock(); err != nil {
 		return nil, err
 	}
-	inParallel(p.reached(), func(n *node) { n.failure = n.inspect() })
-	// Stop if a machine belongs to another node, or has a file that the push must not overwrite.
-	if err := p.refusal(); err != nil {
+	inParallel(p.withoutFailure(), func(n *node) { n.failure = n.inspect() })
+	if err := p.checkMachines(); err != nil {
 		return nil, err
 	}
 	// Find out which nodes run, and whether they use the files on their machines.
-	inParallel(p.reached(), func(n *node) { n.observe(ctx) })
+	inParallel(p.withoutFailure(), func(n *node) { n.observe(ctx) })
 	// If the cluster has formed, turn on join-only in the folders.
 	if err := p.planJoinOnly(); err != nil {
 		return nil, err
@@ -127,15 +127,14 @@ func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) 
 	if err := p.checkSettings(); err != nil {
 		return nil, err
 	}
-	// Stop if --start would form an empty cluster in place of a former one.
-	if err := p.refusalToStart(); err != nil {
+	if err := p.refuseToReplaceCluster(); err != nil {
 		return nil, err
 	}
 	err := p.installInRounds(ctx)
 	if err == nil {
 		p.restartNodes(ctx)
 		p.startNodes(ctx)
-		err = p.protectNewCluster(ctx) // turns on join-only, if the cluster has formed by now
+		err = p.installJoinOnlyIfFormed(ctx)
 	}
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
@@ -189,10 +188,12 @@ func (p *push) where(keep func(*node) bool) []*node {
 	return slices.DeleteFunc(slices.Clone(p.nodes), func(n *node) bool { return !keep(n) })
 }
 
-// reached returns the nodes for which nothing has failed so far.
-func (p *push) reached() []*node { return p.where(func(n *node) bool { return n.failure == nil }) }
+// withoutFailure returns the nodes for which nothing has failed so far.
+func (p *push) withoutFailure() []*node {
+	return p.where(func(n *node) bool { return n.failure == nil })
+}
 
-// changeable returns the reached nodes that the user has selected.
+// changeable returns the selected nodes for which nothing has failed so far.
 func (p *push) changeable() []*node {
 	return p.where(func(n *node) bool { return n.failure == nil && n.selected })
 }
@@ -208,18 +209,18 @@ func inParallel(nodes []*node, do func(*node)) {
 // lock enters the node's directory on each machine, and locks it against other pushes. It locks in the order of the
 // nodes' names, so that two concurrent pushes can't deadlock.
 func (p *push) lock() error {
-	inParallel(p.reached(), func(n *node) { n.failure = n.enter(p.NodeDir, p.Owner) })
-	nodes := p.reached()
+	inParallel(p.withoutFailure(), func(n *node) { n.failure = n.enter(p.NodeDir, p.Owner) })
+	nodes := p.withoutFailure()
 	slices.SortFunc(nodes, func(a, b *node) int { return strings.Compare(a.Name, b.Name) })
-	// seconds is how long to wait for another push's lock. It stays well below callLimit, after which a call that has
-	// not returned kills the ssh session.
-	seconds := strconv.FormatFloat(min(p.Wait, callLimit/2).Seconds(), 'f', 3, 64)
+	// The wait for another push's lock stays well below callTimeout, after which a call that has not returned kills
+	// the ssh session.
+	waitSeconds := strconv.FormatFloat(min(p.Wait, callTimeout/2).Seconds(), 'f', 3, 64)
 	for i, n := range nodes {
 		// Refuse if an earlier node has the same directory on the same machine.
 		if j := slices.IndexFunc(nodes[:i], func(o *node) bool { return o.machine.directoryID == n.machine.directoryID }); j >= 0 {
 			return fmt.Errorf("no machine was changed: ssh leads to the same machine for %s and %s, and one directory can't have both folders", nodes[j].Name, n.Name)
 		}
-		if _, err := n.session.call(command("lock", seconds)); err != nil {
+		if _, err := n.session.call(command("lock", waitSeconds)); err != nil {
 			return exit.With(exit.Unavailable, fmt.Errorf("no machine was changed: %s: %w", n.Name, err))
 		}
 	}
@@ -229,31 +230,33 @@ func (p *push) lock() error {
 // installInRounds installs the folders. Each round installs what is safe now, and waits until the nodes use it, which
 // may make the next step of a rotation safe. A dry run only simulates the rounds.
 func (p *push) installInRounds(ctx context.Context) error {
-	// clientsFirst is true if no machine trusts the CA of the API certificate in its folder yet. That CA is then new,
-	// and the clients probably don't trust it either. So this push leaves the old API certificates in use.
-	clientsFirst := !slices.ContainsFunc(p.reached(), func(n *node) bool { return issuerOf(n.Files["api.crt"], certificatesIn(n.has("api-ca.crt"))) != nil })
+	// If no machine trusts the API's CA yet, the clients probably don't either. So this push then leaves the old API
+	// certificates in use.
+	apiCAIsNew := !slices.ContainsFunc(p.withoutFailure(), func(n *node) bool {
+		return issuerOf(n.Files["api.crt"], certificatesIn(n.onMachine("api-ca.crt"))) != nil
+	})
 	for round := 0; round < maxRounds && ctx.Err() == nil; round++ {
-		changes := p.planRound(clientsFirst)
+		changes := p.planRound(apiCAIsNew)
 		if len(changes) == 0 && round > 0 {
 			break
 		}
 		if p.DryRun {
 			for n, files := range changes {
 				n.recordInstalled(files)
-				n.unconfirmed = nil
+				n.filesUnconfirmed = nil
 			}
 			continue
 		}
 		// A rotation installs intermediate files, which differ from the folder's. Record them in the history first,
 		// with the latest time at which a machine may write them. If this push is interrupted, that is when the ssh
-		// session times out (sessionLimit). After the round, the time is corrected to the present.
-		if err := p.rememberIntermediate(changes, time.Now().Add(sessionLimit)); err != nil {
+		// session times out (sessionTimeout). After the round, the time is corrected to the present.
+		if err := p.rememberIntermediate(changes, time.Now().Add(sessionTimeout)); err != nil {
 			return err
 		}
-		inParallel(p.reached(), func(n *node) {
+		inParallel(p.withoutFailure(), func(n *node) {
 			// The first round also waits for selected nodes that get no files, but don't yet use those that they
 			// have.
-			if changes[n] != nil || round == 0 && n.selected && n.unconfirmed != nil {
+			if changes[n] != nil || round == 0 && n.selected && n.filesUnconfirmed != nil {
 				p.installAndAwait(ctx, n, changes[n])
 			}
 		})
@@ -265,23 +268,23 @@ func (p *push) installInRounds(ctx context.Context) error {
 }
 
 // planRound returns the files to install in this round, by node and file name. It omits nodes that get none.
-func (p *push) planRound(clientsFirst bool) map[*node]map[string][]byte {
+func (p *push) planRound(apiCAIsNew bool) map[*node]map[string][]byte {
 	// The survey sorts the members into two groups: those whose files in use are confirmed, and the unknown rest.
-	s := &survey{unknown: p.membersWithoutFolder(), clientsFirst: clientsFirst}
+	s := &survey{unknown: p.membersWithoutFolder(), apiCAIsNew: apiCAIsNew}
 	for _, n := range p.nodes {
-		if n.failure != nil || n.unconfirmed != nil {
+		if n.failure != nil || n.filesUnconfirmed != nil {
 			s.unknown = append(s.unknown, n.Name)
-		} else if !n.isNew() {
+		} else if !n.neverInstalled() {
 			s.confirmed = append(s.confirmed, n)
 		}
 	}
 	changes := map[*node]map[string][]byte{}
 	for _, n := range p.changeable() {
-		next := s.nextStep(n) // the files that n can safely have now, and why others are held back
-		if n.liftedConfig != nil {
-			next.files[configFile] = n.liftedConfig
+		next := s.nextStep(n)
+		if n.configWithoutJoinOnly != nil {
+			next.files[configFile] = n.configWithoutJoinOnly
 		}
-		n.held = slices.Compact(slices.Sorted(slices.Values(next.held)))
+		n.heldBackNotes = slices.Compact(slices.Sorted(slices.Values(next.heldBackNotes)))
 		if files := n.filesToInstall(next.files); len(files) > 0 {
 			changes[n] = files
 		}
@@ -293,21 +296,20 @@ func (p *push) planRound(clientsFirst bool) map[*node]map[string][]byte {
 // If the configuration is among them, it may add two bookkeeping files for later pushes:
 //   - restartFile says that the running node needs a restart. It holds the ID of the node's listening socket, which a
 //     restart changes.
-//   - unprotectedFile holds the checksum and time that the configuration had before join-only was added.
+//   - formerConfigFile holds the checksum and time that the configuration had before join-only was added.
 func (n *node) filesToInstall(files map[string][]byte) map[string][]byte {
 	changed := map[string][]byte{}
 	for name, content := range files {
 		f := n.machine.files[name]
-		// Owner and mode are compared only for regular files, not for "special" ones such as symbolic links.
-		if f.checksum != setup.Checksum(content) || !f.special && (f.ownerID != n.machine.ownerID || f.mode != modeOf(name)) {
+		if f.checksum != setup.Checksum(content) || !f.notRegular && (f.ownerID != n.machine.ownerID || f.mode != modeOf(name)) {
 			changed[name] = content
 		}
 	}
-	if config, changes := changed[configFile]; changes && n.running && !sameSettings(n.has(configFile), config) {
+	if config, changes := changed[configFile]; changes && n.running && !sameSettings(n.onMachine(configFile), config) {
 		changed[restartFile] = []byte(n.machine.service.socket + "\n")
 	}
 	if note := n.formerConfigNote(changed[configFile]); note != nil {
-		changed[unprotectedFile] = note
+		changed[formerConfigFile] = note
 	}
 	return changed
 }
@@ -324,7 +326,7 @@ func (p *push) installAndAwait(ctx context.Context, n *node, files map[string][]
 	}
 	repeatUntil(ctx, p.Wait, func() bool {
 		n.observe(ctx)
-		return n.failure != nil || n.unconfirmed == nil
+		return n.failure != nil || n.filesUnconfirmed == nil
 	})
 }
 
@@ -337,7 +339,7 @@ func (p *push) rememberIntermediate(changes map[*node]map[string][]byte, until t
 			if isBookkeepingFile(name) || slices.Equal(content, n.Files[name]) {
 				continue
 			}
-			if err := p.export.Remember(n.Name, name, content, until); err != nil {
+			if err := p.export.RememberVersion(n.Name, name, content, until); err != nil {
 				return err
 			}
 		}
@@ -347,7 +349,7 @@ func (p *push) rememberIntermediate(changes map[*node]map[string][]byte, until t
 
 // latestStatus returns the status of the member that has applied the most entries, or nil if no member has answered.
 func (p *push) latestStatus() (latest *cluster.PeerStatus) {
-	for _, n := range p.reached() {
+	for _, n := range p.withoutFailure() {
 		// A node is a member if it has a cluster, and has not been removed from it.
 		if s := n.status; s != nil && s.ClusterID != "" && !s.Removed && (latest == nil || s.Index > latest.Index) {
 			latest = s

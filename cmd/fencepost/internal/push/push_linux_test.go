@@ -241,7 +241,7 @@ func TestStartFormsNoSecondCluster(t *testing.T) {
 	s := newSite(t, 2)
 	start := Options{Start: true}
 	export := must(s.Export(false))
-	must(0, export.SetCluster("c1"))
+	must(0, export.SetClusterID("c1"))
 	export.Close()
 	s.changesNothing(start, exit.Refused, "none has the data of cluster c1")
 

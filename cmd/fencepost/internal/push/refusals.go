@@ -17,20 +17,17 @@ import (
 )
 
 // This file has the checks that keep a push from overwriting another node's files, or edits that were made on a
-// machine. They rely on the cluster directory's history (setup.Export.Origin), which has the checksum of each version
-// that a folder's file has had, and the time when that version was replaced.
-//
-// For a node n, n.Files[name] is a file in its folder. n.machine.files[name] describes that file on its machine, and
-// n.has(name) returns its content there, or nil. A file is "special" if it is a symbolic link, or not a regular file.
+// machine. They rely on the cluster directory's history (setup.Export.ReplacedAt), which has the checksum of each
+// version that a folder's file has had, and the time when that version was replaced.
 
-// refusal returns an error if the push must not change any machine. One unexpected file stops the whole push: if the
-// file came from a newer copy of the cluster directory, this copy is outdated for every node.
+// checkMachines returns an error if the push must not change any machine. One unexpected file stops the whole push: if
+// the file came from a newer copy of the cluster directory, this copy is outdated for every node.
 //
-// refusal also records the conflicts that --overwrite allows in n.overwritten. If ssh has reached the wrong machine for
-// a node, it sets n.failure. That stops the push only if the user has selected that node.
-func (p *push) refusal() error {
+// checkMachines also records the conflicts that --overwrite allows in n.overwritten. If ssh has reached the wrong
+// machine for a node, it sets n.failure. That stops the push only if the user has selected that node.
+func (p *push) checkMachines() error {
 	var reasons, overwritable []string
-	for _, n := range p.reached() {
+	for _, n := range p.withoutFailure() {
 		if err := p.wrongMachine(n); err != nil {
 			n.failure = err
 			if n.selected {
@@ -42,7 +39,7 @@ func (p *push) refusal() error {
 			why, flag := p.conflict(n, name), n.Name+"/"+name
 			switch {
 			case why == "": // no conflict
-			case n.machine.files[name].special:
+			case n.machine.files[name].notRegular:
 				reasons = append(reasons, fmt.Sprintf("%s: %s is a symbolic link or no regular file: replace it with a file", n.Name, path.Join(n.machine.directory, name)))
 			case slices.Contains(p.Overwrite, flag):
 				n.overwritten = append(n.overwritten, name)
@@ -66,14 +63,14 @@ func (p *push) refusal() error {
 // wrongMachine returns an error if the machine that ssh has reached does not belong to this node. No flag overrides
 // that.
 func (p *push) wrongMachine(n *node) error {
-	machineCAs := certificatesIn(n.has("raft-ca.crt"))
-	_, known := p.export.Origin(n.Name, "raft-ca.crt", n.machine.files["raft-ca.crt"].checksum)
+	machineCAs := certificatesIn(n.onMachine("raft-ca.crt"))
+	_, known := p.export.ReplacedAt(n.Name, "raft-ca.crt", n.machine.files["raft-ca.crt"].checksum)
 	// The machine's Raft CAs are not in the history, and none of them is in the folder.
 	if !known && len(machineCAs) > 0 && len(without(machineCAs, certificatesIn(n.Files["raft-ca.crt"]))) == len(machineCAs) {
 		return fmt.Errorf("%s has none of this directory's CAs: it is a node of another cluster, or this directory is an outdated copy", n.Host)
 	}
 	// The machine's data directory, or its configuration, has the name of another node.
-	for _, name := range []string{n.machine.data.Name, parseConfig(n.has(configFile)).Name} {
+	for _, name := range []string{n.machine.data.Name, parseConfig(n.onMachine(configFile)).Name} {
 		if name != "" && name != n.Name {
 			return fmt.Errorf("%s has the data or the configuration of node %s: check the address, or remove that node's files there", n.Host, name)
 		}
@@ -81,8 +78,8 @@ func (p *push) wrongMachine(n *node) error {
 	// On a machine that has no node's files yet, the only clue is the IP address on which the node is to listen. The
 	// machine must have that address. Loopback and wildcard addresses are not checked.
 	listen, err := netip.ParseAddrPort(parseConfig(n.Files[configFile]).HTTPAddr)
-	ip, isNew := listen.Addr(), n.has("raft.crt") == nil
-	if isNew && err == nil && ip.IsGlobalUnicast() && n.machine.lacks(ip) {
+	ip, isNew := listen.Addr(), n.onMachine("raft.crt") == nil
+	if isNew && err == nil && ip.IsGlobalUnicast() && n.machine.lacksAddress(ip) {
 		return fmt.Errorf("ssh leads to a machine without the address %s: check your ssh configuration; behind NAT, change http-addr and raft-addr in the node's folder", ip)
 	}
 	return nil
@@ -94,32 +91,31 @@ func (p *push) wrongMachine(n *node) error {
 func (p *push) conflict(n *node, name string) string {
 	f, exists := n.machine.files[name]
 	// Nothing can be lost if the file is missing, equals the folder's, or is the package's unedited sample file.
-	if !exists || f.checksum == setup.Checksum(n.Files[name]) || isSample(f.checksum) && !f.special {
+	if !exists || f.checksum == setup.Checksum(n.Files[name]) || isSample(f.checksum) && !f.notRegular {
 		return ""
 	}
 	checksums := []string{f.checksum}
 	// A push from another copy of the cluster directory may have added join-only. That is no conflict, so also
 	// compare the file as it was without that setting.
 	if name == configFile {
-		// The "formed mark" is the join-only line that a push adds, and a configuration with it is "protected".
-		unmarked := setup.WithoutFormedMark(f.content)
-		protected, _ := setup.WithJoinOnly(n.Files[name])
+		withoutPushedLine := setup.WithoutPushedJoinOnly(f.content)
+		withJoinOnly, _ := setup.WithJoinOnly(n.Files[name])
 		// The machine's file and the folder's differ only in join-only.
-		if f.checksum == setup.Checksum(protected) || slices.Equal(unmarked, setup.WithoutFormedMark(n.Files[name])) {
+		if f.checksum == setup.Checksum(withJoinOnly) || slices.Equal(withoutPushedLine, setup.WithoutPushedJoinOnly(n.Files[name])) {
 			return ""
 		}
 		// The push that added join-only has left a note with the checksum and time that the file had before. Check
 		// whether that earlier file was merely outdated.
-		if before, ok := n.configBeforeProtection(); ok {
-			if replaced, known := p.export.Origin(n.Name, name, before.Checksum); known && !before.Written.After(replaced) {
+		if before, ok := n.configBeforeJoinOnly(); ok {
+			if replaced, known := p.export.ReplacedAt(n.Name, name, before.Checksum); known && !before.Written.After(replaced) {
 				return ""
 			}
 		}
-		checksums = append(checksums, setup.Checksum(unmarked))
+		checksums = append(checksums, setup.Checksum(withoutPushedLine))
 	}
 	why := "was changed on the machine, or is from another copy of this directory"
 	for _, checksum := range checksums {
-		if replaced, known := p.export.Origin(n.Name, name, checksum); known && !f.special {
+		if replaced, known := p.export.ReplacedAt(n.Name, name, checksum); known && !f.notRegular {
 			// A known checksum is not enough, because an edit can restore an earlier version exactly: for example,
 			// removing a principal that was added last. The time of the write reveals such an edit.
 			if !f.written.After(replaced) {

@@ -55,11 +55,10 @@ func (p *push) reportOn(n *node) NodeReport {
 	switch {
 	case n.session == nil:
 		r.State = "unreachable"
-	case n.failure != nil: // an error has made the push abandon this node
+	case n.failure != nil:
 		r.State = "failed"
-	// n.action is "started" or "restarted" if the push has done that, or in a dry run would. Otherwise it is "".
-	case n.running || p.DryRun && n.action != "":
-		r.State = cmp.Or(n.action, "running")
+	case n.running || p.DryRun && n.unitAction != "":
+		r.State = cmp.Or(n.unitAction, "running")
 	default:
 		r.State = "stopped"
 	}
@@ -67,26 +66,22 @@ func (p *push) reportOn(n *node) NodeReport {
 		r.Notes = append(r.Notes, n.failure.Error())
 		return r
 	}
-	// Note why the node may not be using its files (unconfirmed), why its start or restart has failed (unitFailure),
-	// and which files a rotation holds back (held).
-	for _, err := range []error{n.unconfirmed, n.unitFailure} {
+	for _, err := range []error{n.filesUnconfirmed, n.unitFailure} {
 		if err != nil {
 			r.Notes = append(r.Notes, err.Error())
 		}
 	}
-	r.Notes = append(r.Notes, n.held...)
+	r.Notes = append(r.Notes, n.heldBackNotes...)
 	// The notes so far mean that the push is unfinished. Those that follow are only advice.
 	r.Done = len(r.Notes) == 0
-	if r.NeedsRestart = n.needsRestart() && n.action == ""; r.NeedsRestart {
+	if r.NeedsRestart = n.needsRestart() && n.unitAction == ""; r.NeedsRestart {
 		r.Notes = append(r.Notes, "uses the changed settings of "+configFile+" only after a restart; --restart does that")
 	}
-	// n.unprotected explains why the machine or the folder lacks join-only.
-	if n.unprotected != "" {
-		r.Notes = append(r.Notes, n.unprotected)
+	if n.joinOnlyWarning != "" {
+		r.Notes = append(r.Notes, n.joinOnlyWarning)
 	}
-	// The node has data in a directory that its unit does not use.
-	if n.machine.otherDataDir != "" {
-		r.Notes = append(r.Notes, n.otherDataNote()+": see docs/operations/runbook.md#a-node-has-two-data-directories")
+	if n.machine.strayDataDir != "" {
+		r.Notes = append(r.Notes, n.strayDataNote()+": see docs/operations/runbook.md#a-node-has-two-data-directories")
 	}
 	// No cluster exists now, and one is still to form: the user wants a new one, or there has never been one. So
 	// join-only is not on yet.

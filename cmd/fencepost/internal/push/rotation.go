@@ -20,27 +20,26 @@ import (
 // from the others. So this file decides which files each node can get now, and which old ones it must keep. The push
 // repeats that decision in each round, until no node can get anything more.
 //
-// For a node n, n.Files[name] is a file in its folder, and n.has(name) is that file on its machine, or nil. A "bundle"
-// is a node's file of trusted CAs, for one port.
+// A "bundle" is a node's file of trusted CAs, for one port.
 
 // A survey is what the push knows about all members at the start of a round.
 type survey struct {
 	confirmed []*node  // the nodes that use the files on their machines, or are stopped and will use them
 	unknown   []string // the names of the other members, which may be using any files
-	// clientsFirst is set if no machine trusted the API's new CA before this push. The clients then probably don't
+	// apiCAIsNew is set if no machine trusted the API's new CA before this push. The clients then probably don't
 	// trust it either, so the nodes keep their old API certificates until the next push.
-	clientsFirst bool
+	apiCAIsNew bool
 }
 
 // A step holds the files that a node can safely have after this round.
 type step struct {
-	files map[string][]byte // by name; a file that is absent here stays as it is on the machine
-	held  []string          // messages that explain why files differs from the node's folder
+	files         map[string][]byte // by name; a file that is absent here stays as it is on the machine
+	heldBackNotes []string          // messages that explain why files differs from the node's folder
 }
 
-// lacking returns the sorted names of the members that are not known to meet a condition: the confirmed nodes that
+// notKnownTo returns the sorted names of the members that are not known to meet a condition: the confirmed nodes that
 // fail it, and all unknown members.
-func (s *survey) lacking(condition func(*node) bool) []string {
+func (s *survey) notKnownTo(condition func(*node) bool) []string {
 	names := slices.Clone(s.unknown)
 	for _, n := range s.confirmed {
 		if !condition(n) {
@@ -55,39 +54,39 @@ func (s *survey) lacking(condition func(*node) bool) []string {
 func (s *survey) nextStep(n *node) step {
 	next := step{files: maps.Clone(n.Files)}
 	s.keepSecret(n, &next)
-	for _, use := range []string{"api", "raft"} {
-		s.keepCertificate(n, use, &next)
-		s.keepCAs(n, use, &next)
+	for _, portName := range []string{"api", "raft"} {
+		s.keepCertificate(n, portName, &next)
+		s.keepCAs(n, portName, &next)
 	}
 	return next
 }
 
-// hold adds a message that the node keeps something old (what) until the given members meet a condition (until).
-func (next *step) hold(what, until string, members []string) {
-	next.held = append(next.held, "keeps "+what+" until every member "+until+"; waiting for "+strings.Join(members, ", "))
+// noteHeldBack adds a message that the node keeps something old (what) until the given members meet a condition
+// (until).
+func (next *step) noteHeldBack(what, until string, members []string) {
+	next.heldBackNotes = append(next.heldBackNotes, "keeps "+what+" until every member "+until+"; waiting for "+strings.Join(members, ", "))
 }
 
 // keepCertificate makes a node keep its old certificate and private key until all members trust the CA of the new
-// certificate. use is "api" or "raft".
-func (s *survey) keepCertificate(n *node, use string, next *step) {
-	cert := use + ".crt"
-	key := use + ".key"
-	bundle := use + "-ca.crt"
+// certificate. portName is "api" or "raft".
+func (s *survey) keepCertificate(n *node, portName string, next *step) {
+	cert := portName + ".crt"
+	key := portName + ".key"
+	bundle := portName + "-ca.crt"
 	issuer := issuerOf(n.Files[cert], certificatesIn(n.Files[bundle])) // the CA that has signed the folder's certificate
 	oldKey, hasKey := n.machine.files[key]
 	// The machine has a certificate and a private key, and that key differs from the folder's.
-	hasOldPair := n.has(cert) != nil && hasKey && oldKey.checksum != setup.Checksum(n.Files[key])
+	hasOldPair := n.onMachine(cert) != nil && hasKey && oldKey.checksum != setup.Checksum(n.Files[key])
 	// There is nothing to hold back if the machine has no old pair, or if issuer has also signed its certificate.
-	if !hasOldPair || issuerOf(n.has(cert), []*x509.Certificate{issuer}) != nil {
+	if !hasOldPair || issuerOf(n.onMachine(cert), []*x509.Certificate{issuer}) != nil {
 		return
 	}
-	// These members are not known to trust issuer.
-	lacking := s.lacking(func(m *node) bool { return slices.ContainsFunc(certificatesIn(m.has(bundle)), issuer.Equal) })
+	lacking := s.notKnownTo(func(m *node) bool { return slices.ContainsFunc(certificatesIn(m.onMachine(bundle)), issuer.Equal) })
 	switch {
 	case len(lacking) > 0:
-		next.hold("its old certificates", "trusts the new CAs", lacking)
-	case use == "api" && s.clientsFirst:
-		next.held = append(next.held, "keeps its old API certificate, because the new CA has only just been installed: "+
+		next.noteHeldBack("its old certificates", "trusts the new CAs", lacking)
+	case portName == "api" && s.apiCAIsNew:
+		next.heldBackNotes = append(next.heldBackNotes, "keeps its old API certificate, because the new CA has only just been installed: "+
 			"give all clients the nodes' api-ca.crt, which has both CAs, and push again")
 	default: // the new certificate is safe
 		return
@@ -98,20 +97,19 @@ func (s *survey) keepCertificate(n *node, use string, next *step) {
 
 // keepCAs keeps the old CAs in a node's bundle (its file of trusted CAs) until every member has a certificate from a
 // CA in the folder's bundle. Until then, the node gets a bundle with both the old and the new CAs.
-func (s *survey) keepCAs(n *node, use string, next *step) {
-	bundle := use + "-ca.crt"
-	installed, wanted := certificatesIn(n.has(bundle)), certificatesIn(n.Files[bundle])
+func (s *survey) keepCAs(n *node, portName string, next *step) {
+	bundle := portName + "-ca.crt"
+	installed, wanted := certificatesIn(n.onMachine(bundle)), certificatesIn(n.Files[bundle])
 	// The folder's bundle drops no CA that the machine trusts.
 	if len(without(installed, wanted)) == 0 {
 		return
 	}
-	// These members are not known to have a certificate from one of the wanted CAs.
-	lacking := s.lacking(func(m *node) bool { return issuerOf(m.has(use+".crt"), wanted) != nil })
+	lacking := s.notKnownTo(func(m *node) bool { return issuerOf(m.onMachine(portName+".crt"), wanted) != nil })
 	if len(lacking) == 0 {
 		return
 	}
-	next.hold("the old CAs", "has certificates from the new ones", lacking)
-	both := slices.Clone(n.has(bundle))
+	next.noteHeldBack("the old CAs", "has certificates from the new ones", lacking)
+	both := slices.Clone(n.onMachine(bundle))
 	for _, ca := range without(wanted, installed) {
 		both = append(both, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw})...)
 	}
@@ -123,10 +121,10 @@ func (s *survey) keepCAs(n *node, use string, next *step) {
 func (s *survey) keepSecret(n *node, next *step) {
 	// installed lists the node secrets on the machine, oldest first, and wanted those in the folder. policy starts as
 	// the folder's permissions, and is changed below into those to install.
-	installed, policy := secretsIn(n.has(permissionsFile)), parsePolicy(n.Files[permissionsFile])
+	installed, policy := secretsIn(n.onMachine(permissionsFile)), parsePolicy(n.Files[permissionsFile])
 	wanted := policy.NodeSecrets()
 	lackingSecret := func(secret string) []string {
-		return s.lacking(func(m *node) bool { return slices.Contains(secretsIn(m.has(permissionsFile)), secret) })
+		return s.notKnownTo(func(m *node) bool { return slices.Contains(secretsIn(m.onMachine(permissionsFile)), secret) })
 	}
 	// A secret is shared if all members have it, and withdrawn if the folder no longer has it.
 	shared := func(secret string) bool { return len(lackingSecret(secret)) == 0 }
@@ -144,9 +142,9 @@ func (s *survey) keepSecret(n *node, next *step) {
 	} else {
 		policy.OldNodeSecret, policy.NodeSecret = installed[0], installed[1]
 	}
-	next.hold("the old node secret", "has the new one", lacking)
+	next.noteHeldBack("the old node secret", "has the new one", lacking)
 	// If the machine has these very permissions already, leave its file alone.
-	if policy.Digest() == parsePolicy(n.has(permissionsFile)).Digest() {
+	if policy.Digest() == parsePolicy(n.onMachine(permissionsFile)).Digest() {
 		delete(next.files, permissionsFile)
 		return
 	}

@@ -106,7 +106,7 @@ func TestNoPushSeparatesTwoNodes(t *testing.T) {
 		installSome(t, p, 3*maxRounds)
 		for _, n := range p.nodes {
 			if left := n.filesToInstall(n.Files); len(left) > 0 {
-				t.Fatalf("%s lacks %d files in the end: %v", n.Name, len(left), n.held)
+				t.Fatalf("%s lacks %d files in the end: %v", n.Name, len(left), n.heldBackNotes)
 			}
 		}
 	}
@@ -139,12 +139,12 @@ func installSome(t *testing.T, p *push, limit int) {
 
 func canTalk(a, b *node) error {
 	for _, use := range []string{"api", "raft"} {
-		if issuerOf(a.has(use+".crt"), certificatesIn(b.has(use+"-ca.crt"))) == nil || issuerOf(b.has(use+".crt"), certificatesIn(a.has(use+"-ca.crt"))) == nil {
+		if issuerOf(a.onMachine(use+".crt"), certificatesIn(b.onMachine(use+"-ca.crt"))) == nil || issuerOf(b.onMachine(use+".crt"), certificatesIn(a.onMachine(use+"-ca.crt"))) == nil {
 			return fmt.Errorf("%s and %s don't trust each other's %s.crt", a.Name, b.Name, use)
 		}
 	}
-	theirs := secretsIn(b.has(permissionsFile))
-	if !slices.ContainsFunc(secretsIn(a.has(permissionsFile)), func(secret string) bool { return slices.Contains(theirs, secret) }) {
+	theirs := secretsIn(b.onMachine(permissionsFile))
+	if !slices.ContainsFunc(secretsIn(a.onMachine(permissionsFile)), func(secret string) bool { return slices.Contains(theirs, secret) }) {
 		return fmt.Errorf("%s and %s share no secret", a.Name, b.Name)
 	}
 	return nil

@@ -67,13 +67,13 @@ func (p *push) checkFolder(n *node) error {
 		asOnMachine := strings.NewReplacer(filepath.Join(dir, machineRoot), "", dir+string(filepath.Separator), "")
 		return errors.New(asOnMachine.Replace(err.Error()))
 	}
-	config := parseConfig(n.Files[configFile]) // n.Files has the contents of the node's folder
+	config := parseConfig(n.Files[configFile])
 	if config.Name != n.Name {
 		return fmt.Errorf("%s has the name %q, but a node can't be renamed", configFile, config.Name)
 	}
 	// If probe-addr names a specific IP address, not a loopback or wildcard one, the machine must have that address.
 	probe, err := netip.ParseAddrPort(config.ProbeAddr)
-	if err == nil && probe.Addr().IsGlobalUnicast() && n.machine.lacks(probe.Addr()) {
+	if err == nil && probe.Addr().IsGlobalUnicast() && n.machine.lacksAddress(probe.Addr()) {
 		return fmt.Errorf("%s: probe-addr: the machine doesn't have the address %s", configFile, probe.Addr())
 	}
 	return nil
@@ -126,14 +126,14 @@ func (n *node) readInput(name string, private bool) ([]byte, error) {
 	if !exists || f.checksum == "none" { // "none": it is not a file, but for example a directory
 		return nil, fmt.Errorf("the file %s is neither in the node's folder nor on its machine", name)
 	}
-	if err == nil && f.isClosedTo(n.machine.ownerID) {
+	if err == nil && f.isUnreadableBy(n.machine.ownerID) {
 		return nil, fmt.Errorf("the node's user may not read %s: change its owner or mode on the machine", name)
 	}
 	return f.content, err
 }
 
-// isClosedTo reports whether a user definitely can't read the file, whatever groups the unit gives that user.
-func (f file) isClosedTo(userID string) bool {
+// isUnreadableBy reports whether a user definitely can't read the file, whatever groups the unit gives that user.
+func (f file) isUnreadableBy(userID string) bool {
 	mode, err := strconv.ParseUint(f.mode, 8, 32)
 	// Neither the group nor others may read the file, and the user is neither its owner nor root.
 	return err == nil && mode&0o044 == 0 && userID != f.ownerID && userID != "0"

@@ -21,11 +21,11 @@ import (
 var machineScript string
 
 const (
-	// sessionLimit is how long the shell on a machine may run. If the connection dies unnoticed, this timeout stops
+	// sessionTimeout is how long the shell on a machine may run. If the connection dies unnoticed, this timeout stops
 	// the shell, and so frees its lock.
-	sessionLimit = time.Hour
-	// callLimit is how long a machine may take for one call, such as restarting the node.
-	callLimit = 3 * time.Minute
+	sessionTimeout = time.Hour
+	// callTimeout is how long a machine may take for one call, such as restarting the node.
+	callTimeout = 3 * time.Minute
 	// maxAnswer bounds the bytes that are read from a machine in one call.
 	maxAnswer = 64 << 20
 )
@@ -37,7 +37,7 @@ const (
 // that any login shell passes it on unchanged. It tests the password with a separate sudo first, because after a
 // wrong password, sudo would take the following lines of stdin as further attempts.
 func loginCommand() string {
-	shell := fmt.Sprintf(`sh -c "exec timeout %d sh"`, int(sessionLimit.Seconds()))
+	shell := fmt.Sprintf(`sh -c "exec timeout %d sh"`, int(sessionTimeout.Seconds()))
 	return "sh -c '" + strings.Join([]string{
 		// End any unfinished line of the login scripts, so that the markers begin a line.
 		`echo`,
@@ -79,7 +79,7 @@ func (o SSH) dial(ctx context.Context, host string, interactive bool) (*session,
 	// configuration.
 	args := []string{"-T", "-o", fmt.Sprint("ConnectTimeout=", int(o.ConnectTimeout.Seconds())), "-o", "ServerAliveInterval=15",
 		"-o", "ClearAllForwardings=yes", "-o", "RemoteCommand=none"}
-	limit := sessionLimit // how long the login may take; long, if the user has to answer prompts
+	limit := sessionTimeout // how long the login may take; long, if the user has to answer prompts
 	if !interactive {
 		args = append(args, "-o", "BatchMode=yes")
 		limit = o.ConnectTimeout + time.Minute
@@ -132,20 +132,20 @@ func (s *session) awaitShell(limit time.Duration) error {
 			s.wantsPassword = false
 			_, err := io.WriteString(s.in, machineScript)
 			if err != nil {
-				return s.failure()
+				return s.closeWithError()
 			}
 			return nil
 		}
 	}
-	return s.failure()
+	return s.closeWithError()
 }
 
 // sendPassword sends the password for sudo, and waits until the shell is ready.
 func (s *session) sendPassword(password string) error {
 	if _, err := io.WriteString(s.in, password+"\n"); err != nil {
-		return s.failure()
+		return s.closeWithError()
 	}
-	return s.awaitShell(callLimit)
+	return s.awaitShell(callTimeout)
 }
 
 // command returns a shell command that consists of the given words, each quoted.
@@ -161,11 +161,11 @@ func command(words ...string) string {
 // the last lines instead. The commands are sent as one group in braces, so the shell runs none of them unless it has
 // received all.
 func (s *session) call(commands ...string) ([]string, error) {
-	defer time.AfterFunc(callLimit, s.stop).Stop()
+	defer time.AfterFunc(callTimeout, s.stop).Stop()
 	// The commands read from /dev/null, because the shell's stdin carries the later calls.
 	script := "{ " + strings.Join(commands, " &&\n") + "; } </dev/null 2>&1; printf '\\n@status %s\\n' $?\n"
 	if _, err := io.WriteString(s.in, script); err != nil {
-		return nil, s.failure()
+		return nil, s.closeWithError()
 	}
 	var lines []string
 	for size := 0; size < maxAnswer && s.out.Scan(); {
@@ -180,7 +180,7 @@ func (s *session) call(commands ...string) ([]string, error) {
 			lines = append(lines, line)
 		}
 	}
-	return nil, s.failure()
+	return nil, s.closeWithError()
 }
 
 // close closes the shell's stdin, so that it cleans up, frees its lock and exits. It kills ssh if that takes more than
@@ -192,8 +192,8 @@ func (s *session) close() {
 	s.cmd.Wait() // the exit status is not needed: callers judge success by the shell's output
 }
 
-// failure closes a broken session, and returns an error with what ssh or sudo has printed to stderr.
-func (s *session) failure() error {
+// closeWithError closes a broken session, and returns an error with what ssh or sudo has printed to stderr.
+func (s *session) closeWithError() error {
 	s.close()
 	return errors.New(oneLine(s.stderr.text.String(), "the ssh connection was lost, or timed out"))
 }

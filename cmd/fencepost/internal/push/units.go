@@ -11,8 +11,7 @@ import (
 
 // This file implements --start and --restart, through the systemd unit on each machine.
 //
-// p.reached() lists the nodes for which nothing has failed so far, and p.changeable() those of them that the user has
-// selected. Three fields of a node say what is wrong with it:
+// Three fields of a node say what is wrong with it:
 //   - failure: the error after which the push has abandoned the node.
 //   - unitFailure: why it was not started or restarted, or is not ready afterwards.
 //   - unconfirmed: why it is not known to use the files on its machine, although it runs.
@@ -25,7 +24,7 @@ func (n *node) needsRestart() bool {
 	// If no socket is visible, as for a node in a container, the ID is empty and identifies no process. The file then
 	// counts only if this very push has installed the configuration.
 	identified := socket != "" || slices.Contains(n.installed, configFile)
-	return n.running && identified && string(n.has(restartFile)) == socket+"\n"
+	return n.running && identified && string(n.onMachine(restartFile)) == socket+"\n"
 }
 
 // startNodes starts the selected nodes that are stopped. It starts them concurrently, because no node becomes ready
@@ -39,13 +38,11 @@ func (p *push) startNodes(ctx context.Context) {
 		n.unitFailure = p.whyNotStart(n)
 	}
 	stopped = slices.DeleteFunc(stopped, func(n *node) bool { return n.unitFailure != nil })
-	formed := slices.ContainsFunc(p.reached(), (*node).hasData) // some node has a cluster's data
-	// running is how many nodes will run after the start.
-	running := len(stopped) + len(p.where(func(n *node) bool { return n.running }))
+	formed := slices.ContainsFunc(p.withoutFailure(), (*node).hasData) // some node has a cluster's data
+	runningAfterStart := len(stopped) + len(p.where(func(n *node) bool { return n.running }))
 	// Wait for readiness only if it is possible: a new cluster needs all nodes, and an existing one needs a majority.
-	canBeReady := running == len(p.nodes) || formed && running > len(p.nodes)/2
-	// Run 'systemctl enable --now' on each machine.
-	inParallel(stopped, func(n *node) { p.control(ctx, n, "started", canBeReady, "enable", "--now") })
+	canBeReady := runningAfterStart == len(p.nodes) || formed && runningAfterStart > len(p.nodes)/2
+	inParallel(stopped, func(n *node) { p.runSystemctl(ctx, n, "started", canBeReady, "enable", "--now") })
 }
 
 // whyNotStart returns an error if the push can't or must not start the node.
@@ -61,7 +58,7 @@ func (p *push) whyNotStart(n *node) error {
 		return errors.New("was not started: its unit would start empty, and replace the member; move the data to the unit's directory")
 	case n.machine.data.Removed:
 		return errors.New("was not started: it has been removed from the cluster; to bring it back, empty its data directory")
-	case slices.ContainsFunc(p.reached(), ofOtherCluster):
+	case slices.ContainsFunc(p.withoutFailure(), ofOtherCluster):
 		return errors.New("was not started: the machines have data of different clusters, as in the middle of a recovery; see docs/operations/recovery.md")
 	}
 	return nil
@@ -90,7 +87,7 @@ func (p *push) restartNodes(ctx context.Context) {
 			n.unitFailure = fmt.Errorf("was not restarted: %w", abortReason)
 			continue
 		}
-		p.control(ctx, n, "restarted", true, "restart") // true: wait until the node is ready
+		p.runSystemctl(ctx, n, "restarted", true, "restart") // true: wait until the node is ready
 		if cmp.Or(n.failure, n.unitFailure) != nil {
 			abortReason = fmt.Errorf("%s is not ready after its restart", n.Name)
 		}
@@ -122,7 +119,7 @@ func (p *push) awaitOthers(ctx context.Context, n *node) (err error) {
 			return fmt.Errorf("%s is stopped or unreachable", other.Name)
 		}
 		repeatUntil(ctx, p.Wait, func() bool {
-			err = other.ready(ctx)
+			err = other.checkReady(ctx)
 			return err == nil || p.DryRun
 		})
 		if err != nil {
@@ -132,23 +129,23 @@ func (p *push) awaitOthers(ctx context.Context, n *node) (err error) {
 	return nil
 }
 
-// control runs systemctl with args on the node's unit. It then waits until the node uses its files and, if awaitReady
-// is set, until it is ready. action is "started" or "restarted", for the report. The result is recorded in n.action
-// and n.unitFailure.
-func (p *push) control(ctx context.Context, n *node, action string, awaitReady bool, args ...string) {
+// runSystemctl runs systemctl with args on the node's unit. It then waits until the node uses its files and, if
+// awaitReady is set, until it is ready. action is "started" or "restarted", for the report. The result is recorded in
+// n.unitAction and n.unitFailure.
+func (p *push) runSystemctl(ctx context.Context, n *node, action string, awaitReady bool, args ...string) {
 	if p.DryRun {
-		n.action = action
+		n.unitAction = action
 		return
 	}
 	if _, err := n.session.call(command(slices.Concat([]string{"systemctl"}, args, []string{"fencepost.service"})...)); err != nil {
 		n.unitFailure = fmt.Errorf("was not %s: %w", action, err)
 		return
 	}
-	n.action = action
+	n.unitAction = action
 	repeatUntil(ctx, p.Wait, func() bool {
 		n.observe(ctx)
-		// observe has updated n.running, n.unconfirmed and n.failure. Judge the node afresh, and return true to stop
-		// waiting.
+		// observe has updated n.running, n.filesUnconfirmed and n.failure. Judge the node afresh, and return
+		// true to stop waiting.
 		n.unitFailure = nil
 		if n.failure == nil && !n.running {
 			n.unitFailure = fmt.Errorf("has exited after it was %s: see 'journalctl -u fencepost' on %s", action, n.Host)
@@ -156,13 +153,13 @@ func (p *push) control(ctx context.Context, n *node, action string, awaitReady b
 			// join a cluster. It exits if its peers are slow to start, and systemd then restarts it, so keep waiting.
 			return n.hasData() || !slices.ContainsFunc(p.nodes, (*node).hasData)
 		}
-		if n.failure == nil && n.unconfirmed == nil && awaitReady {
-			if err := n.ready(ctx); err != nil {
+		if n.failure == nil && n.filesUnconfirmed == nil && awaitReady {
+			if err := n.checkReady(ctx); err != nil {
 				n.unitFailure = fmt.Errorf("is not ready: %w", err)
 			} else {
 				n.observe(ctx) // for the id of a cluster that has just formed
 			}
 		}
-		return n.failure != nil || n.unconfirmed == nil && n.unitFailure == nil
+		return n.failure != nil || n.filesUnconfirmed == nil && n.unitFailure == nil
 	})
 }

@@ -17,12 +17,10 @@ import (
 )
 
 // This file creates the CAs, and the nodes' private keys and certificates. Its functions read from the disk, but only
-// plan their writes (see changes.go). Each node has two sets of TLS files, one for each of its ports. A "use" names
-// the port, "api" or "raft", and is also the base name of those files.
+// plan their writes (see changes.go). Each node has two sets of TLS files, one for each of its ports. The port's name,
+// "api" or "raft", is also the base name of those files.
 //
-// CAs are numbered from 1, and each number has one CA for each port. p.Trusted lists the numbers of the trusted CAs,
-// and p.Issuer is the number of those that sign the nodes' certificates. p.addedCA is the number of the CAs that this
-// subcommand creates, or 0.
+// CAs are numbered from 1, and each number has one CA for each port.
 
 const (
 	caFolder = "ca"
@@ -32,26 +30,28 @@ const (
 	backdate = 24 * time.Hour
 )
 
-// A trust holds the CAs of one port. The two ports have separate CAs, so that a certificate for the API never gives
+// A portCAs holds the CAs of one port. The two ports have separate CAs, so that a certificate for the API never gives
 // access to Raft.
-type trust struct {
-	use    string            // "api" or "raft"
-	bundle []byte            // the certificates of all trusted CAs, as PEM
-	issuer *x509.Certificate // the CA that signs new certificates
-	key    crypto.Signer     // the issuer's private key; nil until it is needed, which most subcommands never do
+type portCAs struct {
+	portName string            // "api" or "raft"
+	bundle   []byte            // the certificates of all trusted CAs, as PEM
+	issuer   *x509.Certificate // the CA that signs new certificates
+	key      crypto.Signer     // the issuer's private key; nil until it is needed, which most subcommands never do
 }
 
-func (t *trust) bundleFile() string { return t.use + "-ca.crt" }
+func (t *portCAs) bundleFile() string { return t.portName + "-ca.crt" }
 
 // caFile returns the path of a CA's files, without the extension .key or .crt.
-func caFile(use string, number int) string { return fmt.Sprintf("%s/%s-%d", caFolder, use, number) }
+func caFile(portName string, number int) string {
+	return fmt.Sprintf("%s/%s-%d", caFolder, portName, number)
+}
 
-// loadTrust reads the trusted CAs of one port. If this subcommand adds a CA, loadTrust creates it. Any other missing
-// CA is an error.
-func (p *plan) loadTrust(use string) (*trust, error) {
-	t := &trust{use: use}
-	for _, number := range p.Trusted {
-		file := caFile(use, number)
+// loadPortCAs reads the trusted CAs of one port. If this subcommand adds a CA, loadPortCAs creates it. Any other
+// missing CA is an error.
+func (p *plan) loadPortCAs(portName string) (*portCAs, error) {
+	t := &portCAs{portName: portName}
+	for _, number := range p.TrustedCAs {
+		file := caFile(portName, number)
 		cert, err := p.readCertificate(file + ".crt")
 		var key crypto.Signer
 		switch {
@@ -64,14 +64,14 @@ func (p *plan) loadTrust(use string) (*trust, error) {
 				return nil, err
 			}
 			// Create a self-signed CA, which may sign certificates, but no further CAs.
-			template := p.template(fmt.Sprintf("fencepost %s CA %d %s", use, number, rand.Text()[:8]), CAValidFor)
+			template := p.template(fmt.Sprintf("fencepost %s CA %d %s", portName, number, rand.Text()[:8]), CAValidFor)
 			template.IsCA, template.MaxPathLenZero, template.KeyUsage = true, true, x509.KeyUsageCertSign
 			if cert, err = p.sign(file+".crt", template, key, template, key); err != nil {
 				return nil, err
 			}
 		}
 		t.bundle = append(t.bundle, certificatePEM(cert.Raw)...)
-		if number == p.Issuer {
+		if number == p.IssuingCA {
 			t.issuer, t.key = cert, key
 		}
 	}
@@ -81,22 +81,22 @@ func (p *plan) loadTrust(use string) (*trust, error) {
 // retireDroppedCAs retires the files of the CAs that were dropped last, if those files still exist. Their number is one
 // below the lowest trusted number.
 func (p *plan) retireDroppedCAs() {
-	for _, use := range []string{"api", "raft"} {
-		if dropped := slices.Min(p.Trusted) - 1; dropped > 0 {
-			p.retire(caFile(use, dropped) + ".key")
-			p.retire(caFile(use, dropped) + ".crt")
+	for _, portName := range []string{"api", "raft"} {
+		if dropped := slices.Min(p.TrustedCAs) - 1; dropped > 0 {
+			p.planRetire(caFile(portName, dropped) + ".key")
+			p.planRetire(caFile(portName, dropped) + ".crt")
 		}
 	}
 }
 
-// certify makes sure that a node's folder has the trusted CAs, a private key and a certificate for one port. It
+// planTLSFiles makes sure that a node's folder has the trusted CAs, a private key and a certificate for one port. It
 // issues a certificate only if the present one is missing or no longer fits, or if a renewal was requested. It
 // returns the time at which the certificate expires.
-func (p *plan) certify(n Node, t *trust) (time.Time, error) {
-	file := path.Join(n.folder(), t.use)
+func (p *plan) planTLSFiles(n Node, t *portCAs) (time.Time, error) {
+	file := path.Join(n.folder(), t.portName)
 	cert, err := p.readCertificate(file + ".crt")
 	if err == nil {
-		err = p.write(path.Join(n.folder(), t.bundleFile()), t.bundle, publicFile)
+		err = p.planWrite(path.Join(n.folder(), t.bundleFile()), t.bundle, publicFileMode)
 	}
 	if err != nil {
 		return time.Time{}, err
@@ -104,13 +104,13 @@ func (p *plan) certify(n Node, t *trust) (time.Time, error) {
 	var key crypto.Signer
 	// The node has a certificate, but another CA than the issuing one has signed it.
 	if cert != nil && cert.CheckSignatureFrom(t.issuer) != nil {
-		if !p.issuedByTrustedCA(cert, t.use) {
+		if !p.issuedByTrustedCA(cert, t.portName) {
 			return time.Time{}, fmt.Errorf("%s.crt is not from a trusted CA in %s: repeat 'fencepost init ca use' if that was interrupted, or else move the file and its key away", p.path(file), p.path(caFolder))
 		}
 		// The certificate is from a CA that is being replaced, so replace the private key, too. Certificates are
 		// public: someone who has stolen the old key could otherwise use it with the new certificate.
-		p.retire(file + ".key")
-		p.retire(file + ".crt")
+		p.planRetire(file + ".key")
+		p.planRetire(file + ".crt")
 		key, err = p.newKey(file + ".key")
 	} else {
 		key, err = p.keyOrNew(file + ".key")
@@ -118,7 +118,7 @@ func (p *plan) certify(n Node, t *trust) (time.Time, error) {
 	// Issue a certificate if a renewal was requested, there is none, it is for another private key, or it lacks the
 	// right host names.
 	if err == nil && (p.renew || cert == nil || !keyMatches(cert, key) || !p.hasRightNames(cert, n)) {
-		p.warnOfLostNames(cert, n) // names that the old certificate covers, and the new one will not
+		p.warnOfLostNames(cert, n)
 		cert, err = p.issue(file+".crt", n, key, t)
 	}
 	if err != nil {
@@ -128,16 +128,16 @@ func (p *plan) certify(n Node, t *trust) (time.Time, error) {
 }
 
 // issuedByTrustedCA reports whether one of the port's trusted CAs has signed cert.
-func (p *plan) issuedByTrustedCA(cert *x509.Certificate, use string) bool {
-	return slices.ContainsFunc(p.Trusted, func(number int) bool {
-		ca, _ := p.readCertificate(caFile(use, number) + ".crt") // loadTrust has reported errors
+func (p *plan) issuedByTrustedCA(cert *x509.Certificate, portName string) bool {
+	return slices.ContainsFunc(p.TrustedCAs, func(number int) bool {
+		ca, _ := p.readCertificate(caFile(portName, number) + ".crt") // loadPortCAs has reported errors
 		return ca != nil && cert.CheckSignatureFrom(ca) == nil
 	})
 }
 
 // issue creates a certificate for a node's private key, signed by the issuing CA, and plans to write it to file.
-func (p *plan) issue(file string, n Node, key crypto.Signer, t *trust) (_ *x509.Certificate, err error) {
-	ca := caFile(t.use, p.Issuer)
+func (p *plan) issue(file string, n Node, key crypto.Signer, t *portCAs) (_ *x509.Certificate, err error) {
+	ca := caFile(t.portName, p.IssuingCA)
 	if t.key == nil {
 		if t.key, err = p.readKey(ca + ".key"); err != nil {
 			return nil, err
@@ -151,12 +151,12 @@ func (p *plan) issue(file string, n Node, key crypto.Signer, t *trust) (_ *x509.
 	case p.now.After(t.issuer.NotAfter):
 		return nil, fmt.Errorf("%s.crt has expired: replace the CA, see 'fencepost init ca --help'", p.path(ca))
 	}
-	template := p.template(n.Name, p.validFor)
+	template := p.template(n.Name, p.certLifetime)
 	template.KeyUsage, template.ExtKeyUsage = x509.KeyUsageDigitalSignature, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
-	setNames(template, p.namesFor(n)) // the node's host, and the extra names
+	setNames(template, p.namesFor(n))
 	if template.NotAfter.After(t.issuer.NotAfter) {
 		template.NotAfter = t.issuer.NotAfter
-		p.warn("the certificates expire with their CA, on %s: replace it before, see 'fencepost init ca --help'", day(t.issuer.NotAfter))
+		p.warn("the certificates expire with their CA, on %s: replace it before, see 'fencepost init ca --help'", formatDate(t.issuer.NotAfter))
 	}
 	return p.sign(file, template, key, t.issuer, t.key)
 }
@@ -172,7 +172,7 @@ func (p *plan) sign(file string, template *x509.Certificate, key crypto.Signer, 
 	if err != nil {
 		return nil, fmt.Errorf("issuing %s: %w", p.path(file), err)
 	}
-	if err := p.write(file, certificatePEM(der), publicFile); err != nil {
+	if err := p.planWrite(file, certificatePEM(der), publicFileMode); err != nil {
 		return nil, err
 	}
 	return x509.ParseCertificate(der)
@@ -206,7 +206,7 @@ func (p *plan) newKey(file string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.writeSecret(file, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	p.planWriteSecret(file, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
 	return key, nil
 }
 

@@ -15,17 +15,16 @@ import (
 )
 
 const (
-	// The modes of new files and folders.
-	secretFile    = 0o600
-	publicFile    = 0o644
-	privateFolder = 0o700
+	secretFileMode    = 0o600
+	publicFileMode    = 0o644
+	privateFolderMode = 0o700
 
 	retiredFolder = "retired"
 )
 
-// changes collects the changes that a subcommand will make in the cluster directory. The methods write, writeSecret
-// and retire only add a step to the list, and nothing changes on disk until apply runs the steps. Each step changes
-// one file atomically. File names are relative to dir, and separated by slashes.
+// changes collects the changes that a subcommand will make in the cluster directory. Nothing changes on disk until
+// apply runs the steps. Each step changes one file atomically. File names are relative to dir, and separated by
+// slashes.
 type changes struct {
 	dir        string
 	now        time.Time
@@ -54,8 +53,8 @@ func (c *changes) read(name string) ([]byte, error) {
 	return append([]byte{}, text...), nil
 }
 
-// write plans to create or replace a file, unless the file already has this content.
-func (c *changes) write(name string, text []byte, mode fs.FileMode) error {
+// planWrite plans to create or replace a file, unless the file already has this content.
+func (c *changes) planWrite(name string, text []byte, mode fs.FileMode) error {
 	old, err := c.read(name)
 	if err == nil && !bytes.Equal(old, text) {
 		c.steps = append(c.steps, step{name, text, func() error { return replace(c.path(name), text, mode) }})
@@ -63,18 +62,18 @@ func (c *changes) write(name string, text []byte, mode fs.FileMode) error {
 	return err
 }
 
-// writeSecret plans to create a secret file. The step fails if the file exists, so no secret is ever overwritten.
-func (c *changes) writeSecret(name string, text []byte) {
+// planWriteSecret plans to create a secret file. The step fails if the file exists, so no secret is ever overwritten.
+func (c *changes) planWriteSecret(name string, text []byte) {
 	c.steps = append(c.steps, step{name, text, func() error {
 		if _, err := os.Lstat(c.path(name)); !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%s is in the way of a new secret: move it away", c.path(name))
 		}
-		return replace(c.path(name), text, secretFile)
+		return replace(c.path(name), text, secretFileMode)
 	}})
 }
 
-// retire plans to move a file or folder to retiredFolder, if it exists.
-func (c *changes) retire(name string) {
+// planRetire plans to move a file or folder to retiredFolder, if it exists.
+func (c *changes) planRetire(name string) {
 	if _, err := os.Lstat(c.path(name)); errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -121,8 +120,8 @@ func (c *changes) apply() error {
 	return nil
 }
 
-// replace creates or replaces a file atomically and durably. Unless mode is secretFile, a file that exists keeps its
-// access rights.
+// replace creates or replaces a file atomically and durably. Unless mode is secretFileMode, a file that exists keeps
+// its access rights.
 func replace(file string, text []byte, mode fs.FileMode) error {
 	if err := makeFolder(filepath.Dir(file)); err != nil {
 		return err
@@ -136,8 +135,8 @@ func replace(file string, text []byte, mode fs.FileMode) error {
 	if err := f.Chmod(mode); err != nil {
 		return err
 	}
-	if mode != secretFile {
-		if err := f.KeepAccess(); err != nil { // copies the old file's access rights, if there is one
+	if mode != secretFileMode {
+		if err := f.KeepAccess(); err != nil {
 			return err
 		}
 	}
@@ -157,7 +156,7 @@ func makeFolder(dir string) error {
 		return err
 	}
 	defer syncFolder(filepath.Dir(dir))
-	return os.Mkdir(dir, privateFolder)
+	return os.Mkdir(dir, privateFolderMode)
 }
 
 // syncFolder flushes a folder's entries to disk. It ignores errors, because some file systems can't sync a directory.

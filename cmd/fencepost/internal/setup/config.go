@@ -161,7 +161,7 @@ func (p *plan) editConfig(file, template string, edit func(*settings) error) err
 			return err
 		}
 	}
-	p.warnOfInvisible(file, text) // invisible characters can change what the YAML means
+	p.warnOfInvisibleCharacters(file, text)
 	var doc yaml.Node
 	top := &settings{}
 	// A valid file is one YAML mapping, which the parser puts into doc.Content[0].
@@ -177,7 +177,7 @@ func (p *plan) editConfig(file, template string, edit func(*settings) error) err
 	if err != nil {
 		return fmt.Errorf("%s can't be updated: correct it, or delete it to get a new one: %w", p.path(file), yamlindent.Explain(text, err))
 	}
-	return p.write(file, text, publicFile)
+	return p.planWrite(file, text, publicFileMode)
 }
 
 // settings wraps a YAML mapping, whose Content holds names and values alternately.
@@ -209,7 +209,7 @@ func (s *settings) set(key string, value any) {
 	comment, anchor := n.LineComment, n.Anchor
 	n.Encode(value) // can't fail for strings, numbers and lists
 	if n.Kind == yaml.SequenceNode {
-		n.Style = yaml.FlowStyle // write a list on one line: [a, b]
+		n.Style = yaml.FlowStyle // planWrite a list on one line: [a, b]
 	}
 	n.LineComment, n.Anchor, s.changed = comment, anchor, true
 }

@@ -58,12 +58,12 @@ type Directory struct {
 // state is the content of stateFile. CAs are numbered from 1, and each number stands for a pair of CAs: one for the
 // API and one for Raft.
 type state struct {
-	Nodes   []Node `yaml:"nodes"`
-	Trusted []int  `yaml:"trusted_cas,flow"` // ascending CA numbers; two while a CA is being replaced
-	Issuer  int    `yaml:"issuing_ca"`       // the number of the CAs that sign node certificates
-	// HandedOut lists the checksums of the versions of auth.yaml that init has copied into the nodes' folders, and that
-	// may still be there. A copy with another checksum was edited by hand.
-	HandedOut []string `yaml:"permissions_sha256"`
+	Nodes      []Node `yaml:"nodes"`
+	TrustedCAs []int  `yaml:"trusted_cas,flow"` // ascending CA numbers; two while a CA is being replaced
+	IssuingCA  int    `yaml:"issuing_ca"`       // the number of the CAs that sign node certificates
+	// CopiedChecksums lists the checksums of the versions of auth.yaml that init has copied into the nodes' folders,
+	// and that may still be there. A copy with another checksum was edited by hand.
+	CopiedChecksums []string `yaml:"permissions_sha256"`
 	// ExtraNames lists the extra names. Versions up to 0.2.0 don't know this field, and refuse a file that has it. That
 	// is wanted, because they would issue certificates without the names. If the list is empty, the field is omitted,
 	// so those versions can read the file.
@@ -87,7 +87,7 @@ func (d Directory) Create(args []string) (*Report, error) {
 	if err != nil {
 		return nil, exit.UsageError(err)
 	}
-	if err := os.MkdirAll(d.path(), privateFolder); err != nil {
+	if err := os.MkdirAll(d.path(), privateFolderMode); err != nil {
 		return nil, err
 	}
 	return d.run(func(p *plan) error { return p.create(nodes) })
@@ -105,7 +105,7 @@ func (d Directory) Move(args []string) (*Report, error) {
 
 // Remove removes nodes from the state, and retires their folders. Each argument may be a list of names.
 func (d Directory) Remove(names []string) (*Report, error) {
-	return d.update(func(p *plan) error { return p.remove(words(names)) })
+	return d.update(func(p *plan) error { return p.remove(splitLists(names)) })
 }
 
 // Renew issues new certificates for all nodes. The nodes keep their private keys.
@@ -140,11 +140,11 @@ func (d Directory) mustExist() error {
 // configure applies the shared options to a plan. It also warns if the user may mean another cluster than the one in
 // p.dir, the directory that was found.
 func (d Directory) configure(p *plan) error {
-	p.validFor = d.ValidFor
+	p.certLifetime = d.ValidFor
 	p.program = d.Program
-	// Warn if the user has named no directory, the cluster is not new (p.first), and the user's configuration file lies
-	// in the admin folder of another cluster directory.
-	if other := clusterOf(d.Config); d.Path == "" && !p.first && other != "" && !sameFile(other, p.dir) {
+	// Warn if the user has named no directory, the cluster is not new, and the user's configuration file lies in the
+	// admin folder of another cluster directory.
+	if other := clusterOf(d.Config); d.Path == "" && !p.isNewCluster && other != "" && !sameFile(other, p.dir) {
 		p.warn("this command works on %s, but your configuration file is of the cluster in %s", p.dir, other)
 	}
 	return p.changeExtraNames(d.AddNames, d.RemoveNames)
@@ -191,19 +191,19 @@ func open(dir string) (p *plan, unlock func() error, err error) {
 }
 
 // loadState reads and validates stateFile into p.state, which a plan embeds. If the file does not exist, it sets
-// p.first, which means that the cluster is new.
+// p.isNewCluster.
 func (p *plan) loadState() error {
 	text, err := p.read(stateFile) // nil if the file does not exist
-	if p.first = text == nil; p.first {
+	if p.isNewCluster = text == nil; p.isNewCluster {
 		return err
 	}
-	p.warnOfInvisible(stateFile, text) // invisible characters can change what the YAML means
+	p.warnOfInvisibleCharacters(stateFile, text)
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
 	if err = d.Decode(&p.state); err == nil {
 		err = checkNodes(p.Nodes)
 	}
-	if err == nil && (!slices.Contains(p.Trusted, p.Issuer) || !slices.IsSorted(p.Trusted)) {
+	if err == nil && (!slices.Contains(p.TrustedCAs, p.IssuingCA) || !slices.IsSorted(p.TrustedCAs)) {
 		err = errors.New("trusted_cas must be ascending, and include issuing_ca")
 	}
 	if err != nil {
@@ -212,13 +212,13 @@ func (p *plan) loadState() error {
 	return nil
 }
 
-// saveState plans to write the state, as it is now, to stateFile.
-func (p *plan) saveState() error {
+// planSaveState plans to write the state, as it is now, to stateFile.
+func (p *plan) planSaveState() error {
 	text, err := encode(p.state)
 	if err != nil {
 		return err
 	}
-	return p.write(stateFile, append([]byte(stateHeading), text...), publicFile) // publicFile is the mode 0644
+	return p.planWrite(stateFile, append([]byte(stateHeading), text...), publicFileMode)
 }
 
 // encode returns v as YAML.

@@ -44,7 +44,7 @@ func files(d Directory) map[string]string {
 
 func put(t *testing.T, d Directory, name, text string) {
 	t.Helper()
-	if err := replace(filepath.Join(d.Path, name), []byte(text), secretFile); err != nil {
+	if err := replace(filepath.Join(d.Path, name), []byte(text), secretFileMode); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -88,7 +88,7 @@ func checkUsable(t *testing.T, d Directory) {
 		t.Errorf("the admin's token is that of %q", got)
 	}
 	for name := range all {
-		if mode := must(os.Stat(p.path(name))).Mode(); isSecret(name) && mode != secretFile {
+		if mode := must(os.Stat(p.path(name))).Mode(); isSecret(name) && mode != secretFileMode {
 			t.Errorf("%s has mode %s", name, mode)
 		}
 	}
@@ -138,14 +138,14 @@ func TestInterruptedAndRepeatedCommandsLoseNothing(t *testing.T) {
 		for cut, steps := 0, 1; cut <= steps; cut++ {
 			d := Directory{Path: t.TempDir(), ValidFor: year}
 			for name, text := range files(base) {
-				os.MkdirAll(filepath.Dir(filepath.Join(d.Path, name)), privateFolder)
-				os.WriteFile(filepath.Join(d.Path, name), []byte(text), secretFile)
+				os.MkdirAll(filepath.Dir(filepath.Join(d.Path, name)), privateFolderMode)
+				os.WriteFile(filepath.Join(d.Path, name), []byte(text), secretFileMode)
 			}
 			p, unlock, err := open(d.Path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.validFor = year
+			p.certLifetime = year
 			if err := p.prepare(c.change); err != nil || len(p.steps) == 0 {
 				t.Fatalf("%s: %d steps, %v", c.name, len(p.steps), err)
 			}

@@ -48,7 +48,6 @@ func (d Directory) Export(dryRun bool) (*Export, error) {
 		return nil, err
 	}
 	e := &Export{plan: p, unlock: unlock}
-	// configure applies the command-line options to p. read plans the writes, and apply carries them out.
 	err = errors.Join(d.configure(p), e.read())
 	if err == nil && !dryRun {
 		err = p.apply()
@@ -98,32 +97,32 @@ func (e *Export) Close() error { return e.unlock() }
 // Path returns the full path of a file in the cluster directory.
 func (e *Export) Path(name string) string { return e.plan.path(name) }
 
-// Origin reports whether a file in a node's folder has ever had the content with this checksum, and returns when a
+// ReplacedAt reports whether a file in a node's folder has ever had the content with this checksum, and returns when a
 // newer version replaced that content. The time is zero for the current content.
-func (e *Export) Origin(node, file, checksum string) (replaced time.Time, known bool) {
+func (e *Export) ReplacedAt(node, file, checksum string) (replaced time.Time, known bool) {
 	replaced, known = e.plan.history.Nodes[node][file][checksum]
 	return replaced, known
 }
 
-// Remember adds content to the history of a node's file, with until as the time of its replacement. While CAs or the
-// node secret are being replaced, a push installs intermediate files that were never in the folder. Later pushes
+// RememberVersion adds content to the history of a node's file, with until as the time of its replacement. While CAs or
+// the node secret are being replaced, a push installs intermediate files that were never in the folder. Later pushes
 // recognize such a file as their own if it was written to the machine no later than until.
-func (e *Export) Remember(node, file string, content []byte, until time.Time) error {
-	e.plan.history.of(node, file)[Checksum(content)] = until.UTC() // of returns the file's versions, as a map
+func (e *Export) RememberVersion(node, file string, content []byte, until time.Time) error {
+	e.plan.history.versionsOf(node, file)[Checksum(content)] = until.UTC()
 	return e.saveHistory()
 }
 
-// Cluster returns the cluster ID that a push last saw on the nodes, or "" if no push has seen one.
-func (e *Export) Cluster() string { return e.plan.history.Cluster }
+// ClusterID returns the cluster ID that a push last saw on the nodes, or "" if no push has seen one.
+func (e *Export) ClusterID() string { return e.plan.history.Cluster }
 
-// SetCluster saves the cluster ID that a push has seen on the nodes.
-func (e *Export) SetCluster(id string) error {
+// SetClusterID saves the cluster ID that a push has seen on the nodes.
+func (e *Export) SetClusterID(id string) error {
 	e.plan.history.Cluster = id
 	return e.saveHistory()
 }
 
 func (e *Export) saveHistory() error {
-	return replace(e.Path(historyFile), e.plan.history.encode(), secretFile)
+	return replace(e.Path(historyFile), e.plan.history.encode(), secretFileMode)
 }
 
 // readFolder reads the files in a node's folder. It skips subfolders, such as a data directory, and hidden and

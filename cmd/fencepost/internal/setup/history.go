@@ -49,8 +49,9 @@ func (h *history) encode() []byte {
 	return append(text, '\n')
 }
 
-// of returns the versions of a node's file. It adds an empty entry if there is none, so the caller can write to it.
-func (h *history) of(node, file string) versions {
+// versionsOf returns the versions of a node's file. It adds an empty entry if there is none, so the caller can write to
+// it.
+func (h *history) versionsOf(node, file string) versions {
 	if h.Nodes == nil {
 		h.Nodes = map[string]map[string]versions{}
 	}
@@ -94,14 +95,14 @@ func (p *plan) recordHistory() error {
 		before, _ := p.readFolder(n) // a stray file that can't be read concerns only a push, which reports it
 		for _, files := range []map[string][]byte{before, p.filesAfterSteps(n, before)} {
 			for name, content := range files {
-				p.history.of(n.Name, name).setCurrent(content, p.now)
+				p.history.versionsOf(n.Name, name).setCurrent(content, p.now)
 			}
 		}
 	}
-	// p.write only appends a step to p.steps. So set the other steps aside, and append them again afterwards.
+	// p.planWrite only appends a step to p.steps. So set the other steps aside, and append them again afterwards.
 	later := p.steps
 	p.steps = nil
-	err := p.write(historyFile, p.history.encode(), secretFile)
+	err := p.planWrite(historyFile, p.history.encode(), secretFileMode)
 	p.steps = append(p.steps, later...)
 	return err
 }

@@ -18,25 +18,26 @@ import (
 
 const (
 	joinOnlyKey = "join-only"
-	// formedMark is the line that a push adds to a node's configuration. Pushes recognize the line by its exact text,
-	// so never reword it.
-	formedMark = joinOnlyKey + ": true # the cluster has formed, so empty nodes must not form another"
+	// pushedJoinOnlyLine is the line that a push adds to a node's configuration. Pushes recognize the line by its exact
+	// text, so never reword it.
+	pushedJoinOnlyLine = joinOnlyKey + ": true # the cluster has formed, so empty nodes must not form another"
 )
 
-// HasFormedMark reports whether a push has added join-only to a node's configuration.
-func HasFormedMark(config []byte) bool { return len(WithoutFormedMark(config)) < len(config) }
+// HasPushedJoinOnly reports whether a push has added join-only to a node's configuration.
+func HasPushedJoinOnly(config []byte) bool { return len(WithoutPushedJoinOnly(config)) < len(config) }
 
-// WithoutFormedMark returns a configuration as it was before a push added join-only: it removes the indented line
-// formedMark.
-func WithoutFormedMark(config []byte) []byte {
-	return regexp.MustCompile(`(?m)^ +`+formedMark+`\r?\n`).ReplaceAll(config, nil)
+// WithoutPushedJoinOnly returns a configuration as it was before a push added join-only: it removes the indented line
+// pushedJoinOnlyLine.
+func WithoutPushedJoinOnly(config []byte) []byte {
+	return regexp.MustCompile(`(?m)^ +`+pushedJoinOnlyLine+`\r?\n`).ReplaceAll(config, nil)
 }
 
 // WithJoinOnly returns a node's configuration with join-only turned on. If possible, it only inserts the line
-// formedMark, and keeps all other bytes. That matters if operators have several copies of the cluster directory. A push
-// from another copy can remove the line again, and find the checksum of the result among the file's known versions.
+// pushedJoinOnlyLine, and keeps all other bytes. That matters if operators have several copies of the cluster
+// directory. A push from another copy can remove the line again, and find the checksum of the result among the file's
+// known versions.
 func WithJoinOnly(config []byte) ([]byte, error) {
-	config = WithoutFormedMark(config)
+	config = WithoutPushedJoinOnly(config)
 	doc, server, err := serverSection(config)
 	if err != nil {
 		return nil, err
@@ -48,7 +49,7 @@ func WithJoinOnly(config []byte) ([]byte, error) {
 	// and columns from 1.
 	first := server.Content[0]
 	lines := bytes.SplitAfter(config, []byte("\n"))
-	line := strings.Repeat(" ", first.Column-1) + formedMark + "\n"
+	line := strings.Repeat(" ", first.Column-1) + pushedJoinOnlyLine + "\n"
 	lines = slices.Insert(lines, min(first.Line-1, len(lines)), []byte(line))
 	if marked := bytes.Join(lines, nil); isJoinOnly(marked) {
 		return marked, nil
@@ -60,7 +61,7 @@ func WithJoinOnly(config []byte) ([]byte, error) {
 
 // WithoutJoinOnly returns a node's configuration without join-only, whether a push or the operator has set it.
 func WithoutJoinOnly(config []byte) ([]byte, error) {
-	config = WithoutFormedMark(config)
+	config = WithoutPushedJoinOnly(config)
 	doc, server, err := serverSection(config)
 	if err != nil {
 		return nil, err
@@ -102,9 +103,9 @@ func serverSection(config []byte) (*yaml.Node, *settings, error) {
 // SaveConfig replaces the configuration file in a node's folder, for a push. It first records the new version's
 // checksum in history.json, so that later pushes recognize that version on the machine.
 func (e *Export) SaveConfig(n Node, config []byte) error {
-	e.plan.history.of(n.Name, configFile).setCurrent(config, time.Now())
+	e.plan.history.versionsOf(n.Name, configFile).setCurrent(config, time.Now())
 	if err := e.saveHistory(); err != nil {
 		return err
 	}
-	return replace(e.Path(path.Join(n.folder(), configFile)), config, publicFile)
+	return replace(e.Path(path.Join(n.folder(), configFile)), config, publicFileMode)
 }

@@ -7,16 +7,16 @@ import (
 
 func TestJoinOnlyIsSetAndLiftedInEachStyleOfFile(t *testing.T) {
 	for config, keepsBytes := range map[string]bool{
-		"# mine\n\nserver:\n\n    # the name\n    name: n1":              true,
-		"\ufeffserver:\r\n  name: n1\r\n":                                true,
-		"server:\n  name: n1\n  join-only: yes\n":                        true,
-		"server:\n  name: n1\n  join-only: false\n":                      false,
-		"server:\n  " + formedMark + "\n  name: n1\n  join-only: true\n": false,
-		`{"server": {"name": "n1"}}`:                                     false,
-		"server: {\n  name: n1\n}\n":                                     false,
+		"# mine\n\nserver:\n\n    # the name\n    name: n1":                      true,
+		"\ufeffserver:\r\n  name: n1\r\n":                                        true,
+		"server:\n  name: n1\n  join-only: yes\n":                                true,
+		"server:\n  name: n1\n  join-only: false\n":                              false,
+		"server:\n  " + pushedJoinOnlyLine + "\n  name: n1\n  join-only: true\n": false,
+		`{"server": {"name": "n1"}}`:                                             false,
+		"server: {\n  name: n1\n}\n":                                             false,
 	} {
 		on, err := WithJoinOnly([]byte(config))
-		if err != nil || !isJoinOnly(on) || keepsBytes && string(WithoutFormedMark(on)) != config {
+		if err != nil || !isJoinOnly(on) || keepsBytes && string(WithoutPushedJoinOnly(on)) != config {
 			t.Errorf("%q became %q, %v", config, on, err)
 		}
 		if again, _ := WithJoinOnly(on); !bytes.Equal(again, on) {

@@ -27,7 +27,7 @@ func parseExtraName(text string) (string, error) {
 	if ipErr != nil && strings.ContainsAny(host, ":/") {
 		return "", fmt.Errorf("extra name %q: give only a host name or an IP address, without a port or https://", text)
 	}
-	host, err := parseHost(host) // validates it, and returns its canonical form
+	host, err := canonicalHost(host)
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("extra name %q: %w", text, err)
@@ -79,7 +79,7 @@ func (p *plan) changeExtraNames(add, remove []string) error {
 			return exit.UsageError(fmt.Errorf("the extra name %s is both added and removed", name))
 		}
 	}
-	p.removedNames = removed // for hasRightNames and warnOfLostNames
+	p.removedNames = removed
 	return nil
 }
 

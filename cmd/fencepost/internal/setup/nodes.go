@@ -54,9 +54,9 @@ func (n Node) isLoopback() bool {
 	return n.ip().IsLoopback() || n.Host == "localhost" || strings.HasSuffix(n.Host, ".localhost")
 }
 
-// words splits arguments at commas, semicolons and white space, so that one argument may hold a whole list. It drops
-// byte order marks, and the spaces around "=".
-func words(args []string) []string {
+// splitLists splits arguments at commas, semicolons and white space, so that one argument may hold a whole list. It
+// drops byte order marks, and the spaces around "=".
+func splitLists(args []string) []string {
 	text := strings.ReplaceAll(strings.Join(args, "\n"), "\ufeff", "")
 	all := strings.FieldsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || r == ',' || r == ';' })
 	return strings.Fields(regexp.MustCompile(` ?= ?`).ReplaceAllString(strings.Join(all, " "), "="))
@@ -70,7 +70,7 @@ func parseNodes(args []string, known []Node) ([]Node, error) {
 	// hosts only if there are at least two, and no other words: "db1 db2 db3" is accepted, but neither "db1" nor
 	// "n1=10.0.0.1 n2" is.
 	var ambiguous []string
-	for _, word := range words(args) {
+	for _, word := range splitLists(args) {
 		n, err := parseNode(word)
 		if err != nil {
 			return nil, fmt.Errorf("node %q: %w", word, err)
@@ -143,7 +143,7 @@ func parseNode(word string) (n Node, err error) {
 	if err != nil {
 		return n, err
 	}
-	if n.Host, err = parseHost(host); err != nil {
+	if n.Host, err = canonicalHost(host); err != nil {
 		return n, err
 	}
 	n.Port, n.RaftPort, err = parsePorts(ports)
@@ -178,8 +178,8 @@ func splitAddress(address string) (host string, ports []string, err error) {
 	return parts[0], parts[1:], nil
 }
 
-// parseHost validates an IP address or a host name, and returns its canonical form.
-func parseHost(host string) (string, error) {
+// canonicalHost validates an IP address or a host name, and returns its canonical form.
+func canonicalHost(host string) (string, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		// Refuse an address with a zone (fe80::1%eth0), and a link-local IPv6 address. Unmap turns ::ffff:10.0.0.1 into
 		// 10.0.0.1.

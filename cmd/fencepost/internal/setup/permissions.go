@@ -20,10 +20,9 @@ import (
 // This file manages the permissions file, auth.yaml. The original is at the top of the cluster directory, and each
 // node's folder has a copy. Only the original may be edited. A copy that differs from it is either outdated, and is
 // replaced, or was edited, which is an error. To tell them apart, the state lists the checksums of the versions that
-// were copied into the folders, in p.HandedOut.
+// were copied into the folders, in p.CopiedChecksums.
 //
-// p.read returns nil for a missing file. p.write, p.writeSecret and p.saveState only plan their writes, and p.apply
-// carries them out.
+// p.read returns nil for a missing file.
 
 const (
 	permissionsFile    = "auth.yaml"
@@ -35,12 +34,12 @@ const (
 )
 
 // loadPermissions returns the content of the original, which it creates for a new cluster. It fails if a copy was
-// edited. It sets p.HandedOut to the checksum of the original, followed by those of the outdated copies.
+// edited. It sets p.CopiedChecksums to the checksum of the original, followed by those of the outdated copies.
 func (p *plan) loadPermissions() ([]byte, error) {
 	text, err := p.read(permissionsFile)
 	switch {
 	case err != nil:
-	case p.first: // the cluster is new
+	case p.isNewCluster:
 		text, err = p.firstPermissions(text)
 	case text == nil:
 		err = missingOriginal(p.path(permissionsFile))
@@ -50,7 +49,7 @@ func (p *plan) loadPermissions() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.warnOfInvisible(permissionsFile, text) // invisible characters can change what the YAML means
+	p.warnOfInvisibleCharacters(permissionsFile, text)
 	sums := []string{access.Hash(string(text))}
 	for _, n := range p.Nodes {
 		file := path.Join(n.folder(), permissionsFile)
@@ -60,13 +59,13 @@ func (p *plan) loadPermissions() ([]byte, error) {
 		}
 		// The copy exists, and differs from the original and from the outdated copies found so far.
 		if sum := access.Hash(string(copied)); copied != nil && !slices.Contains(sums, sum) {
-			if !slices.Contains(p.HandedOut, sum) {
+			if !slices.Contains(p.CopiedChecksums, sum) {
 				return nil, fmt.Errorf("%s was edited, but it is only a copy: make the change in %s, delete the copy, and run 'fencepost init'", p.path(file), p.path(permissionsFile))
 			}
 			sums = append(sums, sum)
 		}
 	}
-	p.HandedOut = sums
+	p.CopiedChecksums = sums
 	return text, nil
 }
 
@@ -88,7 +87,7 @@ func (p *plan) firstPermissions(existing []byte) ([]byte, error) {
 	}
 	if saved == nil {
 		token = "fp_" + rand.Text() // generated auth tokens begin with fp_
-		p.writeSecret(tokenFile, []byte(token+"\n"))
+		p.planWriteSecret(tokenFile, []byte(token+"\n"))
 	} else if !strings.HasPrefix(token, "fp_") {
 		return nil, fmt.Errorf("%s exists, and has no token: move it away, or choose another --dir", p.path(tokenFile))
 	}
@@ -96,7 +95,7 @@ func (p *plan) firstPermissions(existing []byte) ([]byte, error) {
 	policy.Principals[adminName] = &access.Principal{TokenHash: access.Hash(token), Admin: true, Read: all, Acquire: all, Write: all, Watch: all}
 	text, err := encode(policy)
 	text = append([]byte(permissionsHeading), text...)
-	p.writeSecret(permissionsFile, text)
+	p.planWriteSecret(permissionsFile, text)
 	return text, err
 }
 
@@ -109,15 +108,15 @@ func (p *plan) saveStateAndPermissions() error {
 	if err != nil {
 		return err
 	}
-	err = p.saveState()
+	err = p.planSaveState()
 	for _, n := range p.Nodes {
-		err = errors.Join(err, p.write(path.Join(n.folder(), permissionsFile), text, secretFile))
+		err = errors.Join(err, p.planWrite(path.Join(n.folder(), permissionsFile), text, secretFileMode))
 	}
-	if len(p.HandedOut) == 1 { // only the original's checksum, so no copy is outdated
+	if len(p.CopiedChecksums) == 1 { // only the original's checksum, so no copy is outdated
 		return err
 	}
-	p.HandedOut = p.HandedOut[:1]
-	return errors.Join(err, p.saveState())
+	p.CopiedChecksums = p.CopiedChecksums[:1]
+	return errors.Join(err, p.planSaveState())
 }
 
 // CheckOriginal returns an error if file is the original of a cluster directory, and is missing. Call it before editing

@@ -25,10 +25,10 @@ type plan struct {
 	history history        // the content of history.json
 	program *cobra.Command // the root command, whose flags show which settings are file names or listen addresses
 
-	validFor time.Duration // how long new node certificates are valid
-	first    bool          // the cluster is new: there is no stateFile yet
-	renew    bool          // issue all node certificates again, even those that are still good
-	addedCA  int           // the number of the CAs that this subcommand creates, or 0 if it creates none
+	certLifetime time.Duration // how long new node certificates are valid
+	isNewCluster bool          // there is no stateFile yet
+	renew        bool          // issue all node certificates again, even those that are still good
+	addedCA      int           // the number of the CAs that this subcommand creates, or 0 if it creates none
 
 	removedNames []string // the extra names that this subcommand removes from the certificates
 }
@@ -46,12 +46,11 @@ func (p *plan) prepare(change func(*plan) error) error {
 	if err := checkNodes(p.Nodes); err != nil {
 		return exit.UsageError(err)
 	}
-	// Load each port's trusted CAs, and create those that this subcommand adds.
-	api, err := p.loadTrust("api")
+	api, err := p.loadPortCAs("api")
 	if err != nil {
 		return err
 	}
-	raft, err := p.loadTrust("raft")
+	raft, err := p.loadPortCAs("raft")
 	if err != nil {
 		return err
 	}
@@ -59,9 +58,8 @@ func (p *plan) prepare(change func(*plan) error) error {
 		return err
 	}
 	for _, n := range p.Nodes {
-		// certify plans the node's TLS files for one port. configureBackup and configureNode plan its YAML files.
-		apiExpiry, errAPI := p.certify(n, api)
-		raftExpiry, errRaft := p.certify(n, raft)
+		apiExpiry, errAPI := p.planTLSFiles(n, api)
+		raftExpiry, errRaft := p.planTLSFiles(n, raft)
 		if err := errors.Join(errAPI, errRaft, p.configureBackup(n), p.configureNode(n)); err != nil {
 			return err
 		}
@@ -69,7 +67,7 @@ func (p *plan) prepare(change func(*plan) error) error {
 	}
 	p.retireDroppedCAs()
 	// The admin's folder gets the API's CA certificates, and a client configuration.
-	err = errors.Join(p.write(path.Join(adminFolder, api.bundleFile()), api.bundle, publicFile), p.configureAdmin())
+	err = errors.Join(p.planWrite(path.Join(adminFolder, api.bundleFile()), api.bundle, publicFileMode), p.configureAdmin())
 	if err != nil || len(p.steps) == 0 {
 		return err
 	}
@@ -78,7 +76,7 @@ func (p *plan) prepare(change func(*plan) error) error {
 
 // create sets the state of a new cluster. If the cluster exists, create only checks that it has these nodes.
 func (p *plan) create(nodes []Node) error {
-	if !p.first {
+	if !p.isNewCluster {
 		for _, n := range nodes {
 			if !slices.Contains(p.Nodes, n) {
 				return fmt.Errorf("%s has a cluster already, without %s: change it with 'fencepost init add' or 'fencepost init move', or choose another --dir", p.dir, n)
@@ -87,7 +85,7 @@ func (p *plan) create(nodes []Node) error {
 		return nil
 	}
 	// CA number 1 is created now. It is the only trusted one, and issues the certificates.
-	p.Nodes, p.Trusted, p.Issuer, p.addedCA = nodes, []int{1}, 1, 1
+	p.Nodes, p.TrustedCAs, p.IssuingCA, p.addedCA = nodes, []int{1}, 1, 1
 	if len(nodes) != 3 && len(nodes) != 5 {
 		p.warn("a cluster should have 3 or 5 nodes, and this one has %d: it survives %d failures", len(nodes), (len(nodes)-1)/2)
 	}
@@ -160,7 +158,7 @@ func (p *plan) remove(names []string) error {
 	}
 	for _, name := range names {
 		if i := indexOf(p.Nodes, name); i >= 0 {
-			p.retire(p.Nodes[i].folder())
+			p.planRetire(p.Nodes[i].folder())
 			p.Nodes = slices.Delete(p.Nodes, i, i+1)
 		} else if checkName(name) != nil || !p.wasRetired(path.Join(nodesFolder, name, configFile)) {
 			// The name is not in the state, and retired/ has no folder of such a node either.
@@ -174,10 +172,10 @@ func (p *plan) remove(names []string) error {
 // newCA is step 1 of replacing the CAs: it adds new CAs to the trusted ones. Repeating it before step 2 changes
 // nothing.
 func (p *plan) newCA() error {
-	if len(p.Trusted) == 1 {
-		p.addedCA = p.Issuer + 1
-		p.Trusted = append(p.Trusted, p.addedCA)
-	} else if p.Issuer == slices.Max(p.Trusted) {
+	if len(p.TrustedCAs) == 1 {
+		p.addedCA = p.IssuingCA + 1
+		p.TrustedCAs = append(p.TrustedCAs, p.addedCA)
+	} else if p.IssuingCA == slices.Max(p.TrustedCAs) {
 		// Two CAs are trusted, and the newer one issues the certificates, so step 2 has been done.
 		return errors.New("the CA is being replaced already: finish with 'fencepost init ca drop' first")
 	}
@@ -186,19 +184,19 @@ func (p *plan) newCA() error {
 
 // useCA is step 2: it makes the new CAs the issuers of the nodes' certificates.
 func (p *plan) useCA() error {
-	if len(p.Trusted) == 1 {
+	if len(p.TrustedCAs) == 1 {
 		return errors.New("there is no new CA: run 'fencepost init ca new' first")
 	}
-	p.Issuer = slices.Max(p.Trusted)
+	p.IssuingCA = slices.Max(p.TrustedCAs)
 	return nil
 }
 
 // dropCA is step 3: it stops trusting the old CAs.
 func (p *plan) dropCA() error {
-	if p.Issuer != slices.Max(p.Trusted) {
+	if p.IssuingCA != slices.Max(p.TrustedCAs) {
 		return errors.New("the nodes' certificates are still from the old CA: run 'fencepost init ca use' first")
 	}
-	p.Trusted = []int{p.Issuer}
+	p.TrustedCAs = []int{p.IssuingCA}
 	p.report.Next = p.pushHint() + "\nThen copy " + p.clientCA() + " to all clients."
 	return nil
 }

@@ -44,7 +44,7 @@ func (r *Report) Print(w io.Writer) error {
 		if !n.Changed {
 			folder += " (unchanged)"
 		}
-		rows = append(rows, []string{n.Name, n.URL, n.Raft, day(n.Expires), folder})
+		rows = append(rows, []string{n.Name, n.URL, n.Raft, formatDate(n.Expires), folder})
 	}
 	if err := display.Table(w, rows...); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (r *Report) Print(w io.Writer) error {
 	return err
 }
 
-func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+func formatDate(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
 // warn adds a warning to the report, unless the report already has it.
 func (p *plan) warn(format string, args ...any) {
@@ -66,8 +66,8 @@ func (p *plan) warn(format string, args ...any) {
 	}
 }
 
-// warnOfInvisible warns of invisible characters that give a YAML file another meaning than an editor shows.
-func (p *plan) warnOfInvisible(file string, text []byte) {
+// warnOfInvisibleCharacters warns of invisible characters that give a YAML file another meaning than an editor shows.
+func (p *plan) warnOfInvisibleCharacters(file string, text []byte) {
 	for _, w := range yamlindent.Warnings(text) {
 		p.warn("%s: %v", p.path(file), w)
 	}
@@ -75,26 +75,24 @@ func (p *plan) warnOfInvisible(file string, text []byte) {
 
 // reportNode adds a node to the report, and warns if its certificates expire soon.
 func (p *plan) reportNode(n Node, expires time.Time) {
-	// Each of p.steps is the planned change of one file.
 	changed := slices.ContainsFunc(p.steps, func(s step) bool { return path.Dir(s.name) == n.folder() })
 	p.report.Nodes = append(p.report.Nodes, NodeReport{n.Name, "https://" + n.API(), n.Raft(), p.path(n.folder()), expires, changed})
-	// p.validFor is the lifetime of new certificates. If it is short, warn only in its second half, or even a new
-	// certificate would cause a warning.
-	if expires.Sub(p.now) < min(expiresSoon, p.validFor/2) {
-		p.warn("the certificates of %s are valid only until %s: run: %s", n.Name, day(expires), initCommand(p.dir, "renew"))
+	// If the lifetime is short, warn only in its second half, or even a new certificate would cause a warning.
+	if expires.Sub(p.now) < min(expiresSoon, p.certLifetime/2) {
+		p.warn("the certificates of %s are valid only until %s: run: %s", n.Name, formatDate(expires), initCommand(p.dir, "renew"))
 	}
 }
 
 // finishReport completes the report, and chooses the advice on what the operator should do next.
 //
-// CAs are replaced in three steps: 'init ca new', 'init ca use' and 'init ca drop'. p.Trusted has the numbers of the
-// trusted CAs, of which the highest is the newest, and p.Issuer is the number of the CA that signs certificates.
+// CAs are replaced in three steps: 'init ca new', 'init ca use' and 'init ca drop'. The newest CA has the highest
+// number.
 func (p *plan) finishReport() *Report {
 	r := &p.report
 	r.AdminConfig, r.Permissions = p.path(path.Join(adminFolder, configFile)), p.path(permissionsFile)
 	r.ExtraNames = p.ExtraNames
 	switch {
-	case p.first: // the cluster is new
+	case p.isNewCluster:
 		r.Next = strings.Join([]string{
 			"Install the package on each machine. Then install the folders over ssh, and start the nodes:",
 			"  " + initCommand(p.dir, "push --start"),
@@ -108,9 +106,9 @@ func (p *plan) finishReport() *Report {
 			"permissions, " + display.Quoted(r.Permissions) + ".",
 		}, "\n")
 	case r.Next != "": // the subcommand has given its own advice
-	case p.Issuer != slices.Max(p.Trusted): // between 'init ca new' and 'init ca use'
+	case p.IssuingCA != slices.Max(p.TrustedCAs): // between 'init ca new' and 'init ca use'
 		r.Next = p.pushHint() + "\nCopy " + p.clientCA() + " to all clients.\nOnce all have it, go on replacing the CA: " + initCommand(p.dir, "ca use")
-	case len(p.Trusted) > 1: // between 'init ca use' and 'init ca drop'
+	case len(p.TrustedCAs) > 1: // between 'init ca use' and 'init ca drop'
 		r.Next = p.pushHint() + "\nThen finish replacing the CA: " + initCommand(p.dir, "ca drop")
 	default:
 		r.Next = p.pushHint()

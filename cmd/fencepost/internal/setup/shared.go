@@ -88,11 +88,11 @@ func (in inheritance) merge(own *settings, others []settings) (err error) {
 		case slices.ContainsFunc(values, func(v settings) bool { return !sameValue(v.Node, first) }):
 			in.warn("the other nodes differ in %s, so it is not carried over: check %s", key, in.path(in.file))
 		case sameValue(own.get(key), first): // all nodes agree, and the template has this value already
-		case in.has(key, options.ListenAddress) && isMachineSpecific(first.Value):
+		case in.flagHas(key, options.ListenAddress) && isMachineSpecific(first.Value):
 			in.warn("each node needs its own %s, so it is not carried over: check %s", key, in.path(in.file))
 		default:
 			own.set(key, first)
-			err = errors.Join(err, in.copyFile(key, first.Value)) // does nothing unless the setting names a file
+			err = errors.Join(err, in.copyIfFileSetting(key, first.Value))
 		}
 	}
 	return err
@@ -117,8 +117,8 @@ func sameValue(a, b *yaml.Node) bool {
 	return a.Kind == b.Kind && a.Value == b.Value && slices.EqualFunc(a.Content, b.Content, sameValue)
 }
 
-// has reports whether the command-line flag behind a setting has a trait, such as naming a file.
-func (in inheritance) has(key string, t options.Trait) bool {
+// flagHas reports whether the command-line flag behind a setting has a trait, such as naming a file.
+func (in inheritance) flagHas(key string, t options.Trait) bool {
 	return in.program != nil && options.AnyHas(in.program, key, t)
 }
 
@@ -129,12 +129,12 @@ func isMachineSpecific(value string) bool {
 	return host != "" && !n.isLoopback() && !n.ip().IsUnspecified()
 }
 
-// copyFile handles an inherited setting (key) whose value (name) may be a file that the new node's folder lacks. It
-// copies a CA file, if the file lies directly in the other nodes' folders and is the same in all of them. For any
-// other file it only warns: private keys, certificates and auth tokens identify a node, so the operator must provide
-// them.
-func (in inheritance) copyFile(key, name string) error {
-	if !in.has(key, options.File) {
+// copyIfFileSetting handles an inherited setting (key) whose value (name) may be a file that the new node's folder
+// lacks. It copies a CA file, if the file lies directly in the other nodes' folders and is the same in all of them. For
+// any other file it only warns: private keys, certificates and auth tokens identify a node, so the operator must
+// provide them.
+func (in inheritance) copyIfFileSetting(key, name string) error {
+	if !in.flagHas(key, options.File) {
 		return nil
 	}
 	target := path.Join(path.Dir(in.file), name)
@@ -154,8 +154,8 @@ func (in inheritance) copyFile(key, name string) error {
 	contents = slices.CompactFunc(contents, bytes.Equal)
 	// Copy the file if it holds CA certificates, its name has no directory, and all other folders have it with the same
 	// content.
-	if in.has(key, options.CA) && path.Base(name) == path.Clean(name) && len(contents) == 1 && contents[0] != nil {
-		return in.write(target, contents[0], publicFile)
+	if in.flagHas(key, options.CA) && path.Base(name) == path.Clean(name) && len(contents) == 1 && contents[0] != nil {
+		return in.planWrite(target, contents[0], publicFileMode)
 	}
 	in.warn("%s has %s: %s, as the other nodes do: give the new node that file", in.path(in.file), key, name)
 	return nil
