@@ -41,7 +41,7 @@ func (r resource) quotedTable() string { return `"` + strings.Replace(r.table, "
 // check fails unless each requested fence works. If the login is fenced, the database must refuse connections without
 // the current token. For each resource, it must refuse writes without that token.
 func (f *Fence) check(ctx context.Context, conn *pgconn.PgConn) error {
-	if f.login {
+	if f.fencesLogin {
 		if err := f.checkLogin(ctx, conn); err != nil || len(f.resources) == 0 {
 			return err
 		}
@@ -86,7 +86,6 @@ func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource)
 		return fmt.Errorf("looking for table %s: %w", r.table, err)
 	}
 	column := table["by_column"]
-	// psqlCommand returns a psql command line for the server that conn is connected to.
 	setUp := "As the owner of the table and the guard, run: " + setUpCommand(r, column, psqlCommand(conn, table["database"]))
 	switch {
 	case table["relation"] == "":
@@ -110,7 +109,7 @@ func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource)
 	// fencepost.authorize fails if the role may not write the resource's table. The SQL guard makes the same check.
 	_, err = queryRow(ctx, conn, f.timeout, "SELECT fencepost.authorize(current_user, fencepost.resolve($1, current_schemas(false)))", r.name)
 	if sqlState(err) == insufficientPrivilege {
-		return fmt.Errorf("%w. Run: GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s%s", err, table["relation"], table["role"], advice(err))
+		return fmt.Errorf("%w. Run: GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s%s", err, table["relation"], table["role"], adviceSuffix(err))
 	}
 	return err
 }

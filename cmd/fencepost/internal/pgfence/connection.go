@@ -60,7 +60,7 @@ func parseConfig(url string) (*pgconn.Config, error) {
 	if unreadable, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, fmt.Errorf("--fence-url: reading a certificate, key or service file: %w", unreadable.Err)
 	}
-	if err != nil || hasLoosePassword(url) || hasMisplacedPassword(config) {
+	if err != nil || hasAmbiguousPassword(url) || hasMisplacedPassword(config) {
 		return nil, errors.New("--fence-url or a PG variable is wrong. Begin the URL with postgresql://, without jdbc: or +driver, " +
 			"and percent-encode special characters, such as %40 for @")
 	}
@@ -82,9 +82,9 @@ func parseConfig(url string) (*pgconn.Config, error) {
 	return config, nil
 }
 
-// hasLoosePassword reports whether the driver might parse a part of the URL's password as the host, the database or a
-// parameter, as when a special character is not percent-encoded. That part would then appear in error messages.
-func hasLoosePassword(url string) bool {
+// hasAmbiguousPassword reports whether the driver might parse a part of the URL's password as the host, the database or
+// a parameter, as when a special character is not percent-encoded. That part would then appear in error messages.
+func hasAmbiguousPassword(url string) bool {
 	scheme, rest, _ := strings.Cut(url, "://")
 	if scheme != "postgres" && scheme != "postgresql" {
 		// The driver parses this as name=value pairs, so everything before the first "=" becomes a parameter's name.
@@ -92,10 +92,10 @@ func hasLoosePassword(url string) bool {
 		name, _, _ := strings.Cut(url, "=")
 		return strings.Contains(name, ":")
 	}
-	// login is "user:password", the part before the last "@", or "" if there is no "@". It is ambiguous if it has a
+	// userInfo is "user:password", the part before the last "@", or "" if there is no "@". It is ambiguous if it has a
 	// password, and a character that would end that part of a URL.
-	login := rest[:max(0, strings.LastIndex(rest, "@"))]
-	return strings.Contains(login, ":") && strings.ContainsAny(login, "/?#@")
+	userInfo := rest[:max(0, strings.LastIndex(rest, "@"))]
+	return strings.Contains(userInfo, ":") && strings.ContainsAny(userInfo, "/?#@")
 }
 
 // hasMisplacedPassword reports whether a password has become part of another value. In "user= password=x", for example,

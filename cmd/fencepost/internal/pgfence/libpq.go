@@ -19,7 +19,7 @@ import (
 
 // parseHosts returns a configuration for each server that url names, in the order in which to try them.
 func parseHosts(url string) ([]*pgconn.Config, error) {
-	defer defaultHome()()
+	defer setDefaultHome()()
 	config, err := parseConfig(url) // the driver's reading of url and the PG variables
 	if err != nil {
 		return nil, err
@@ -30,9 +30,9 @@ func parseHosts(url string) ([]*pgconn.Config, error) {
 	return splitHosts(url, config)
 }
 
-// defaultHome sets HOME to the user account's home directory if it is empty or unset, until undo is called. The driver
-// looks for password, service and certificate files only under HOME, whereas libpq also finds them without it.
-func defaultHome() (undo func()) {
+// setDefaultHome sets HOME to the user account's home directory if it is empty or unset, until undo is called. The
+// driver looks for password, service and certificate files only under HOME, whereas libpq also finds them without it.
+func setDefaultHome() (undo func()) {
 	home, isSet := os.LookupEnv("HOME")
 	if home != "" {
 		return func() {}
@@ -147,21 +147,21 @@ func checkService(url string) error {
 // first matching section. last is pgx's: the last values in the last matching section.
 func readService(text, service string) (first, last map[string]string) {
 	first = map[string]string{}
-	sections := 0   // how many sections of this service have begun
-	inside := false // whether the line is in such a section
+	sectionsSeen := 0 // how many sections of this service have begun
+	inSection := false
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if strings.HasPrefix(line, "[") {
-			inside = line == "["+service+"]"
-			if inside {
-				sections++
+			inSection = line == "["+service+"]"
+			if inSection {
+				sectionsSeen++
 				last = map[string]string{}
 			}
-		} else if inside {
+		} else if inSection {
 			key, value, _ := strings.Cut(line, "=")
 			key = strings.TrimSpace(key)
 			last[key] = strings.TrimSpace(value)
-			if _, seen := first[key]; !seen && sections == 1 {
+			if _, seen := first[key]; !seen && sectionsSeen == 1 {
 				first[key] = last[key]
 			}
 		}

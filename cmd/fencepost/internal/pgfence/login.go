@@ -14,7 +14,7 @@ import (
 // fencepost.lock=connecting, which the trigger changes to "admitted". That change proves that the trigger runs.
 //
 // queryRow returns a query's first row as a map from column name to text, in which NULL is "" and true is "t". It
-// returns nil if there is no row. advice returns a hint to append to an error, or "".
+// returns nil if there is no row.
 
 // loginQuery reads what checkLogin needs. It works on every version of PostgreSQL, and without our schema. In its
 // result:
@@ -60,7 +60,7 @@ func (f *Fence) checkLogin(ctx context.Context, conn *pgconn.PgConn) error {
 	token, err := queryRow(ctx, conn, f.timeout, tokenQuery)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("reading the login's token: %w%s", err, advice(err))
+		return fmt.Errorf("reading the login's token: %w%s", err, adviceSuffix(err))
 	case sqlState(err) == insufficientPrivilege:
 		return fmt.Errorf("reading the login's token: %w. A restore may have left out the privileges. %s", err, setUp)
 	case err != nil:
@@ -74,16 +74,17 @@ func (f *Fence) checkLogin(ctx context.Context, conn *pgconn.PgConn) error {
 // raiseLogin commits the new token, which keeps former holders from connecting. Then it terminates the login's other
 // sessions.
 func (f *Fence) raiseLogin(ctx context.Context, conn *pgconn.PgConn, token uint64) error {
-	if err := f.rememberLogin(ctx, conn, token); err != nil { // saves what Recheck compares after the job
+	if err := f.rememberLogin(ctx, conn, token); err != nil {
 		return err
 	}
 	if err := execute(ctx, conn, f.timeout, fmt.Sprintf("SELECT fencepost_login.raise(%d::bigint)", token)); err != nil {
-		return fmt.Errorf("storing the login's token: %w%s", err, advice(err))
+		return fmt.Errorf("storing the login's token: %w%s", err, adviceSuffix(err))
 	}
 	evict := fmt.Sprintf("SELECT fencepost_login.evict(%d::bigint, interval '%d ms')", token, f.timeout.Milliseconds())
-	// The SQL function gives up if a session has not ended after f.timeout. Our own timeout is longer, by evictionTime.
-	if err := execute(ctx, conn, f.timeout+evictionTime, evict); err != nil {
-		return fmt.Errorf("ending the sessions of former holders: %w%s", err, advice(err))
+	// The SQL function gives up if a session has not ended after f.timeout. Our own timeout is longer, by
+	// evictionTimeout.
+	if err := execute(ctx, conn, f.timeout+evictionTimeout, evict); err != nil {
+		return fmt.Errorf("ending the sessions of former holders: %w%s", err, adviceSuffix(err))
 	}
 	return nil
 }

@@ -25,14 +25,14 @@ func LoginSetUp(protect, unprotect []string) (string, error) {
 	if len(protect) == 0 && len(unprotect) == 0 {
 		return "", nil
 	}
-	var freed []string // the logins in unprotect, as SQL literals
+	var unprotectLiterals []string
 	for _, login := range unprotect {
 		if err := fsm.CheckName(login, maxLoginBytes); err != nil {
 			return "", fmt.Errorf("--unprotect-login %q: the login's name: %w", login, err)
 		}
-		freed = append(freed, literal(login))
+		unprotectLiterals = append(unprotectLiterals, sqlLiteral(login))
 	}
-	var rows []string // an SQL row (login, lease) for each pair in protect
+	var protectRows []string
 	for _, pair := range protect {
 		login, lease, isPair := strings.Cut(pair, "=")
 		if !isPair {
@@ -44,19 +44,19 @@ func LoginSetUp(protect, unprotect []string) (string, error) {
 		if err := fsm.CheckName(lease, fsm.MaxNameBytes); err != nil {
 			return "", fmt.Errorf("--protect-login %q: the lease's name: %w", pair, err)
 		}
-		rows = append(rows, fmt.Sprintf("(%s, %s)", literal(login), literal(lease)))
+		protectRows = append(protectRows, fmt.Sprintf("(%s, %s)", sqlLiteral(login), sqlLiteral(lease)))
 	}
 	// script-protect.sql handles both lists. script-unprotect.sql is for a call that only removes fences. includeFiles
 	// replaces the name in braces with the file's text, which has the placeholders {protect} and {unprotect}.
 	script := "{script-protect.sql}"
-	if len(rows) == 0 {
+	if len(protectRows) == 0 {
 		script = "{script-unprotect.sql}"
 	}
 	script, err := includeFiles(script)
 	if err != nil {
 		return "", err
 	}
-	logins := strings.NewReplacer("{protect}", strings.Join(rows, ", "), "{unprotect}", strings.Join(freed, ", "))
+	logins := strings.NewReplacer("{protect}", strings.Join(protectRows, ", "), "{unprotect}", strings.Join(unprotectLiterals, ", "))
 	return logins.Replace(script), nil
 }
 
@@ -77,9 +77,9 @@ func includeFiles(text string) (string, error) {
 	return text, nil
 }
 
-// literal quotes text as an SQL string of the form E'…'. It writes quotes, backslashes, dollar signs and non-ASCII
+// sqlLiteral quotes text as an SQL string of the form E'…'. It writes quotes, backslashes, dollar signs and non-ASCII
 // bytes as \xNN. So the result is safe inside dollar quotes, and in any client encoding.
-func literal(text string) string {
+func sqlLiteral(text string) string {
 	var escaped strings.Builder
 	for _, b := range []byte(text) {
 		if b > '~' || strings.ContainsRune(`'\$`, rune(b)) {

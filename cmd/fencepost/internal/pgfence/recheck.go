@@ -25,7 +25,7 @@ var ErrPasswordRejected = errors.New("the database no longer accepts the passwor
 func (f *Fence) Recheck(ctx context.Context) error {
 	err := f.inSession(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
 		var failures []error
-		if f.login {
+		if f.fencesLogin {
 			failures = append(failures, f.recheckLogin(ctx, conn))
 		}
 		seen := map[string]bool{} // several resources, such as orders/7 and orders/8, can share a table
@@ -72,7 +72,7 @@ func (f *Fence) recheckLogin(ctx context.Context, conn *pgconn.PgConn) error {
 	if err != nil {
 		return fmt.Errorf("identifying the database: %w", err)
 	}
-	fenceErr := f.checkLogin(ctx, conn) // the same check as before the job
+	fenceErr := f.checkLogin(ctx, conn)
 	if database["id"] != f.databaseID {
 		replaced := fmt.Errorf("database %s was replaced, so former holders may have written to it. Have the job replace a schema instead", database["name"])
 		return errors.Join(replaced, fenceErr)
@@ -82,12 +82,12 @@ func (f *Fence) recheckLogin(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 	// tokenQuery selects the lease's stored token. So there is a row only if that token is below the one that Raise
 	// stored.
-	older, err := queryRow(ctx, conn, f.timeout, tokenQuery+" AND token < $1", strconv.FormatUint(f.token, 10))
+	lowerToken, err := queryRow(ctx, conn, f.timeout, tokenQuery+" AND token < $1", strconv.FormatUint(f.token, 10))
 	if err != nil {
 		return fmt.Errorf("reading the login's token: %w", err)
 	}
-	if older != nil {
-		return fmt.Errorf("the login's token went back from %d to %s, as after a restore. A former holder may connect until the next lock starts", f.token, older["token"])
+	if lowerToken != nil {
+		return fmt.Errorf("the login's token went back from %d to %s, as after a restore. A former holder may connect until the next lock starts", f.token, lowerToken["token"])
 	}
 	return nil
 }

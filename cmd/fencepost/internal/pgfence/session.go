@@ -87,7 +87,7 @@ func (f *Fence) connectTo(ctx context.Context, host *pgconn.Config) (*pgconn.PgC
 	// At a stricter isolation level, a takeover would fail whenever the former holder commits during it.
 	options = withSetting(options, "default_transaction_isolation", "read committed")
 	options = withSetting(options, "default_transaction_read_only", "off")
-	if f.login {
+	if f.fencesLogin {
 		// The URL may set these two as connection parameters, which would override the options above. At a stricter
 		// isolation level, the SQL function that terminates former holders' sessions (evict) would see an old token.
 		delete(config.RuntimeParams, "default_transaction_isolation")
@@ -122,7 +122,7 @@ func (e connectError) Error() string {
 	switch state := sqlState(e.err); {
 	case errors.Is(e.err, pgconn.ErrStandbyConnection):
 		return fmt.Sprintf("%s:%d is a standby. Run lock with the primary among the hosts of PGHOST or FENCEPOST_FENCE_URL", e.host.Host, e.host.Port)
-	case state == protocolViolation: // PgBouncer uses this code for all its errors
+	case state == protocolViolation:
 		return cause + ". " + poolerAdvice
 	// The server doesn't know a parameter. Don't print the parameter's name, which may be a part of a password.
 	case state == undefinedObject:
