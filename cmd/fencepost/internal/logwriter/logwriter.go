@@ -9,20 +9,20 @@ import (
 )
 
 const (
-	logBacklog = 1024                   // how many lines may be queued
-	logCatchUp = 200 * time.Millisecond // how long CatchUp waits
-	logFlush   = 2 * time.Second        // how long Flush waits
+	maxQueuedLines = 1024
+	catchUpTimeout = 200 * time.Millisecond
+	flushTimeout   = 2 * time.Second
 )
 
 // A Writer queues a node's log, or a subcommand's messages, and writes them in the background. Otherwise a pipe that
 // nobody reads would block Raft, whose goroutines log, or a 'fencepost lock' that holds a lease. If the queue is
 // full, lines are dropped, and a later line says how many.
 type Writer struct {
-	to      io.Writer
-	json    atomic.Bool
-	lines   chan logLine
-	dropped atomic.Int64              // lines dropped since the last one that was queued
-	writing atomic.Pointer[time.Time] // when the write that is in progress began; nil: there is none
+	to         io.Writer
+	json       atomic.Bool
+	lines      chan logLine
+	dropped    atomic.Int64              // lines dropped since the last one that was queued
+	writeBegan atomic.Pointer[time.Time] // when the write that is in progress began; nil: there is none
 }
 
 // A logLine is an item in the queue: a line of text or, if reached is set, a marker. reached is closed once
@@ -35,7 +35,7 @@ type logLine struct {
 
 // New returns a Writer that writes to to. Its goroutine runs until the process exits.
 func New(to io.Writer) *Writer {
-	w := &Writer{to: to, lines: make(chan logLine, logBacklog)}
+	w := &Writer{to: to, lines: make(chan logLine, maxQueuedLines)}
 	go w.run()
 	return w
 }
@@ -77,17 +77,17 @@ func (w *Writer) droppedNotice(count int64) []byte {
 
 func (w *Writer) writeOut(text []byte) {
 	began := time.Now()
-	w.writing.Store(&began)
+	w.writeBegan.Store(&began)
 	_, _ = w.to.Write(text) // there is nowhere to report an error
-	w.writing.Store(nil)
+	w.writeBegan.Store(nil)
 }
 
 // CatchUp waits briefly until the queued lines are written, to keep them in order with other output. It waits at most
-// logCatchUp, less the time for which the current write has been blocked already. So once the reader has stalled,
+// catchUpTimeout, less the time for which the current write has been blocked already. So once the reader has stalled,
 // CatchUp returns immediately.
 func (w *Writer) CatchUp() {
-	timeout := logCatchUp
-	if began := w.writing.Load(); began != nil {
+	timeout := catchUpTimeout
+	if began := w.writeBegan.Load(); began != nil {
 		timeout -= time.Since(*began)
 	}
 	if timeout > 0 {
@@ -95,22 +95,22 @@ func (w *Writer) CatchUp() {
 	}
 }
 
-// Flush waits up to logFlush until the queued lines are written. Call it before the process exits.
-func (w *Writer) Flush() { w.await(logFlush) }
+// Flush waits up to flushTimeout until the queued lines are written. Call it before the process exits.
+func (w *Writer) Flush() { w.await(flushTimeout) }
 
 // await queues a marker, and waits until all lines before it are written, or the timeout has passed.
 func (w *Writer) await(timeout time.Duration) {
-	late := time.After(timeout)
-	end := logLine{dropped: w.dropped.Swap(0), reached: make(chan struct{})}
+	timedOut := time.After(timeout)
+	marker := logLine{dropped: w.dropped.Swap(0), reached: make(chan struct{})}
 	select {
-	case w.lines <- end:
-	case <-late:
-		w.dropped.Add(end.dropped) // the marker was not queued, so put its count back
+	case w.lines <- marker:
+	case <-timedOut:
+		w.dropped.Add(marker.dropped) // the marker was not queued, so put its count back
 		return
 	}
 	select {
-	case <-end.reached:
-	case <-late:
+	case <-marker.reached:
+	case <-timedOut:
 	}
 }
 

@@ -18,7 +18,7 @@ func TestALogThatNobodyReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := New(out)
-	for i := range 10 * logBacklog { // more than the pipe and the backlog take
+	for i := range 10 * maxQueuedLines { // more than the pipe and the backlog take
 		fmt.Fprintln(w, i, strings.Repeat("x", 200))
 	}
 	w.CatchUp() // gives up
@@ -68,7 +68,7 @@ func TestWaitsForAStalledReaderAreBounded(t *testing.T) {
 			name string
 			wait func()
 			want time.Duration
-		}{{"the first CatchUp", w.CatchUp, logCatchUp}, {"the second CatchUp", w.CatchUp, 0}, {"Flush", w.Flush, logFlush}} {
+		}{{"the first CatchUp", w.CatchUp, catchUpTimeout}, {"the second CatchUp", w.CatchUp, 0}, {"Flush", w.Flush, flushTimeout}} {
 			began := time.Now()
 			step.wait()
 			if got := time.Since(began); got != step.want {
@@ -80,7 +80,7 @@ func TestWaitsForAStalledReaderAreBounded(t *testing.T) {
 
 func TestOtherOutputFollowsTheMessages(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *Writer, r io.Reader) {
-		const pause = logCatchUp / 2
+		const pause = catchUpTimeout / 2
 		time.AfterFunc(pause, func() { io.Copy(io.Discard, r) })
 		began := time.Now()
 		fmt.Fprintln(w, "message")
@@ -95,7 +95,7 @@ func TestAFlushCountsTheLastLinesThatWereLeftOut(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *Writer, r io.Reader) {
 		w.SetJSON(true)
 		var want strings.Builder
-		for i := range 1 + logBacklog { // one is being written
+		for i := range 1 + maxQueuedLines { // one is being written
 			fmt.Fprintln(io.MultiWriter(w, &want), i)
 			synctest.Wait()
 		}
