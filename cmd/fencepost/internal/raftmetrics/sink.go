@@ -122,12 +122,12 @@ var toMetricName = strings.NewReplacer(" ", "_", ".", "_", "=", "_", "-", "_", "
 
 func (s *Sink) newSeries(k kind, key []string, labels []metrics.Label) *series {
 	name := toMetricName.Replace(s.prefix + strings.Join(key, "_"))
-	constant := prometheus.Labels{} // the labels, whose values are fixed for this series
+	constLabels := prometheus.Labels{}
 	for _, label := range labels {
-		constant[label.Name] = strings.ToValidUTF8(label.Value, "?")
+		constLabels[label.Name] = strings.ToValidUTF8(label.Value, "?")
 	}
 	// The name also serves as the help text, and there are no variable labels (nil).
-	created := &series{kind: k, desc: prometheus.NewDesc(name, name, nil, constant)}
+	created := &series{kind: k, desc: prometheus.NewDesc(name, name, nil, constLabels)}
 	if k == summary {
 		created.recent = &recentSamples{began: time.Now()}
 	}
