@@ -105,7 +105,9 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 		if diskFull { // if this snapshot freed no space, another one right away would not either
 			failures.next = began.Add(snapshotRetryMax)
 		}
-		lastSnapshotAt, lastEntries, lastBytes, jitter = began, nowEntries, nowBytes, 1+rand.Float64()
+		lastSnapshotAt = began
+		lastEntries, lastBytes = nowEntries, nowBytes
+		jitter = 1 + rand.Float64()
 		c.cfg.Logger.Debug("took a snapshot", "entries", entries, "bytes", bytes, "took", time.Since(began))
 	}
 }

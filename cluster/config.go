@@ -142,7 +142,8 @@ func (c *Config) Validate() error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	badName := fsm.CheckName(c.Name, 128) // at most 128 bytes; the name is sent in HTTP headers
+	const maxNameBytes = 128 // the name is sent in HTTP headers
+	badName := fsm.CheckName(c.Name, maxNameBytes)
 	need(badName == nil, "--name %v", badName)
 	need(c.DataDir != "", "--data-dir is missing: the directory for this node's data")
 	need(c.RaftAddr != "" && c.HTTPAddr != "", "an HTTP and a Raft address are needed")
@@ -151,8 +152,9 @@ func (c *Config) Validate() error {
 	for _, addr := range []string{c.HTTPAddr, c.advertiseRaft()} {
 		host, port, err := net.SplitHostPort(addr)
 		ip := net.ParseIP(host)
-		// An advertised address needs a host and a port, and neither may be a wildcard such as 0.0.0.0 or port 0.
-		need(err == nil && host != "" && port != "" && port != "0" && (ip == nil || !ip.IsUnspecified()),
+		isComplete := err == nil && host != "" && port != ""
+		isWildcard := port == "0" || ip != nil && ip.IsUnspecified()
+		need(isComplete && !isWildcard,
 			"others cannot reach this node at %q: advertise a host:port of its own", addr)
 	}
 	for _, p := range c.Peers {

@@ -81,9 +81,8 @@ func (e *eligibility) abstain(term uint64, why string) {
 func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
 	spared := led >= provenElections*e.cfg.Election || e.deposedTerm.Load() == term
 	why := e.appendProblem()
-	// Abstain if appends fail. Otherwise abstain unless the node is spared, or this term's failure is already
-	// recorded.
-	if why != "" || e.failed.Load().term != term && !spared {
+	alreadyRecorded := func() bool { return e.failed.Load().term == term }
+	if appendFails := why != ""; appendFails || !alreadyRecorded() && !spared {
 		e.abstain(term, cmp.Or(why, "it lost leadership soon after it had won"))
 	}
 }

@@ -343,9 +343,10 @@ func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 		return nil
 	}
 	var problem struct{ Code, Title, Detail string }
-	// Believe "removed" only if this node has been a member, and the answer comes from its own cluster.
-	if json.Unmarshal(answer, &problem) == nil && problem.Code == removedCode && resp.StatusCode == http.StatusConflict &&
-		wasMember && resp.Header.Get(clusterHeader) == id.ClusterID {
+	decodeErr := json.Unmarshal(answer, &problem)
+	saysRemoved := decodeErr == nil && problem.Code == removedCode && resp.StatusCode == http.StatusConflict
+	fromOwnCluster := resp.Header.Get(clusterHeader) == id.ClusterID
+	if saysRemoved && wasMember && fromOwnCluster {
 		return fmt.Errorf("%w: %s says so", ErrRemoved, url)
 	}
 	err = fmt.Errorf("%s answered %s: %s", url, resp.Status, cmp.Or(problem.Detail, problem.Title, string(answer)))

@@ -50,7 +50,7 @@ func TestAMemberRegistersThoughAnUnrecordedFounderHasItsName(t *testing.T) {
 		mb := l.life.member.Load()
 		member := s.followers(l)[0]
 		founder := member.cfg.Name + "-founder"
-		if err := awaitRaft(t.Context(), nil, mb.raft.AddNonvoter(raft.ServerID(founder), "n4", 0, 0)); err != nil {
+		if err := awaitRaft(t.Context(), mb.raft.AddNonvoter(raft.ServerID(founder), "n4", 0, 0)); err != nil {
 			t.Fatal(err)
 		}
 

@@ -105,9 +105,11 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 // Then it starts the clock, and proposes a first Tick.
 func (w *leaderWork) becomeReady(ctx context.Context, mb *member) bool {
 	term := mb.raft.CurrentTerm()
-	// Fail during a hand-over or resignation (leaving), if the barrier fails, or if the term has changed meanwhile.
-	// The barrier returns once all earlier entries are applied.
-	if w.lead.steppingDown.Load() > 0 || awaitRaft(ctx, nil, mb.raft.Barrier(gate.Bound)) != nil || mb.raft.CurrentTerm() != term {
+	if w.lead.steppingDown.Load() > 0 {
+		return false
+	}
+	err := awaitRaft(ctx, mb.raft.Barrier(gate.Bound)) // returns once all earlier entries are applied
+	if err != nil || mb.raft.CurrentTerm() != term {
 		return false
 	}
 	if r := w.lead.clockReading.Load(); r == nil || r.Term != term { // the clock was not started in this term yet
@@ -193,7 +195,9 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 	if r == nil {
 		return nil, leaderRetry
 	}
-	expiryMS, removalMS, hasDeadline, manyToRemove := uint64(math.MaxUint64), uint64(math.MaxUint64), false, false
+	const never uint64 = math.MaxUint64
+	expiryMS, removalMS := never, never
+	var hasDeadline, manyToRemove bool
 	w.machine.View(func(s *fsm.State) {
 		if at, ok := s.NextExpiryMS(); ok {
 			expiryMS = at
@@ -204,7 +208,7 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 		hasDeadline, manyToRemove = s.HasDeadline(), s.RemovesMany()
 	})
 	now := r.Now()
-	// until returns the time until the cluster clock reaches ms. For "never", it returns digestEvery, which is
+	// until returns the time until the cluster clock reaches ms. For never, it returns digestEvery, which is
 	// the longest wait anyway.
 	until := func(ms uint64) time.Duration {
 		if ms > math.MaxInt64/uint64(time.Millisecond) {
@@ -227,7 +231,7 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 	if hasDeadline {
 		wait = min(wait, tickEvery-r.Age())
 	}
-	if removalMS != math.MaxUint64 {
+	if removalMS != never {
 		wait = min(wait, max(until(removalMS), removeEvery-time.Since(lastRemoval)))
 	}
 	return nil, wait

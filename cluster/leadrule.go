@@ -94,8 +94,8 @@ func (f electionFacts) abstentionProblem() string {
 	// A node that has started the current term itself keeps standing. On slow disks it needs several terms to
 	// win, and must not wait again after each.
 	standsAlready := f.candidacyTerm > f.failed.term && f.candidacyTerm == f.currentTerm
-	// A node also stops abstaining if no other node seems able to win, provided that it would notice their elections.
-	if f.idle && !f.unreached || standsAlready {
+	nobodyElseCanWin := f.idle && !f.unreached
+	if nobodyElseCanWin || standsAlready {
 		return ""
 	}
 	return "it lets the others stand for election first: " + f.failed.why

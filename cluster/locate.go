@@ -20,6 +20,9 @@ import (
 // depend on it.
 const takeOverAfter = 10 * time.Second
 
+// noRoute makes the transport use a member's recorded address.
+const noRoute raft.ServerAddress = ""
+
 // forgetEvery is how often forgetOutdatedLocations runs.
 const forgetEvery = 250 * time.Millisecond
 
@@ -92,7 +95,7 @@ func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints 
 		// At the recorded address, such a copy is still the speaker. Elsewhere it is refused, unless it now abstains
 		// and this node may bring it up to date.
 		if best.at != s.Address && !(abstains && lo.mayCatchUp(mb, s.ID, best.at == routes[s.ID])) {
-			mb.transport.SetRoute(s.ID, "") // "" clears the route
+			mb.transport.SetRoute(s.ID, noRoute)
 			found.outdatedCopy = fmt.Errorf("%w answers at %s: %s", peers.ErrStaleCopy, best.at, why)
 			return found
 		}
@@ -147,11 +150,9 @@ func knowledgeOf(mb *member, id raft.ServerID) (k knowledge) {
 // whyOutdated returns the evidence that process p lacks entries that the member has had, or "" if there is none.
 func (k knowledge) whyOutdated(p process) string {
 	s, acknowledged := k.server, k.acknowledged
-	unknown := transport.NoAddress(s.ID) // the placeholder of a member whose address another has taken
-	// missedMove is true if the member has moved to s.Address, and p has missed that: p neither answers at that
-	// address, nor has it in its own configuration. The other clauses make it false if s.Address or p.Recorded is
-	// empty or the placeholder.
-	missedMove := s.Address != "" && p.at != s.Address && p.Recorded != s.Address && p.Recorded != "" && p.Recorded != unknown && s.Address != unknown
+	placeholder := transport.NoAddress(s.ID) // of a member whose address another has taken
+	isKnown := func(at raft.ServerAddress) bool { return at != "" && at != placeholder }
+	missedMove := isKnown(s.Address) && isKnown(p.Recorded) && p.at != s.Address && p.Recorded != s.Address
 	switch {
 	case !p.hasBootID(): // an old version, which does not report its log
 		return ""
@@ -190,9 +191,9 @@ func (lo *locator) mayCatchUp(mb *member, id raft.ServerID, alreadyRouted bool) 
 func (lo *locator) choose(mb *member, s raft.Server, p process, formerRoute raft.ServerAddress) {
 	route := p.at
 	if route == s.Address {
-		route = ""
+		route = noRoute
 	}
-	if route != "" && route != formerRoute {
+	if route != noRoute && route != formerRoute {
 		lo.cfg.Logger.Info("found a member at a new address", "id", s.ID, "recorded", s.Address, "raft", route)
 	}
 	mb.transport.SetRoute(s.ID, route)
@@ -209,7 +210,7 @@ func (lo *locator) forgetOutdatedLocations(ctx context.Context, mb *member) {
 		routes, _ := mb.transport.Routes()
 		for id := range routes {
 			if _, isMember := mb.server(string(id)); !isMember {
-				mb.transport.SetRoute(id, "") // "" clears the route
+				mb.transport.SetRoute(id, noRoute)
 			}
 		}
 		if lo.life.knowsLeader() {

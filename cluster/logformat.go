@@ -78,9 +78,10 @@ func (ms *membership) checkFormat(ctx context.Context, node *fsmpb.Node) error {
 // stopOlderNodes makes sure that the log has an entry at which nodes exit that don't understand format. The entry
 // changes no data. Usually it is the one that records the format.
 func (ms *membership) stopOlderNodes(ctx context.Context, format uint32) {
-	// If the format is recorded, the log has the entry. Below format 3 (fsm.SinceLargeStates), the fallback that
-	// follows can't be used.
-	if ms.recordFormat(ctx) || format < fsm.SinceLargeStates {
+	if recorded := ms.recordFormat(ctx); recorded {
+		return
+	}
+	if format < fsm.SinceLargeStates { // too old for the fallback below
 		return
 	}
 	// The command that records a format itself needs format 4, so it can't be used while a member is older. Propose

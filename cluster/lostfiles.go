@@ -28,8 +28,9 @@ type lostFiles struct {
 func (l *lostFiles) watch(ctx context.Context, mb *member) {
 	var log problemLog // limits how often the problem is logged
 	for await.Sleep(ctx, filesCheckEvery) {
-		problem := lostFilesProblem(mb.store.Missing()) // Missing: the lost files, and whether the snapshot is lost
-		if l.life.removed.Load() {                      // a removed node's directory is meant to be emptied
+		files, snapshotLost := mb.store.Missing()
+		problem := lostFilesProblem(files, snapshotLost)
+		if l.life.removed.Load() { // a removed node's directory is meant to be emptied
 			return
 		}
 		before := l.problem()
@@ -51,11 +52,11 @@ func (l *lostFiles) problem() string {
 	return ""
 }
 
-// lostFilesProblem describes the loss of the named files and, if snapshot is true, of the newest snapshot. It returns
-// "" if nothing is lost. Don't change the first words of the text: 'fencepost init push' searches for them, also in
-// the status of nodes that run other versions.
-func lostFilesProblem(files []string, snapshot bool) string {
-	if snapshot {
+// lostFilesProblem describes the loss of the named files and, if snapshotLost is true, of the newest snapshot. It
+// returns "" if nothing is lost. Don't change the first words of the text: 'fencepost init push' searches for them,
+// also in the status of nodes that run other versions.
+func lostFilesProblem(files []string, snapshotLost bool) string {
+	if snapshotLost {
 		files = append(files, "the newest snapshot")
 	}
 	if len(files) == 0 {

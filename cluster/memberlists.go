@@ -116,10 +116,10 @@ func (ro *roster) followerListMayDiffer(ctx context.Context, mb *member, url str
 		}
 		return false
 	}
-	hasAll := func() bool { return mb.transport.Matched(raft.ServerID(answer.ID), term) >= last } // has acknowledged the whole log
+	hasWholeLog := func() bool { return mb.transport.Matched(raft.ServerID(answer.ID), term) >= last }
 	// If the follower has been lagging, or does not get all entries within an election timeout, the difference stays
 	// unconfirmed.
-	if !mb.transport.IsUpToDate(answer.ID, 3*ro.cfg.Heartbeat) || !await.Until(ctx, ro.cfg.Election, hasAll) {
+	if !mb.transport.IsUpToDate(answer.ID, 3*ro.cfg.Heartbeat) || !await.Until(ctx, ro.cfg.Election, hasWholeLog) {
 		return true
 	}
 	again, err := ro.peers.ask(ctx, url)

@@ -21,13 +21,12 @@ import (
 	"fencepost/internal/peers"
 )
 
-// This file admits, promotes and lists members. Some names that it uses:
-//   - awaitRaft waits for a Raft future. Its nil argument is an optional channel that ends the wait.
-//   - In Raft's AddVoter, AddNonvoter and RemoveServer, the 0 means "whatever the current configuration is", and
-//     gate.Bound is how long to wait for Raft to accept the change. For an existing member, the first two update the
-//     address.
+// This file admits, promotes and lists members. For an existing member, Raft's AddVoter and AddNonvoter update the
+// address.
 
 const (
+	// anyConfiguration makes Raft apply a change of members to whichever configuration is current.
+	anyConfiguration = 0
 	// memberCheckEvery is the interval of the periodic membership checks: the leader looks for members to promote, and
 	// each node checks that its own record is correct.
 	memberCheckEvery = time.Second
@@ -189,7 +188,7 @@ func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node
 	if other.Suffrage == raft.Voter {
 		update = mb.raft.AddVoter
 	}
-	return awaitRaft(ctx, nil, update(other.ID, transport.NoAddress(other.ID), 0, gate.Bound))
+	return awaitRaft(ctx, update(other.ID, transport.NoAddress(other.ID), anyConfiguration, gate.Bound))
 }
 
 // joinSteps removes the node's former identities, writes its member record, and puts its address into Raft's
@@ -198,7 +197,7 @@ func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node
 func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Node, formerIDs []string, steps *int) error {
 	for _, id := range formerIDs {
 		ms.cfg.Logger.Info("a member came back wiped: its former identity is removed", "name", node.Name, "former", id, "new", node.Id)
-		if err := awaitRaft(ctx, nil, mb.raft.RemoveServer(raft.ServerID(id), 0, gate.Bound)); err != nil {
+		if err := awaitRaft(ctx, mb.raft.RemoveServer(raft.ServerID(id), anyConfiguration, gate.Bound)); err != nil {
 			return err
 		}
 		*steps++
@@ -231,9 +230,9 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 		_, err := ms.propose(ctx, time.Now(), ms.machine.Tick())
 		return err
 	} else if ok && s.Suffrage == raft.Voter {
-		return awaitRaft(ctx, nil, mb.raft.AddVoter(s.ID, raft.ServerAddress(node.RaftAddr), 0, gate.Bound))
+		return awaitRaft(ctx, mb.raft.AddVoter(s.ID, raft.ServerAddress(node.RaftAddr), anyConfiguration, gate.Bound))
 	}
-	return awaitRaft(ctx, nil, mb.raft.AddNonvoter(raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr), 0, gate.Bound))
+	return awaitRaft(ctx, mb.raft.AddNonvoter(raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr), anyConfiguration, gate.Bound))
 }
 
 // maintainMembers runs on the leader until ctx is done. It finishes removals and promotions, including those that an
@@ -264,13 +263,12 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 		}
 		leaderIndex := ms.report.Status().Index // read first, so that the request's round trip doesn't count as lag
 		status, err := ms.peers.ask(ctx, ms.cfg.url(record.HttpAddr))
-		// Skip the node unless its API answers as this member, it does not consider itself removed, it is at most 100
-		// entries (transport.CaughtUp) behind, and it answers at its Raft address.
-		if err != nil || status.ID != record.Id || status.Removed || status.Index+transport.CaughtUp < leaderIndex ||
-			ms.checkRaftAnswers(mb, s.ID, s.Address) != nil {
+		answersAsMember := err == nil && status.ID == record.Id && !status.Removed
+		caughtUp := status.Index+transport.CaughtUp >= leaderIndex
+		if !answersAsMember || !caughtUp || ms.checkRaftAnswers(mb, s.ID, s.Address) != nil {
 			continue
 		}
-		if err := awaitRaft(ctx, nil, mb.raft.AddVoter(s.ID, s.Address, 0, gate.Bound)); err != nil {
+		if err := awaitRaft(ctx, mb.raft.AddVoter(s.ID, s.Address, anyConfiguration, gate.Bound)); err != nil {
 			ms.cfg.Logger.Warn("promoting a member failed", "name", record.Name, "error", err)
 			continue
 		}
@@ -346,10 +344,10 @@ func (ro *roster) Members(ctx context.Context) []Member {
 	var wg sync.WaitGroup
 	for i, node := range nodes {
 		s, _ := mb.server(node.Id)
+		inConfiguration := s.ID != ""
 		list[i] = Member{
 			Name: node.Name, ID: node.Id, RaftAddr: node.RaftAddr, HTTPAddr: node.HttpAddr, Version: node.Version,
-			// s.ID is "" if the node is not in Raft's configuration. The zero Suffrage would count as a voter.
-			Voter: s.Suffrage == raft.Voter && s.ID != "", Leader: node.Id == status.LeaderID,
+			Voter: inConfiguration && s.Suffrage == raft.Voter, Leader: node.Id == status.LeaderID,
 		}
 		if node.Id == status.ID {
 			list[i].Healthy, list[i].AppliedIndex, list[i].LastContact = ro.report.Ready() == nil, status.Index, status.LastContact
@@ -379,10 +377,10 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			list[i].AppliedIndex, list[i].LastContact = answer.Index, time.Duration(answer.LastContactMS)*time.Millisecond
 			list[i].Unfit, list[i].Permissions, list[i].Condition = answer.Unfit, answer.Permissions, answer.Condition
 			recently := 3 * ro.cfg.Heartbeat
-			// A member is healthy if it is in Raft's configuration, is fit to lead, and has heard from a leader
-			// recently. A leader also requires it to be up to date, since one that lags could not make up for the
-			// loss of another.
-			list[i].Healthy = s.ID != "" && !answer.Unfit && !answer.NoLeaderYet && answer.LastContactMS <= recently.Milliseconds() &&
+			hearsLeader := !answer.NoLeaderYet && answer.LastContactMS <= recently.Milliseconds()
+			// A leader also requires the member to be up to date: one that lags could not make up for the loss of
+			// another.
+			list[i].Healthy = inConfiguration && !answer.Unfit && hearsLeader &&
 				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, recently))
 			if status.IsLeader && ro.followerListMayDiffer(ctx, mb, url, answer) {
 				list[i].Unfit = true
@@ -416,7 +414,7 @@ func apiProblem(mb *member, clusterID string, node *fsmpb.Node, answer PeerStatu
 // raftProblem describes a member whose API answers, but which this leader's heartbeats keep failing to reach.
 // Otherwise it returns "".
 func raftProblem(mb *member, s raft.Server, answer PeerStatus) string {
-	// It is no problem yet if the member has heard from a leader within the last two seconds (UnreachableAfter).
+	// It is no problem yet if the member has heard from a leader recently.
 	if mb.answersHeartbeats(answer.ID) || answer.LastContactMS < peers.UnreachableAfter.Milliseconds() {
 		return ""
 	}

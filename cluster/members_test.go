@@ -128,7 +128,7 @@ func TestJoinOfAWipedNode(t *testing.T) {
 		set(record("n9", "ghost", "n9"))
 		joined(record("n9", "id9", "n9"), "ghost")
 		joined(record("other-name", "id10", "n9"), "id9")
-		if err := awaitRaft(t.Context(), nil, l.life.member.Load().raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
+		if err := awaitRaft(t.Context(), l.life.member.Load().raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
 			t.Fatal(err)
 		}
 		joined(record("n11", "id11", "n11"), "unrecorded")

@@ -77,10 +77,11 @@ func (rp *reporter) collect(ch chan<- prometheus.Metric) {
 	if free, known := backup.DiskFree(rp.cfg.DataDir); known {
 		ch <- gaugeNow("fencepost_disk_free_bytes", "Room on the file system of this node's data directory.", float64(free), nil)
 	}
-	// The node reloads its permissions and TLS files while it runs. f.Rejected says why it can't load one, and f.Use
-	// names which.
 	for _, f := range rp.cfg.reloadedFiles() {
-		rejected := map[bool]float64{true: 1}[f.Rejected != ""] // 1 if rejected, else 0
+		rejected := 0.0
+		if f.Rejected != "" {
+			rejected = 1
+		}
 		ch <- gaugeNow("fencepost_file_rejected", "1 while this node cannot reload its permissions or TLS files, and keeps the last good version.",
 			rejected, prometheus.Labels{"use": f.Use})
 	}

@@ -95,8 +95,8 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.identity.formerClusterID, n.identity.formerID = recoveredFrom(dir, n.identity.id, n.cfg.Logger)
-	// Open the history of past holders. A node without a cluster has no log, so it discards any old history.
-	writeHistory := n.machine.History.Open(n.identity.id.ClusterID == "")
+	discardHistory := n.identity.id.ClusterID == "" // a node without a cluster has no log
+	writeHistory := n.machine.History.Open(discardHistory)
 	n.wg.Go(func() { writeHistory(n.life.closed) })
 	n.startLoopsBeforeRaft()
 	cfg.warnOfOpenPort()

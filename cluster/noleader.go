@@ -42,7 +42,8 @@ func (rp *reporter) electionProblems() []string {
 	electionTime := max(minLeaderlessTime, leaderlessTimeouts*rp.cfg.Election)
 	// If this node may not stand for election, or can't append to its log, that fault explains why it does not win.
 	if rp.rule.verdict().whyNotStand != "" || rp.rule.appendProblem() != "" {
-		electionTime = math.MaxInt64 // so never report failing elections
+		const never = math.MaxInt64
+		electionTime = never
 	}
 	return rp.monitor.Problems(peers.Settings{
 		Peers: rp.cfg.Peers, URL: rp.cfg.httpURL(), RaftAddr: rp.cfg.advertiseRaft(),

@@ -47,7 +47,7 @@ func (rp *reporter) peerView() peers.View {
 			ID: id, Name: cmp.Or(rp.machine.Member(id).GetName(), id), URL: rp.recordedURL(id), RaftAddr: string(server.Address),
 			// A member is missing from its recorded address if it has a route to another, or this leader's heartbeats
 			// to it fail.
-			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != "" || !mb.answersHeartbeats(id),
+			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != noRoute || !mb.answersHeartbeats(id),
 		})
 	}
 	return view
@@ -99,7 +99,7 @@ func (lo *locator) locateMember(ctx context.Context, id string, advertised []str
 	elsewhere := func(at raft.ServerAddress) bool { return at != "" && at != server.Address }
 	// If there is a leader, and nothing points to another address, there is no need to probe.
 	if lo.life.knowsLeader() && !elsewhere(routes[server.ID]) && !slices.ContainsFunc(hints, elsewhere) {
-		mb.transport.SetRoute(server.ID, "") // "" clears the route
+		mb.transport.SetRoute(server.ID, noRoute)
 		return nil
 	}
 	// If no speaker is found, return the first reason that applies: an outdated copy has answered, the probe

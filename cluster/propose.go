@@ -195,9 +195,11 @@ var (
 )
 
 // awaitRaft waits for a Raft future, and translates its error. Raft's shutdown leaves some futures unanswered, so the
-// wait also ends, with ErrOutcomeUnknown, when ctx is done or the parameter closed signals the node's end. closed may
-// be nil.
-func awaitRaft(ctx context.Context, closed <-chan struct{}, f raft.Future) error {
+// wait also ends, with ErrOutcomeUnknown, when ctx is done.
+func awaitRaft(ctx context.Context, f raft.Future) error { return awaitRaftOrClose(ctx, nil, f) }
+
+// awaitRaftOrClose is like awaitRaft, but also ends the wait when closed signals the node's end.
+func awaitRaftOrClose(ctx context.Context, closed <-chan struct{}, f raft.Future) error {
 	answer := make(chan error, 1)
 	go func() { answer <- f.Error() }()
 	select {

@@ -61,7 +61,9 @@ func (q *quotas) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
 	}
 	noMemory := q.memoryFull(s)
 	switch {
-	case refused == nil && noMemory == nil, s.Remembers(a.Principal, a.Request): // there is capacity, or it is a retry
+	case refused == nil && noMemory == nil:
+		return nil
+	case s.Remembers(a.Principal, a.Request): // a retry
 		return nil
 	case refused == nil && q.cleanup.admit(s, a.Name): // only memory is full, and the lease may help to free some
 		return nil
@@ -85,7 +87,9 @@ func (q *quotas) checkWrite(s *fsm.State, w *fsmpb.Write) error {
 	}
 	cannotRemember := q.requestsFull(s, w.Principal, w.Request)
 	switch {
-	case noRoom == nil && cannotRemember == nil, s.Remembers(w.Principal, w.Request): // there is capacity, or it is a retry
+	case noRoom == nil && cannotRemember == nil:
+		return nil
+	case s.Remembers(w.Principal, w.Request): // a retry
 		return nil
 	case noRoom != nil:
 		q.refusedValue.Store(&refusedValue{noRoom.name, time.Now(), dataBytes}) // so that the status shows this limit as full
@@ -246,7 +250,8 @@ func (q *quotas) watchMemory(ctx context.Context) {
 			keyBytesNow = keyBytes(s)
 		})
 		began := time.Now()
-		if limit > 0 && (used >= valueMemory(limit) || max(keyBytesNow, keyBytesBefore)-min(keyBytesNow, keyBytesBefore) > limit/32) {
+		keyBytesChange := max(keyBytesNow, keyBytesBefore) - min(keyBytesNow, keyBytesBefore)
+		if limit > 0 && (used >= valueMemory(limit) || keyBytesChange > limit/32) {
 			q.cfg.MeasureMemory()
 			keyBytesBefore = keyBytesNow
 		}

@@ -78,8 +78,11 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 		copies.markMember(mb)
 		return nil
 	}
-	if err := rg.askToJoin(ctx); err != nil || copies.Abstains() == nil { // only an accepted copy has more to do
+	if err := rg.askToJoin(ctx); err != nil {
 		return err
+	}
+	if isCopy := copies.Abstains() != nil; !isCopy {
+		return nil
 	}
 	// This node is marked as a copy, but the leader has accepted its record, and has answered with its own index
 	// (recordedAtIndex). Clear the mark once this node has applied the log up to that index. The leader sends those

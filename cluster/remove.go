@@ -60,7 +60,7 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	}
 	defer unlock()
 	var node *fsmpb.Node
-	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(name) }); err != nil { // a linearizable read
+	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(name) }); err != nil {
 		return err // only a read has failed, so nothing has changed
 	}
 	mb := ms.life.member.Load()
@@ -81,9 +81,7 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	}
 	if _, isMember := mb.server(node.Id); isMember {
 		ms.cfg.Logger.Info("removing a member", "name", name, "id", node.Id, "forced", force)
-		// The 0 means "whatever the current configuration is". gate.Bound limits the wait for Raft to accept the
-		// change.
-		if err := awaitRaft(ctx, ms.life.closed.Done(), mb.raft.RemoveServer(raft.ServerID(node.Id), 0, gate.Bound)); err != nil {
+		if err := awaitRaftOrClose(ctx, ms.life.closed.Done(), mb.raft.RemoveServer(raft.ServerID(node.Id), anyConfiguration, gate.Bound)); err != nil {
 			return err
 		}
 	}

@@ -66,7 +66,7 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 	if ending == waits.Answered && o.Forwarded {
 		ending = waits.PassedOn
 	}
-	if n.waits.Detach(wait, ending) { // true if the forwarding node has to claim the grant
+	if unclaimed := n.waits.Detach(wait, ending); unclaimed {
 		reply.Claim = attempt
 	}
 	if ending == waits.Unanswered && err == nil {
@@ -237,9 +237,7 @@ func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal, options Ren
 	answer := Reply[[]*fsmpb.Outcome]{Outcome: make([]*fsmpb.Outcome, len(renewals))}
 	call := &renewCall{}
 	hasNewerToken := false
-	// The first pass reads the local state, which may be outdated, so stateIsCurrent is false. hasNewerToken says
-	// whether a token is above the state's index.
-	n.machine.View(func(s *fsm.State) { hasNewerToken = call.refuseDead(s, renewals, &answer, false) })
+	n.machine.View(func(s *fsm.State) { hasNewerToken = call.refuseDead(s, renewals, &answer, stateMayBeOutdated) })
 	if len(call.renewals) == 0 {
 		return answer, nil
 	}
@@ -247,9 +245,9 @@ func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal, options Ren
 		return none, err
 	}
 	if hasNewerToken {
-		// A newer leader may have issued that token. If a linearizable read (stale is false) confirms that this node
-		// still leads, the token was never issued. So the second pass, with stateIsCurrent true, refuses it.
-		if _, err := n.Read(ctx, false, func(s *fsm.State) { call.refuseDead(s, renewals, &answer, true) }); err != nil {
+		// A newer leader may have issued that token. If a linearizable read confirms that this node still leads, the
+		// token was never issued, and is refused.
+		if _, err := n.reader.read(ctx, func(s *fsm.State) { call.refuseDead(s, renewals, &answer, stateConfirmed) }); err != nil {
 			return none, err
 		}
 	}
@@ -280,6 +278,12 @@ func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal, options Ren
 	}
 	return answer, nil
 }
+
+// These are the values of refuseDead's parameter stateIsCurrent.
+const (
+	stateMayBeOutdated = false
+	stateConfirmed     = true
+)
 
 // refuseDead fills answer with a refusal for each renewal whose token does not hold its lease, and never will
 // again. It leaves the outcomes of the other renewals nil, and stores those renewals in c.

@@ -78,16 +78,21 @@ func (a ownAddress) await(ctx context.Context, log hclog.Logger, failed func(err
 // AwaitHTTPAddr waits until the host name in the API's listen address points to this machine, and logs while it
 // waits. It returns false if ctx is done first.
 func AwaitHTTPAddr(ctx context.Context, log hclog.Logger, address string) bool {
-	return ownAddress{"--http-addr", address, true}.await(ctx, log, func(error) {}) // true: the node listens on it
+	return ownAddress{flag: "--http-addr", address: address, listens: true}.await(ctx, log, func(error) {})
 }
 
 // raftAddresses returns the Raft address on which the node listens, and the one that it only advertises.
 func (c *Config) raftAddresses() []ownAddress {
-	return []ownAddress{{"--raft-addr", c.RaftAddr, true}, {"--advertise-raft", c.AdvertiseRaft, false}}
+	return []ownAddress{
+		{flag: "--raft-addr", address: c.RaftAddr, listens: true},
+		{flag: "--advertise-raft", address: c.AdvertiseRaft},
+	}
 }
 
 // advertisedAPI returns the API's address that the node advertises, which need not be one that it listens on.
-func (c *Config) advertisedAPI() ownAddress { return ownAddress{"--advertise-http", c.HTTPAddr, false} }
+func (c *Config) advertisedAPI() ownAddress {
+	return ownAddress{flag: "--advertise-http", address: c.HTTPAddr}
+}
 
 // awaitNames waits until all addresses are usable, and returns false if the node is closed first. Meanwhile,
 // Node.Ready reports the name that it is waiting for.

@@ -35,6 +35,8 @@ const (
 	stagingTTL = time.Minute
 	// chunkAttempts is how many times a chunk is proposed while the leader is overloaded.
 	chunkAttempts = 30
+	// restorePrincipal is the principal under which the state remembers all restores.
+	restorePrincipal = ""
 )
 
 // These errors refuse a restore, in addition to *QuotaError and the errors of any proposal. Nothing has changed
@@ -151,7 +153,7 @@ func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *Rest
 	var counts fsm.Counts
 	var tooFar error // why the index can't make the jump; nil if it can
 	rs.machine.View(func(st *fsm.State) {
-		decided, counts = st.Decided("", o.Request), st.Counts() // restores are remembered under the principal ""
+		decided, counts = st.Decided(restorePrincipal, o.Request), st.Counts()
 		jump := fsm.Jump{SinceMS: fsm.SinceJumpEpochMS(rs.wallClock().UnixMilli()), BackupIndex: header.Index, Above: o.Above, Confirmed: o.ConfirmJump}
 		_, tooFar = jump.To(st.Index())
 	})
@@ -305,7 +307,9 @@ func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, e
 	}
 	// An upload may be as large as the quota on data, plus a backup's overhead. 1<<62 keeps the sum from overflowing.
 	s, err := backup.NewSpool(dir, int64(min(rs.cfg.MaxDataBytes, 1<<62))+fsm.BackupOverheadBytes, upload, rs.diskFree)
-	if _, large := errors.AsType[*backup.TooLargeError](err); (large || errors.Is(err, backup.ErrDiskFull)) && (rs.restoring.runs(id) || rs.knowsRestore(id)) {
+	_, tooLarge := errors.AsType[*backup.TooLargeError](err)
+	noRoom := tooLarge || errors.Is(err, backup.ErrDiskFull)
+	if noRoom && (rs.restoring.runs(id) || rs.knowsRestore(id)) {
 		return nil, fmt.Errorf("%w: it is under way: %w", ErrOutcomeUnknown, err)
 	}
 	return s, err
@@ -369,6 +373,6 @@ func (o *oneRestore) runs(id *fsmpb.Request) bool {
 // knowsRestore reports whether this node's state remembers the outcome of a restore with the idempotency key of
 // id.
 func (rs *restores) knowsRestore(id *fsmpb.Request) (known bool) {
-	rs.machine.View(func(s *fsm.State) { known = s.Remembers("", id) })
+	rs.machine.View(func(s *fsm.State) { known = s.Remembers(restorePrincipal, id) })
 	return known
 }

@@ -285,7 +285,8 @@ func (rp *reporter) Ready() error {
 	case !rp.caughtUp():
 		return ErrCatchingUp
 	}
-	if behind := mb.entriesBehind(); behind > 10_000 {
+	const maxEntriesBehind = 10_000
+	if behind := mb.entriesBehind(); behind > maxEntriesBehind {
 		return fmt.Errorf("%d entries behind", behind)
 	}
 	return nil

@@ -48,7 +48,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	}
 	defer unlock()
 	var node *fsmpb.Node
-	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(to) }); err != nil { // a linearizable read
+	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(to) }); err != nil {
 		return "", err
 	}
 	mb := ms.life.member.Load()
@@ -115,7 +115,10 @@ func (tr *transfers) handOverWhenDue(ctx context.Context, mb *member) {
 func (tr *transfers) tryHandOver(ctx context.Context, mb *member, why string, tried map[string]int) (asked bool) {
 	term := mb.raft.CurrentTerm()
 	to, ok := tr.successor(ctx, mb, tried)
-	if !ok || !to.Healthy && tr.rule.verdict().whyFailingSoon == "" {
+	if !ok {
+		return false
+	}
+	if !to.Healthy && tr.rule.verdict().whyFailingSoon == "" {
 		return false
 	}
 	tried[to.ID]++
@@ -169,15 +172,30 @@ func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string
 	if len(list) == 0 {
 		return Member{}, false
 	}
-	rank := map[bool]int{true: 0, false: 1} // true sorts first
 	quick := func(m Member) bool {
 		took, _ := mb.transport.AppendTime(raft.ServerID(m.ID))
 		return took < storage.SlowFlush
 	}
 	return slices.MinFunc(list, func(a, b Member) int {
-		return cmp.Or(cmp.Compare(rank[a.Healthy], rank[b.Healthy]), cmp.Compare(tried[a.ID], tried[b.ID]),
-			cmp.Compare(rank[quick(a)], rank[quick(b)]), cmp.Compare(b.AppliedIndex, a.AppliedIndex), cmp.Compare(stepsAfterSelf(a), stepsAfterSelf(b)))
+		return cmp.Or(
+			trueFirst(a.Healthy, b.Healthy),
+			cmp.Compare(tried[a.ID], tried[b.ID]),
+			trueFirst(quick(a), quick(b)),
+			cmp.Compare(b.AppliedIndex, a.AppliedIndex),
+			cmp.Compare(stepsAfterSelf(a), stepsAfterSelf(b)),
+		)
 	}), true
+}
+
+// trueFirst is a comparison function that sorts true before false.
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
 }
 
 // handOverTo hands leadership to a voter, and waits until this node knows the new leader.
@@ -185,8 +203,7 @@ func (tr *transfers) handOverTo(ctx context.Context, mb *member, to Member) erro
 	if err := tr.stepDownFor(ctx, mb, to); err != nil {
 		return err
 	}
-	// Allow extra time for this node's disk, which must first store its queued entries and its vote: twelve times the
-	// duration of its latest flush.
+	// Allow extra time for this node's disk, which must first store its queued entries and its vote.
 	ownDiskTime := 2 * voteFlushes * mb.store.Flushes().Latest
 	if !await.Until(ctx, 4*tr.cfg.Election+ownDiskTime, func() bool { return mb.raft.State() != raft.Leader && tr.life.knowsLeader() }) {
 		return fmt.Errorf("%w: leadership was given up, and nobody is known to have it", ErrOutcomeUnknown)

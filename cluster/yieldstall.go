@@ -91,7 +91,8 @@ func (w *leaderWork) resign(ctx context.Context, mb *member, term uint64) {
 	defer w.lead.steppingDown.Add(-1)
 	// Let the others stand for election first.
 	w.rule.abstain(term, "it could not commit as leader. Check its disk, and that large packets reach the other nodes")
-	mb.transport.Resign(term, 0) // 0: the transport adds no abstention of its own
+	const noTransportAbstention = 0
+	mb.transport.Resign(term, noTransportAbstention)
 	bound := stuckDiskBounds*w.cfg.DiskBound + 2*w.cfg.LeaderLease
 	for range bound / leaderRetry { // polls every leaderRetry, for bound in total
 		if !await.Sleep(ctx, leaderRetry) || !mb.leads(term) {

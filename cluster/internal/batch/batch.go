@@ -103,8 +103,10 @@ func New(class gate.Class, join func([]*Proposal) (*fsmpb.Command, int), g *gate
 // The verdict arrives on the proposal's Done channel, unless the proposal is withdrawn.
 func (s *Batcher) Propose(c *fsmpb.Command, u Urgency, size int64) *Proposal {
 	p := &Proposal{command: c, urgency: u, size: size, Done: make(chan Verdict, 1)}
-	// If the next entry is due, try to propose it right here. Wake Run if that leaves work to do.
-	if s.add(p) && !s.proposeNow() {
+	if due := s.add(p); !due {
+		return p
+	}
+	if done := s.proposeNow(); !done {
 		await.Signal(s.wake)
 	}
 	return p
@@ -241,7 +243,8 @@ func (s *Batcher) Run(ctx context.Context) {
 		case <-s.wake:
 		}
 		for more := s.due(); more; {
-			more = s.proposeNext(s.gate.Enter(ctx, s.class, gate.Bound))
+			gateErr := s.gate.Enter(ctx, s.class, gate.Bound)
+			more = s.proposeNext(gateErr)
 		}
 	}
 }
@@ -257,8 +260,11 @@ func (s *Batcher) proposeNow() (done bool) {
 			go panic(fmt.Sprintf("%v, while proposing\n%s", p, stack))
 		}
 	}()
-	// Take a gate slot if one is free, propose (nil: no error at the gate), and check that no proposals are left.
-	return s.gate.EnterNow() && !s.proposeNext(nil)
+	if !s.gate.EnterNow() {
+		return false
+	}
+	more := s.proposeNext(nil)
+	return !more
 }
 
 // proposeNext passes the next entry to Raft, if one may begin. gateErr is the result of entering the gate: if it is nil,

@@ -39,20 +39,20 @@ func KeyOf(c *fsmpb.Writes, position int) string {
 // which expires at the latest UntilMs of those writes.
 func JoinWrites(waiting []*Proposal) (*fsmpb.Command, int) {
 	all := &fsmpb.Writes{}
-	// The stored keys that the entry writes so far, one for each operation, and the size of its proposals in bytes.
-	keys, size := make(map[string]bool, min(len(waiting), maxSharedOps)), int64(0)
+	writtenKeys := make(map[string]bool, min(len(waiting), maxSharedOps)) // one for each operation
+	var size int64
 	for i, p := range waiting {
 		w := p.command.GetWrite()
-		alreadyWritten := func(op *fsmpb.WriteOp) bool { return keys[op.Key] }
-		// The first write is always taken. A later one ends the entry if it brings too many operations or too many
-		// bytes, or writes a stored key again.
-		if i > 0 && (len(keys)+len(w.Ops) > maxSharedOps || size+p.size > maxSharedBytes || slices.ContainsFunc(w.Ops, alreadyWritten)) {
+		alreadyWritten := func(op *fsmpb.WriteOp) bool { return writtenKeys[op.Key] }
+		tooLarge := len(writtenKeys)+len(w.Ops) > maxSharedOps || size+p.size > maxSharedBytes
+		if i > 0 && (tooLarge || slices.ContainsFunc(w.Ops, alreadyWritten)) {
 			break
 		}
 		for _, op := range w.Ops {
-			keys[op.Key] = true
+			writtenKeys[op.Key] = true
 		}
-		all.Writes, size = append(all.Writes, w), size+p.size
+		all.Writes = append(all.Writes, w)
+		size += p.size
 		if needsIdempotencyKey(w) {
 			all.UntilMs = max(all.UntilMs, w.Request.UntilMs)
 		}
@@ -102,8 +102,8 @@ func JoinReleases(waiting []*Proposal) (*fsmpb.Command, int) {
 	var all []*fsmpb.Release
 	var size int64
 	for i, p := range waiting {
-		// Stop at the limit on the number of releases, or on their size. The first release is always taken.
-		if size += p.size; i == maxSharedOps || i > 0 && size > maxSharedBytes {
+		size += p.size
+		if i == maxSharedOps || i > 0 && size > maxSharedBytes {
 			break
 		}
 		all = append(all, p.command.GetRelease())

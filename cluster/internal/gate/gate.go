@@ -42,7 +42,8 @@ const (
 	Advance              // expiries, and grants to the first client in a lease's queue (a few at a time)
 	Write                // writes to keys, and restores
 	Acquire              // acquires, which create new work, and any command that ClassOf doesn't name
-	classes              // the number of classes; also stands for "no class"
+	classes              // the number of classes
+	noClass = classes
 )
 
 // ClassOf returns the priority of a command.
@@ -72,7 +73,7 @@ type Gate struct {
 	closed         error              // the error given to Close; nil while the gate is open
 	waiting        [classes]list.List // a queue of *waiter for each class, oldest first
 	slotsPassed    uint64             // how many slots have gone to waiters
-	lastLowerClass Class              // the class that was served at the lower classes' last turn; at first, no class
+	lastLowerClass Class              // the class that was served at the lower classes' last turn; at first, noClass
 }
 
 // waiter is one proposal in a queue.
@@ -84,7 +85,7 @@ type waiter struct {
 }
 
 // New returns an open Gate with the given number of slots.
-func New(slots int) *Gate { return &Gate{free: slots, lastLowerClass: classes} }
+func New(slots int) *Gate { return &Gate{free: slots, lastLowerClass: noClass} }
 
 // Enter waits for a slot, which the caller must free with Leave. After an error the caller has no slot, and the proposal
 // has definitely not reached Raft (P10). The error wraps ErrOverloaded if ctx is done or the timeout passes first.
@@ -187,21 +188,21 @@ func (g *Gate) Close(err error) {
 // passSlot gives a freed slot to the waiter whose turn it is, or counts it as free if there is no waiter.
 func (g *Gate) passSlot() {
 	c := g.next()
-	if c == classes {
+	if c == noClass {
 		g.free++
 		return
 	}
 	g.decide(g.first(c), nil)
 }
 
-// next returns the class that gets the next slot, or the constant classes if there is no waiter.
+// next returns the class that gets the next slot, or noClass if there is no waiter.
 func (g *Gate) next() Class {
 	highest := Class(0)
 	for highest < classes && g.waiting[highest].Len() == 0 {
 		highest++
 	}
 	if highest == classes {
-		return classes
+		return noClass
 	}
 	g.slotsPassed++
 	if g.slotsPassed%lowerClassEvery != 0 {

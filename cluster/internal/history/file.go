@@ -31,8 +31,10 @@ func (f *file) read(nowMS int64) (records []byte, err error) {
 		return nil, err
 	}
 	records, through, intact := unpack(data)
-	f.size, f.knownIntact = int64(len(data)), intact && through >= f.through
-	if f.needsLostMarker = through < f.through; f.needsLostMarker {
+	f.size = int64(len(data))
+	f.knownIntact = intact && through >= f.through
+	f.needsLostMarker = through < f.through
+	if f.needsLostMarker {
 		records = (&Record{kind: kindLost, Index: f.through, AtMS: nowMS}).append(records)
 	}
 	return records, nil
@@ -47,16 +49,15 @@ func (f *file) write(records []byte, through uint64, fileBudget int64) (rewritte
 	if info, err := os.Stat(f.path); err != nil || info.Size() != f.size { // the file is missing, or was changed from outside
 		f.knownIntact = false
 	}
-	// A block can be appended if the file is known to be intact, and stays within fileBudget.
-	fits := func() bool { return f.knownIntact && f.size+blockHeader+int64(len(records)) <= fileBudget }
+	canAppend := func() bool { return f.knownIntact && f.size+blockHeader+int64(len(records)) <= fileBudget }
 	var old []byte
-	if !fits() {
+	if !canAppend() {
 		if old, err = f.read(now.UnixMilli()); err != nil { // this checks the file, so the records may fit after all
 			return false, err
 		}
 	}
 	through = max(through, f.through)
-	if fits() {
+	if canAppend() {
 		return false, f.append(block(through, records), through)
 	}
 	var all []Record
@@ -67,7 +68,11 @@ func (f *file) write(records []byte, through uint64, fileBudget int64) (rewritte
 		_ = os.Remove(f.path + ".tmp") // ReplaceFile's temporary file; if it stays, the next attempt overwrites it
 		return true, err
 	}
-	f.through, f.size, f.knownIntact, f.needsLostMarker, f.dirty = through, int64(len(b)), true, false, false
+	f.through = through
+	f.size = int64(len(b))
+	f.knownIntact = true
+	f.needsLostMarker = false
+	f.dirty = false
 	return true, nil
 }
 
@@ -82,7 +87,9 @@ func (f *file) append(b []byte, through uint64) error {
 		f.knownIntact = false
 		return err
 	}
-	f.through, f.size, f.dirty = through, f.size+int64(len(b)), true
+	f.through = through
+	f.size += int64(len(b))
+	f.dirty = true
 	return nil
 }
 

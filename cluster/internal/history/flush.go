@@ -120,7 +120,8 @@ func (s *Store) keepWriting(ctx context.Context) {
 		case <-ctx.Done():
 			last = true
 		}
-		err := s.flush(ctx, last || synced != nil)
+		durably := last || synced != nil
+		err := s.flush(ctx, durably)
 		if synced != nil {
 			close(synced)
 		}
@@ -166,7 +167,8 @@ func (s *Store) flush(ctx context.Context, durably bool) (err error) {
 		if fileErr == nil && durably {
 			fileErr = f.sync()
 		}
-		c.Through[i], bytes = f.through, bytes+f.size
+		c.Through[i] = f.through
+		bytes += f.size
 		<-s.filesLock
 		if err == nil {
 			err = fileErr
@@ -201,10 +203,9 @@ func (s *Store) flushFile(i int) (rewritten bool, err error) {
 	s.mu.Lock()
 	records, through := s.buffers[i], s.seen
 	s.mu.Unlock()
-	// There is nothing to do if the buffer is empty, the file is within its share of the disk budget, and it has lost
-	// no records through damage. A file with such a loss is rewritten to store a marker, which fixes where the gap
-	// ends.
-	if len(records) == 0 && s.files[i].size <= s.fileBudget && !s.files[i].needsLostMarker {
+	// Lost records need their marker stored, because it fixes where the gap ends.
+	needsRewrite := s.files[i].size > s.fileBudget || s.files[i].needsLostMarker
+	if len(records) == 0 && !needsRewrite {
 		return false, nil
 	}
 	if !s.hasRoom() {

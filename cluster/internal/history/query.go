@@ -98,9 +98,8 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 		if r.Lease == q.Name || r.KeyLease == q.Name || r.Key == q.Name {
 			return true
 		}
-		// A refusal may still belong to this lease if its writer is unknown, its token was really issued (REASON_NONE
-		// means that it was not), and it is recent enough for the query.
-		if !r.isMarker() && r.Lease == "" && r.Reason != fsmpb.Reason_REASON_NONE && !r.endedBefore(q.SinceMS) {
+		// A refusal whose writer is unknown may still belong to this lease.
+		if !r.isMarker() && r.Lease == "" && r.tokenWasIssued() && !r.endedBefore(q.SinceMS) {
 			unknown.note(r)
 		}
 		return false
@@ -235,8 +234,8 @@ func (l *List) finish(q Query, missed []Gap) {
 	l.Gaps = nil
 	for _, g := range all {
 		within := len(l.Gaps) > 0 && g.Through <= l.Gaps[len(l.Gaps)-1].Through
-		// Keep a gap that reaches beyond the previous one, if its end time is unknown or not before q.SinceMS.
-		if !within && (g.UntilMS == 0 || g.UntilMS >= q.SinceMS) {
+		endedTooEarly := g.UntilMS != 0 && g.UntilMS < q.SinceMS
+		if !within && !endedTooEarly {
 			l.Gaps = append(l.Gaps, g)
 		}
 	}

@@ -67,6 +67,9 @@ func (r *Record) position() uint64 {
 func (r *Record) isOpen() bool   { return r.kind == kindTenure && r.Index == 0 }
 func (r *Record) isMarker() bool { return r.kind >= kindTrimmed }
 
+// tokenWasIssued reports whether a refusal's token came from a grant.
+func (r *Record) tokenWasIssued() bool { return r.Reason != fsmpb.Reason_REASON_NONE }
+
 // A group is a set of records that share a limit on their number when a file grows too large. Within a group, newer
 // records displace older ones.
 //
@@ -78,9 +81,8 @@ type group struct {
 }
 
 func (r *Record) group() group {
-	// A refusal with no known lease is grouped by its token. But if that token was never issued (REASON_NONE), the
-	// refusal falls through: all such refusals share the group without lease names.
-	if r.Lease == "" && r.KeyLease == "" && r.Reason != fsmpb.Reason_REASON_NONE {
+	// If no lease is known, the refusals of tokens that were never issued all share the group without lease names.
+	if r.Lease == "" && r.KeyLease == "" && r.tokenWasIssued() {
 		return group{token: r.Token}
 	}
 	return group{lease: r.Lease, keyLease: r.KeyLease}

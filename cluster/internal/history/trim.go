@@ -74,15 +74,16 @@ func merge(records []Record) []Record {
 func trim(records []Record, bytes int, now time.Time) []Record {
 	weekAgo := now.Add(-Week).UnixMilli()
 	records = keepLast(merge(records), MostKept)
-	// Step 1: drop all but open tenures, and stop at the first record of the last week.
-	records = evict(records, bytes, func(r *Record) (drop, stop bool) { return !r.isOpen(), r.AtMS >= weekAgo })
-	for _, n := range []int{MostKept / 10, LeastKept} { // step 2
+	olderThanWeek := func(r *Record) (drop, stop bool) { return !r.isOpen(), r.AtMS >= weekAgo }
+	records = evict(records, bytes, olderThanWeek)
+	for _, n := range []int{MostKept / 10, LeastKept} {
 		if sizeOf(records) > bytes {
 			records = keepLast(records, n)
 		}
 	}
-	records = evict(records, bytes, ofBusyWriters(records))                              // step 3
-	return evict(records, bytes, func(*Record) (drop, stop bool) { return true, false }) // step 4: drop any record
+	records = evict(records, bytes, ofBusyWriters(records))
+	anyRecord := func(*Record) (drop, stop bool) { return true, false }
+	return evict(records, bytes, anyRecord)
 }
 
 // ofBusyWriters returns a function for evict's parameter judge, which drops all but the newest MostKept/10 refusals of
@@ -125,8 +126,7 @@ func keepLast(records []Record, n int) []Record {
 	counts := map[group]count{}
 	first := len(records) // records[first:] is the result so far
 	for _, r := range slices.Backward(records) {
-		// Only ended tenures, refusals and kindTrimmed markers belong to a group. All other records are kept.
-		if !r.isOpen() && r.kind <= kindTrimmed {
+		if belongsToGroup := !r.isOpen() && r.kind <= kindTrimmed; belongsToGroup {
 			c := counts[r.group()]
 			switch {
 			case r.kind != kindTrimmed && c.kept < n: // keep r

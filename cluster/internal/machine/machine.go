@@ -140,9 +140,10 @@ func grantOf(index uint64, c *fsmpb.Command, o *fsmpb.Outcome, decided []fsm.Dec
 		}
 	}
 	a := c.GetAcquire()
-	// There is no grant to report if the command is not an acquire with an idempotency key, if it was not granted, or
-	// if it is a retry. A retry succeeds too, but with the token of an earlier entry.
-	if a.GetRequest() == nil || o.Code != fsmpb.Code_CODE_OK || o.Token != index {
+	if a.GetRequest() == nil || o.Code != fsmpb.Code_CODE_OK {
+		return nil
+	}
+	if isRetry := o.Token != index; isRetry { // it succeeds with the token of an earlier entry
 		return nil
 	}
 	return &Grant{Cancel: &fsmpb.Cancel{Name: a.Name, Principal: a.Principal, Request: a.Request}, Token: index}

@@ -92,7 +92,8 @@ func (p *Pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		close(x.done)
 		p.wait(time.After(skipPause), p.isIdleLocked)
 	}
-	p.wait(nil, p.mayReturnLocked) // nil: without a timeout
+	var noTimeout <-chan time.Time
+	p.wait(noTimeout, p.mayReturnLocked)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return x, p.err
@@ -151,7 +152,7 @@ func (p *Pipeline) collect() {
 		case <-p.closed:
 			return
 		case x := <-p.finished:
-			switch err := x.failure(); { // the error of sending, or errRefused
+			switch err := x.failure(); {
 			case err != nil:
 				failure = x
 				p.fail(err)
@@ -163,8 +164,8 @@ func (p *Pipeline) collect() {
 				p.deliver(x)
 			}
 			idle := p.end(x)
-			// Once nothing is in flight, pass on a refusal, which is a failure without an error of sending.
-			if idle && failure != nil && failure.err == nil {
+			refused := failure != nil && failure.err == nil
+			if idle && refused {
 				p.deliver(failure)
 			}
 		}

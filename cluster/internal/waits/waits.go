@@ -154,6 +154,9 @@ func (q *Waits) add(c *fsmpb.Cancel) *Wait {
 	return w
 }
 
+// tracks reports whether w has not been removed. The caller holds mu.
+func (q *Waits) tracks(w *Wait) bool { return q.byKey[w.key] == w }
+
 func (q *Waits) remove(w *Wait) {
 	delete(q.byKey, w.key)
 	delete(q.byToken, w.token)
@@ -179,18 +182,19 @@ func (q *Waits) Detach(w *Wait, ending Ending) (unclaimed bool) {
 	defer q.mu.Unlock()
 	w.attached--
 	if ending == PassedOn {
-		// A grant from the queue that is not yet delivered counts as unanswered until it is claimed. Any other grant
-		// that was passed on counts as answered.
-		ending = Answered
-		if unclaimed = w.fromQueue && !w.delivered(); unclaimed {
-			ending = Unanswered
+		unclaimed = w.fromQueue && !w.delivered()
+		if unclaimed {
+			ending = Unanswered // until it is claimed
+		} else {
+			ending = Answered
 		}
 	}
 	w.abandoned = w.abandoned || ending == Unanswered
 	w.answered = w.answered || ending == Answered
+	mayHaveWaiterOrGrant := w.abandoned || w.token != 0
 	switch {
 	case w.attached > 0: // other attempts are still attached
-	case (w.abandoned || w.token != 0) && !w.delivered(): // a waiter or a grant may be left, and no client has the lease
+	case mayHaveWaiterOrGrant && !w.delivered():
 		q.startGrace(w)
 	default:
 		q.remove(w)
@@ -205,8 +209,6 @@ func (q *Waits) Claim(c *fsmpb.Acquire, attempt uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w := q.byKey[waitKey(c.Principal, c.Request)]
-	// Refuse if the acquire is unknown, has no grant from the queue, or a Cancel was proposed for this or a later
-	// attempt.
 	if w == nil || !w.fromQueue || attempt <= w.cancelledAttempt {
 		return false
 	}
@@ -349,7 +351,7 @@ func (q *Waits) adopt(c *fsmpb.Acquire) *Wait {
 func (q *Waits) mayCancel(w *Wait, attempt uint64, queued bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	may := q.byKey[w.key] == w && w.attached == 0 && !w.delivered() && (queued || w.token != 0)
+	may := q.tracks(w) && w.attached == 0 && !w.delivered() && (queued || w.token != 0)
 	if may {
 		w.cancelledAttempt = max(w.cancelledAttempt, attempt)
 	}
@@ -360,7 +362,7 @@ func (q *Waits) mayCancel(w *Wait, attempt uint64, queued bool) bool {
 func (q *Waits) forget(w *Wait) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if w.attached == 0 && !w.inGrace && q.byKey[w.key] == w {
+	if w.attached == 0 && !w.inGrace && q.tracks(w) {
 		q.remove(w)
 	}
 }
@@ -438,11 +440,9 @@ func (q *Waits) cancelAcquire(ctx context.Context, w *Wait) {
 	defer q.forget(w)
 	for {
 		var attempt uint64
-		var queued, ok bool
-		// Read the latest attempt's number. ok is false if the acquire is neither queued nor granted, so that there is
-		// nothing to cancel.
-		q.view(func(s *fsm.State) { attempt, queued, ok = s.Attempt(w.cancel.Principal, w.cancel.Request) })
-		if !ok || !q.mayCancel(w, attempt, queued) {
+		var queued, queuedOrGranted bool
+		q.view(func(s *fsm.State) { attempt, queued, queuedOrGranted = s.Attempt(w.cancel.Principal, w.cancel.Request) })
+		if !queuedOrGranted || !q.mayCancel(w, attempt, queued) {
 			return
 		}
 		c := &fsmpb.Cancel{Name: w.cancel.Name, Principal: w.cancel.Principal, Request: w.cancel.Request, Attempt: attempt}
@@ -462,17 +462,14 @@ func (q *Waits) cancelAcquire(ctx context.Context, w *Wait) {
 // the retry, but is applied after the retry.
 func (q *Waits) repeatIfOvertaken(w *Wait, cancelledAttempt uint64) {
 	var latest uint64
-	var remains bool
-	q.view(func(s *fsm.State) { latest, _, remains = s.Attempt(w.cancel.Principal, w.cancel.Request) })
-	// There is nothing to repeat if the acquire is no longer queued or granted, or if the Cancel named its latest
-	// attempt.
-	if !remains || latest == cancelledAttempt {
+	var queuedOrGranted bool
+	q.view(func(s *fsm.State) { latest, _, queuedOrGranted = s.Attempt(w.cancel.Principal, w.cancel.Request) })
+	if !queuedOrGranted || latest == cancelledAttempt {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	// The Wait must still be tracked, with no attached attempt, no running grace and no delivered grant.
-	if q.byKey[w.key] == w && w.attached == 0 && !w.inGrace && !w.delivered() {
+	if q.tracks(w) && w.attached == 0 && !w.inGrace && !w.delivered() {
 		q.startGrace(w)
 	}
 }
