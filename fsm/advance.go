@@ -16,7 +16,7 @@ import (
 //   - leaseRemovals: the ended leases, by the time at which their records are removed.
 //   - requestRemovals: the remembered requests, by the time at which they are forgotten (goneMS).
 //   - tombstones: the tombstones, by the value that the floor must reach before they can be removed.
-//   - ready: the heads of queues that can be granted their lease now, by ticket.
+//   - readyHeads: the heads of queues that can be granted their lease now, by ticket.
 //
 // In all but requestRemovals, the items are of the type due. due.at is the number by which they are sorted. due.key is
 // the name of a lease, or a tombstone's key. due.token is a holder's token or a waiter's ticket.
@@ -35,7 +35,7 @@ const maxAdvance = 1000
 //   - grants a lease to one waiter: of those that can be granted, the one with the lowest ticket.
 func (s *State) advance() *fsmpb.Outcome {
 	s.dropExpiredStaging()
-	budgetLeft := s.dropWaitersBeforeJump(maxAdvance) // returns how much of maxAdvance is left
+	budgetLeft := s.dropWaitersBeforeJump(maxAdvance)
 	for ; budgetLeft > 0; budgetLeft-- {
 		d, ok := s.nextExpiry()
 		if !ok || d.at > s.clockMS {
@@ -52,7 +52,7 @@ func (s *State) advance() *fsmpb.Outcome {
 		lease, hasLease := s.leaseRemovals.Min()
 		request, hasRequest := s.requestRemovals.Min()
 		if hasLease && lease.at <= s.clockMS && (!hasRequest || lease.at <= request.goneMS()) {
-			s.setLease(lease.key, nil) // nil removes the record
+			s.removeLease(lease.key)
 		} else if hasRequest && request.goneMS() <= s.clockMS {
 			s.removeRequest(request)
 		} else {
@@ -66,7 +66,7 @@ func (s *State) advance() *fsmpb.Outcome {
 		if !ok || d.at > s.floor {
 			break
 		}
-		s.setKey(d.key, nil)
+		s.removeKey(d.key)
 	}
 	s.updateReadyHeads() // the changes above may have made queue heads grantable
 	if d, ok := s.readyHeads.Min(); ok && !backlog {
@@ -80,7 +80,7 @@ func (s *State) expire(d due) {
 	switch d.kind {
 	case dueWait:
 		if w, ok := s.waiters.Get(waiterAt(d.key, d.token)); ok {
-			s.endWait(w, s.whyWaitEnded(w)) // removes the waiter from its queue without a grant
+			s.endWait(w, s.whyWaitEnded(w))
 		}
 	case dueGrace:
 		if l, ok := s.leases.Get(d.key); ok {
@@ -136,7 +136,7 @@ func (s *State) NextRemovalMS() (uint64, bool) {
 // RemovesMany reports whether so many records of one kind are due for removal that they would use at least half of an
 // Advance's budget. The leader should then propose the next Advance without delay.
 func (s *State) RemovesMany() bool {
-	const manyOfOneKind = maxAdvance / 2 // counted separately for requests, leases and tombstones
+	const manyOfOneKind = maxAdvance / 2
 	// Each index is sorted, so if its item at position manyOfOneKind-1 is due, all items before that one are due too.
 	if r, ok := s.requestRemovals.GetAt(manyOfOneKind - 1); ok && r.goneMS() <= s.clockMS {
 		return true

@@ -138,7 +138,7 @@ func (s *State) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []E
 	if o.Index == 0 { // the outcome of a retry keeps the index of the entry that first decided it
 		o.Index = s.index
 	}
-	s.updateReadyHeads() // updates the list of queue heads that can be granted their lease now
+	s.updateReadyHeads()
 	s.raiseFloor()
 	return o, s.events, nil
 }

@@ -58,12 +58,11 @@ func (p *Snapshot) WriteBackup(w io.Writer, clusterID string, takenUnixMS int64)
 	out := &frameWriter{w: buffered, sum: sha256.New()}
 	out.writeRaw([]byte(backupMagic))
 	s := p.s // the state as it was when the snapshot was taken
-	// The first argument of record and keys says which kind of record to write.
 	out.writeRecord(backupField, &fsmpb.BackupHeader{
 		Version: BackupVersion, ClusterId: clusterID, Index: s.index, TakenUnixMs: takenUnixMS,
 		Keys: uint64(s.keys.Len()), DataBytes: s.dataBytes,
 	})
-	out.writeKeys(keyField, s.keys, (*Key).toProto) // Key.record converts a key to its protobuf message
+	out.writeKeys(keyField, s.keys, (*Key).toProto)
 	// s.keySum is the sum of the keys' digests.
 	out.writeRecord(trailerField, &fsmpb.Trailer{Records: out.records, Digest: s.keySum})
 	if err := out.finish(buffered); err != nil {
@@ -96,7 +95,7 @@ func (r *frameReader) readBackup(visit func(*fsmpb.KeyRecord) error) (*Backup, e
 	// Every key passes through the renamer: out.add takes a key, and emit receives it. The renamer changes only names
 	// from before 0.1.0 that begin or end with a space. It holds such a key back until its new name is next in order.
 	out := &renamer{emit: func(k *fsmpb.KeyRecord) error {
-		key := keyFromProto(k) // converts the protobuf message to a Key
+		key := keyFromProto(k)
 		dataBytes += key.bytes()
 		b.Checksum += key.digest()
 		b.NewestToken = max(b.NewestToken, k.Watermark)
@@ -124,7 +123,6 @@ func (r *frameReader) readBackup(visit func(*fsmpb.KeyRecord) error) (*Backup, e
 		}
 		b.Migration, b.Header.DataBytes = &Migration{Renamed: out.renamed}, dataBytes
 	}
-	// After the trailer, record must return nil, which means that no record is left. end then verifies the SHA-256.
 	if rec, err := r.readRecord(); err != nil {
 		return nil, err
 	} else if rec != nil {
@@ -137,12 +135,13 @@ func (r *frameReader) readBackup(visit func(*fsmpb.KeyRecord) error) (*Backup, e
 	return b, nil
 }
 
-// readBackupKeys reads and validates the keys, passes each to visit, and then reads the trailer. It returns the trailer's
-// digest. ownerless reports whether the backup is from before 0.1.0: no key has an owner, and the digest was computed
-// as those versions did.
+// readBackupKeys reads and validates the keys, passes each to visit, and then reads the trailer. It returns the
+// trailer's digest. ownerless reports whether the backup is from before 0.1.0: no key has an owner, and the digest was
+// computed as those versions did.
 func (r *frameReader) readBackupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.KeyRecord) error) (digest uint64, ownerless bool, err error) {
-	var previousKey string                       // the name of the previous key
-	var keyCount, dataBytes, ownerlessSum uint64 // of the keys so far: their number, size, and sum of digests as before 0.1.0
+	var previousKey string
+	var keyCount, dataBytes uint64
+	var ownerlessSum uint64 // the sum of the digests, computed as before 0.1.0
 	ownerless = true
 	for {
 		rec, err := r.readRecord()
@@ -163,14 +162,17 @@ func (r *frameReader) readBackupKeys(h *fsmpb.BackupHeader, visit func(*fsmpb.Ke
 		key, name := keyFromProto(k), k.Key
 		// As long as no key has had an owner, the backup may be from before 0.1.0. So add up the old kind of digest,
 		// and validate the name that the key will have once its outer spaces are replaced.
-		if ownerless = ownerless && k.Lease == ""; ownerless {
+		ownerless = ownerless && k.Lease == ""
+		if ownerless {
 			ownerlessSum += key.ownerlessDigest()
 			name = replaceOuterSpaces(name)
 		}
 		if problem := backupKeyProblem(k, name, previousKey, h.Index); problem != "" {
 			return 0, false, badSnapshot("it has %s", problem)
 		}
-		previousKey, keyCount, dataBytes = k.Key, keyCount+1, dataBytes+key.bytes()
+		previousKey = k.Key
+		keyCount++
+		dataBytes += key.bytes()
 		if err := visit(k); err != nil {
 			return 0, false, err
 		}

@@ -65,7 +65,7 @@ type schemaField struct {
 // check the syntax of b, so proto.Unmarshal must have accepted b.
 func (c *schemaCache) unknownIn(m protoreflect.MessageDescriptor, b []byte) (name protoreflect.FullName, found bool) {
 	for len(b) > 0 {
-		number, wireType, tagLen := protowire.ConsumeTag(b) // n is the length of the tag
+		number, wireType, tagLen := protowire.ConsumeTag(b)
 		f := c.field(m, number)
 		if f == nil || f.wireType != wireType {
 			return m.FullName(), true

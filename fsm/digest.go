@@ -24,22 +24,21 @@ const DigestVersion = 1
 // Each change of a record updates a running sum of the records' hashes, so the cost of Digest does not depend on the
 // size of the state.
 func (s *State) Digest() uint64 {
-	// The running sum has three parts: keySum adds up Key.digest, ownerSum adds up Key.ownerDigest, and sum adds up the
-	// hashes of all other records. base is the sum of all jumps.
+	// The running sum has three parts: keySum adds up Key.digest, ownerSum adds up Key.ownerDigest, and digestSum adds
+	// up the hashes of all other records.
 	h := newHashInput().u64(s.digestSum+s.keySum+s.ownerSum, s.base, s.index, s.clockMS, s.floor, s.lastToken).str(s.clusterID)
 	// The following fields are hashed only if they are set. So as long as they are unset, an older version that lacks
 	// them computes the same digest.
-	if s.restoreFloor != 0 { // the index to which the newest jump led
+	if s.restoreFloor != 0 {
 		h = h.u64(s.restoreFloor)
 	}
-	if s.backupSavedMS != 0 { // the wall-clock time of the last backup
+	if s.backupSavedMS != 0 {
 		h = h.str("backup").u64(s.backupSavedMS)
 	}
-	if s.format != 0 { // the log format that the cluster has recorded
+	if s.format != 0 {
 		h = h.str("format").u64(uint64(s.format))
 	}
 	if g := s.staging; g != nil {
-		// g.keySum is the sum of the digests of the staged keys.
 		h = h.str("staging", g.id).u64(g.backupIndex, g.ttlMS, g.deadlineMS, uint64(g.keys.Len()), g.keySum)
 	}
 	return h.sum()
@@ -84,7 +83,6 @@ func (h hashInput) sum() uint64 { return xxhash.Sum64(h) }
 
 // digest hashes the lease without its current holders, which are hashed separately.
 func (l *Lease) digest() uint64 {
-	// ended is the reason why the former holder ended, and goneMS the time at which the lease's record is removed.
 	h := newHashInput().str("lease", l.Name).u64(l.Slots, l.LastToken, l.GraceUntilMS, uint64(l.formerEndReason), l.removeAtMS).flag(l.former != nil)
 	if l.former != nil {
 		h = h.u64(l.former.digest())
@@ -93,7 +91,7 @@ func (l *Lease) digest() uint64 {
 }
 
 // digest hashes a holder. Its request key is stored compressed, and nodes may compress differently, so the uncompressed
-// form (long) is hashed. The same goes for a waiter.
+// form is hashed. The same goes for a waiter.
 func (h *Holder) digest() uint64 {
 	return newHashInput().str("holder", h.Lease, h.Holder, h.Principal, h.requestKey.decompress()).
 		u64(h.Token, h.Take, h.TTLMS, h.DeadlineMS, h.GraceMS, h.Renewals, h.Previous).pairs(h.Metadata).sum()

@@ -36,8 +36,8 @@ func (s *State) canShareRecord(c *fsmpb.Writes) bool {
 		return false
 	}
 	unused := true
-	// The requests are sorted by their request keys, which begin with the idempotency key and are compressed by
-	// compressKey. So only the first request key at or after c.Key needs to be checked.
+	// The requests are sorted by their request keys, which begin with the idempotency key. So only the first request
+	// key at or after c.Key needs to be checked.
 	s.requests.Ascend(compressKey(c.Key), func(key shortKey, _ packedRequest) bool {
 		unused = !strings.HasPrefix(string(key), c.Key)
 		return false
@@ -65,13 +65,13 @@ func withDerivedKeys(c *fsmpb.Writes) *fsmpb.Writes {
 // no such outcomes, it stores nothing.
 //
 // The record has two lists, in the order of the entry's writes. Outcome.Writes has each write's outcome, and Asked has
-// each write's fingerprint (see askedBy), of fingerprintBytes bytes. A write that is not remembered here keeps its position
-// in both, with an empty outcome and a fingerprint of zeros.
+// each write's fingerprint (see askedBy), of fingerprintBytes bytes. A write that is not remembered here keeps its
+// position in both, with an empty outcome and a fingerprint of zeros.
 func (s *State) rememberWrites(c *fsmpb.Writes, outcome *fsmpb.Outcome) {
 	r := &fsmpb.RequestRecord{Request: &fsmpb.Request{Key: c.Key, UntilMs: c.UntilMs}, Outcome: &fsmpb.Outcome{Index: s.index}}
 	r.GoneMs = s.expiringKeyGoneMS(r.Request) // when the record is forgotten: not before the entry's key expires
 	r.Asked, r.Outcome.Writes = make([]byte, len(c.Writes)*fingerprintBytes), make([]*fsmpb.Outcome, 0, len(c.Writes))
-	anyRemembered, empty := false, &fsmpb.Outcome{} // any: whether some write is remembered here
+	anyRemembered, empty := false, &fsmpb.Outcome{}
 	for i, w := range c.Writes {
 		o := empty
 		// Remember a write without an idempotency key, unless it was refused as invalid or forbidden.
@@ -88,8 +88,8 @@ func (s *State) rememberWrites(c *fsmpb.Writes, outcome *fsmpb.Outcome) {
 }
 
 const (
-	senderHashBytes  = 8                   // the size of a fingerprint's first hash, that of the path and principal
-	fingerprintBytes = senderHashBytes + 8 // the size of a whole fingerprint
+	senderHashBytes  = 8 // the size of a fingerprint's first hash, that of the path and principal
+	fingerprintBytes = senderHashBytes + 8
 )
 
 // askedBy returns the fingerprint by which a shared record recognizes the retry of a write. It consists of two hashes:
@@ -120,7 +120,7 @@ func (s *State) requestInEntry(principal string, id *fsmpb.Request) *fsmpb.Reque
 	if int(i) >= len(shared.Outcome.Writes) || id.Key != KeyInEntry(entryKey, int(i), shared.Request.UntilMs) {
 		return nil
 	}
-	original := shared.Asked[i*fingerprintBytes:][:fingerprintBytes] // the fingerprint of the original write
+	original := shared.Asked[i*fingerprintBytes:][:fingerprintBytes]
 	// If the first hashes differ, the path or principal does. The request is then a separate one, although it has the
 	// same idempotency key.
 	if !bytes.Equal(original[:senderHashBytes], fingerprint[:senderHashBytes]) {

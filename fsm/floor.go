@@ -14,7 +14,7 @@ import (
 // FloorLease examines at most 100 tokens, so that number can be too low. If it is 0, the lease is nil.
 func (s *State) FloorLease() (oldest *Lease, watermarks int) {
 	const maxTokens = 100
-	previousToken, visited := uint64(0), 0 // the token visited previousToken, and the number of tokens visited
+	previousToken, visited := uint64(0), 0
 	// Visit the tokens on record, oldest first. Those up to restoreFloor are from before the last jump, and are
 	// skipped. Once the lease is found, count the tombstones in each gap between two tokens on record.
 	s.leaseByToken.Ascend(s.restoreFloor+1, func(token uint64, name string) bool {

@@ -9,8 +9,8 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// This file validates names and commands. invalidAcquireField, invalidWriteField and invalidOpField return the name of the first invalid field,
-// or "" if all are valid.
+// This file validates names and commands. The functions named invalid...Field return the name of the first invalid
+// field, or "" if all are valid.
 
 // These limits hold whatever a node's flags allow, so that the state machine is safe on its own (P15). httpapi enforces
 // lower limits, with more helpful errors.
@@ -58,8 +58,8 @@ func CheckName(name string, limit int) error {
 // of a terminal.
 func HasControl(s string) bool {
 	for _, r := range s { // strings.ContainsFunc would cost a function call for each rune
-		// The ASCII control characters, and the range from DEL to the last C1 control character.
-		if r < 0x20 || r >= 0x7f && r <= 0x9f {
+		const del, lastC1Control = 0x7f, 0x9f
+		if r < ' ' || del <= r && r <= lastC1Control {
 			return true
 		}
 	}
@@ -136,16 +136,20 @@ func invalidWriteField(c *fsmpb.Write) string {
 // too, to create a key without an owner. Force lets a move act on a key that another lease than By's owns.
 func invalidOpField(op *fsmpb.WriteOp, tokenCount uint32) string {
 	move := op.Kind == fsmpb.WriteOp_KIND_MOVE
+	knownKind := fsmpb.WriteOp_KIND_PUT <= op.Kind && op.Kind <= fsmpb.WriteOp_KIND_MOVE
+	hasTo := op.To != nil
 	switch {
-	case op.Kind < fsmpb.WriteOp_KIND_PUT || op.Kind > fsmpb.WriteOp_KIND_MOVE: // not one of the known kinds
+	case !knownKind:
 		return "op"
 	case op.Kind == fsmpb.WriteOp_KIND_CHECK && op.IfVersion == nil: // a check only compares the key's version
 		return "if_version"
 	case op.By >= tokenCount:
 		return "by"
-	// To is invalid if it is set on anything but a move, or is not the position of a token. It is also invalid if a
-	// move has both To and Open, or neither.
-	case op.To != nil && (!move || *op.To >= tokenCount), move && op.Open == (op.To != nil):
+	case hasTo && !move:
+		return "to"
+	case hasTo && *op.To >= tokenCount:
+		return "to"
+	case move && op.Open == hasTo: // a move needs exactly one of the two
 		return "to"
 	case op.Open && !move && op.Kind != fsmpb.WriteOp_KIND_PUT:
 		return "open"

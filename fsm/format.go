@@ -14,8 +14,7 @@ func (s *State) Format() uint32 { return s.format }
 // otherwise refuses the command as invalid. The recorded format never falls. From now on, a node that does not support
 // it can't be recorded as a member.
 func (s *State) useFormat(c *fsmpb.UseFormat) *fsmpb.Outcome {
-	// SinceUseFormat is 4, the format that introduced this command. No older format can be recorded.
-	if c.Format < SinceUseFormat {
+	if c.Format < SinceUseFormat { // no format from before this command can be recorded
 		return invalid("format")
 	}
 	for _, n := range s.Nodes() {

@@ -23,7 +23,7 @@ import (
 const maxFrameBytes = 64 << 20
 
 // A frameWriter writes the records of a Raft snapshot or backup, and their checksum. After its first error it writes
-// nothing more, and end returns that error.
+// nothing more, and finish returns that error.
 type frameWriter struct {
 	w       io.Writer
 	sum     hash.Hash // the checksum of the bytes written so far
@@ -64,20 +64,20 @@ const (
 // returns false if this or an earlier write has failed.
 func (w *frameWriter) writeRecord(field protowire.Number, m proto.Message) bool {
 	var err error
-	// Encode m into the reused buffer. If that fails, keep the error, unless there is an earlier one.
-	if w.message, err = (proto.MarshalOptions{}).MarshalAppend(w.message[:0], m); err != nil && w.err == nil {
+	w.message, err = proto.MarshalOptions{}.MarshalAppend(w.message[:0], m)
+	if err != nil && w.err == nil {
 		w.err = err
 	}
 	return w.writeEncoded(field, w.message)
 }
 
-// writeKeys writes one frame for each key. The parameter record fills a protobuf message from a key, and returns it.
-func (w *frameWriter) writeKeys(field protowire.Number, keys *table.Table[Key], record func(*Key, *fsmpb.KeyRecord) *fsmpb.KeyRecord) {
+// writeKeys writes one frame for each key. toProto fills a protobuf message from a key, and returns it.
+func (w *frameWriter) writeKeys(field protowire.Number, keys *table.Table[Key], toProto func(*Key, *fsmpb.KeyRecord) *fsmpb.KeyRecord) {
 	var r fsmpb.KeyRecord // reused for all keys, to avoid garbage
-	keys.Scan(func(_ string, k *Key) bool { return w.writeRecord(field, record(k, &r)) })
+	keys.Scan(func(_ string, k *Key) bool { return w.writeRecord(field, toProto(k, &r)) })
 }
 
-// writeEncoded is like record, for a message that is already encoded.
+// writeEncoded is like writeRecord, for a message that is already encoded.
 func (w *frameWriter) writeEncoded(field protowire.Number, message []byte) bool {
 	if w.err != nil {
 		return false
@@ -141,7 +141,8 @@ func (r *frameReader) readMagic(want string) error {
 		return readError(err)
 	}
 	r.bytes += int64(len(magic))
-	if string(magic[:2]) == "\x1f\x8b" { // the first two bytes of a gzip file
+	const gzipMagic = "\x1f\x8b"
+	if string(magic[:2]) == gzipMagic {
 		return badSnapshot("it is compressed with gzip: decompress it first")
 	}
 	if string(magic) != want {
@@ -184,8 +185,8 @@ func (r *frameReader) readRecord() (*fsmpb.Record, error) {
 	return rec, nil
 }
 
-// readBody reads the n bytes of a frame. It grows its buffer step by step, so that a damaged length can't make it allocate
-// much more memory than the input has bytes.
+// readBody reads the n bytes of a frame. It grows its buffer step by step, so that a damaged length can't make it
+// allocate much more memory than the input has bytes.
 func (r *frameReader) readBody(n int) ([]byte, error) {
 	const step = 1 << 20
 	b := r.buf[:0]

@@ -19,8 +19,8 @@ const JumpEpochUnix = 1577836800
 
 const (
 	jumpPerSecond = 1 << 22 // far more entries than any cluster commits in a second
-	// maxUnseenEntries is assumed to exceed the number of entries that were committed after a backup was taken. If the target
-	// by the wall clock is not above the backup's index, the jump goes at least this far beyond that index.
+	// maxUnseenEntries is assumed to exceed the number of entries that were committed after a backup was taken. If the
+	// target by the wall clock is not above the backup's index, the jump goes at least this far beyond that index.
 	maxUnseenEntries = 1 << 32
 	// maxJump limits the target of a jump. The 2^48 indexes between it and MaxToken last for 890 years at 10,000
 	// entries a second. maxAbove limits the target that an operator can ask for (Jump.Above). It is another 2^48 lower,
@@ -88,12 +88,13 @@ func (j Jump) To(index uint64) (uint64, error) {
 	if index >= maxJump || j.BackupIndex > maxJump-maxUnseenEntries {
 		return 0, fmt.Errorf("%w: from index %d, over the backup's %d", ErrJumpTooFar, index, j.BackupIndex)
 	}
-	targetByClock := j.SinceMS * jumpPerSecond / 1000 // the target by the wall clock
+	targetByClock := j.SinceMS * jumpPerSecond / 1000
 	to := max(index+1, targetByClock, j.Above)
 	if j.BackupIndex >= targetByClock { // the clock is not set, or is not ahead of the backup
 		to = max(to, j.BackupIndex+maxUnseenEntries)
 	}
-	if to > MaxToken/2 && to-index > farJump && !j.Confirmed {
+	needsConfirmation := to > MaxToken/2 && to-index > farJump
+	if needsConfirmation && !j.Confirmed {
 		if to == targetByClock {
 			return 0, fmt.Errorf("%w: the clock shows the year %d", ErrJumpUnconfirmed, yearOf(j.SinceMS))
 		}
@@ -122,10 +123,8 @@ func (s *State) Jump(j Jump) error {
 	}
 	s.base += to - s.index // base is the sum of all jumps
 	s.index, s.floor, s.restoreFloor = to, to, to
-	// held counts the leases with holders, and blocked counts those of them that are from before a jump: now all.
 	s.blockedLeases = s.heldLeases
-	// s.readyHeads lists the queue heads that could be granted their lease, and the jump has ended their waits. touch marks
-	// each of those leases (d.key), and updateReadyHeads then takes their heads off the list.
+	// The jump has ended all waits, so no head is ready any more.
 	s.readyHeads.Scan(func(d due) bool {
 		s.scheduleHeadCheck(d.key)
 		return true
@@ -141,6 +140,10 @@ func (s *State) RestoreFloor() uint64 { return s.restoreFloor }
 // beforeJump reports whether a token or ticket is from before the newest jump.
 func (s *State) beforeJump(number uint64) bool { return number != 0 && number <= s.restoreFloor }
 
+// hasHoldersBeforeJump reports whether the holders of l are from before the newest jump. Checking the oldest is enough:
+// such a lease is not granted again, so it never has holders from both before and after.
+func (s *State) hasHoldersBeforeJump(l *Lease) bool { return s.beforeJump(l.oldestHolderToken()) }
+
 // holderSinceJump returns the holder of l with this token. It returns nil if there is none, or if a jump has ended it.
 func (s *State) holderSinceJump(l *Lease, token uint64) *Holder {
 	if s.beforeJump(token) {
@@ -152,12 +155,9 @@ func (s *State) holderSinceJump(l *Lease, token uint64) *Holder {
 // graceUntil returns the cluster time until which nobody is granted the lease, or 0 if no grace is running. If the
 // lease has holders from before a jump, the time in which they block its name counts as a grace. It lasts until each of
 // those holders has passed its deadline plus its own grace.
-//
-// Checking the token of the oldest holder (oldestHolderToken) is enough. While a lease has holders from before a jump, it is
-// not granted again, so it never has holders from both before and after.
 func (s *State) graceUntil(l *Lease) uint64 {
 	until := l.GraceUntilMS
-	if s.beforeJump(l.oldestHolderToken()) {
+	if s.hasHoldersBeforeJump(l) {
 		for _, h := range l.Holders {
 			until = max(until, h.DeadlineMS+h.GraceMS)
 		}
@@ -165,10 +165,10 @@ func (s *State) graceUntil(l *Lease) uint64 {
 	return until
 }
 
-// withBlockAsGrace returns the lease as readers should see it. If its holders are from before a jump, the result is a copy that
-// has a grace in place of those holders.
+// withBlockAsGrace returns the lease as readers should see it. If its holders are from before a jump, the result is a
+// copy that has a grace in place of those holders.
 func (s *State) withBlockAsGrace(l *Lease) *Lease {
-	if !s.beforeJump(l.oldestHolderToken()) {
+	if !s.hasHoldersBeforeJump(l) {
 		return l
 	}
 	shown := *l
@@ -186,7 +186,7 @@ func (s *State) whyWaitEnded(w *Waiter) fsmpb.Reason {
 
 // hasWaitersBeforeJump reports whether any waiter is from before the newest jump.
 func (s *State) hasWaitersBeforeJump() bool {
-	ticket, _, ok := s.leaseByTicket.Min() // s.leaseByTicket maps each waiter's ticket to the name of its lease
+	ticket, _, ok := s.leaseByTicket.Min()
 	return ok && s.beforeJump(ticket)
 }
 
@@ -196,7 +196,7 @@ func (s *State) dropWaitersBeforeJump(limit int) (remaining int) {
 	for remaining = limit; remaining > 0 && s.hasWaitersBeforeJump(); remaining-- {
 		ticket, name, _ := s.leaseByTicket.Min()
 		w, _ := s.waiters.Get(waiterAt(name, ticket))
-		s.endWait(w, fsmpb.Reason_REASON_RESTORED) // removes the waiter, and answers its acquire as cancelled
+		s.endWait(w, fsmpb.Reason_REASON_RESTORED)
 	}
 	return remaining
 }

@@ -20,9 +20,8 @@ import (
 // A request that can't be stored in its lane (see enterLane) gets a record of its own. So does every request in log
 // format 1, which has no lanes.
 //
-// A record occurs here in two forms: packed into a string (the type request), and unpacked by the method record
-// (fsmpb.RequestRecord). Its goneMS, or GoneMs, is the cluster time at which it is forgotten. That is 0 for an acquire
-// that is remembered for as long as it waits or holds its lease.
+// A record's goneMS, or GoneMs, is the cluster time at which it is forgotten. That is 0 for an acquire that is
+// remembered for as long as it waits or holds its lease.
 const (
 	laneBytes = 16 // the length of a lane's name
 	laneMark  = ".lane-"
@@ -39,16 +38,15 @@ func sequenceOf(key string) uint64 {
 	}
 	number, rest, _ := strings.Cut(rest, ".")
 	sequence, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || !strings.Contains(rest, ServerKeyMark) { // ServerKeyMark is ".fencepost-until-"
+	if err != nil || !strings.Contains(rest, ServerKeyMark) {
 		return 0
 	}
 	return sequence
 }
 
 // laneKey returns the request key under which a lane's record is filed, given the idempotency key of one of its
-// requests. An ordinary request key joins an idempotency key, a path and a principal, and compressKey compresses it. Here
-// the lane's name takes the place of the idempotency key, and "lane" that of the path. No request has that path, so the
-// two kinds can't collide.
+// requests. An ordinary request key joins an idempotency key, a path and a principal. Here the lane's name takes the
+// place of the idempotency key, and "lane" that of the path. No request has that path, so the two kinds can't collide.
 func laneKey(principal, key string) shortKey {
 	return compressKey(key[:min(laneBytes, len(key))] + "\x00lane\x00" + principal)
 }
@@ -72,15 +70,16 @@ type lane struct {
 }
 
 func (s *State) laneOf(principal string, id *fsmpb.Request) (l lane) {
-	if l.sequence = sequenceOf(id.GetKey()); l.sequence != 0 {
+	l.sequence = sequenceOf(id.GetKey())
+	if l.sequence != 0 {
 		l.key = laneKey(principal, id.Key)
 		l.latest, _ = s.requests.Get(l.key)
 	}
 	return l
 }
 
-// recordOf returns the lane's record, unpacked, if the lane's latest request is the one that id identifies. Otherwise it
-// returns nil.
+// recordOf returns the lane's record, unpacked, if the lane's latest request is the one that id identifies. Otherwise
+// it returns nil.
 func (l lane) recordOf(id *fsmpb.Request) *fsmpb.RequestRecord {
 	if l.latest == "" || l.latest.sequence() != l.sequence {
 		return nil
@@ -114,7 +113,8 @@ func (s *State) enterLane(r *fsmpb.RequestRecord) shortKey {
 		// Keep the lane for as long as the replaced request would have been remembered, so that a late retry of that
 		// request is refused instead of being applied again. If that request had no such time yet (0), use the usual
 		// retention (KeepRequestMS) from now, or the lane's earlier KeepUntilMs if that is later.
-		if r.KeepUntilMs = l.latest.goneMS(); r.KeepUntilMs == 0 {
+		r.KeepUntilMs = l.latest.goneMS()
+		if r.KeepUntilMs == 0 {
 			r.KeepUntilMs = max(l.latest.unpack().KeepUntilMs, s.clockMS+KeepRequestMS)
 		}
 		r.Sequence = l.sequence

@@ -11,8 +11,7 @@ import (
 //
 // A parameter named id identifies a request: Key is its idempotency key, and Path its HTTP method and path.
 // State.requests has the remembered requests, sorted by request key. A request key joins the idempotency key, the path
-// and the principal in that order, with zero bytes between them. It is stored compressed (compressKey), and the method long
-// decompresses it. The remembered requests are stored packed, and the method record unpacks one.
+// and the principal in that order, with zero bytes between them.
 
 // Remembered returns the remembered outcome of the principal's request with id's idempotency key and path, or nil if
 // there is none. It does not compare the request digests, so the remembered request may have had different content.
@@ -79,7 +78,10 @@ func (h *Holder) AcquireKey() string {
 //   - The lease can be granted now.
 func (s *State) LeaseHeldOutcome(name string) *fsmpb.Outcome {
 	l, ok := s.leases.Get(name)
-	if ok && l.HasHolders() && (l.Slots != 1 || l.oldestLiveToken(s.clockMS) == 0) || s.CanGrant(&fsmpb.Acquire{Name: name}) {
+	if ok && l.HasHolders() && (l.Slots != 1 || l.oldestLiveToken(s.clockMS) == 0) {
+		return nil
+	}
+	if s.CanGrant(&fsmpb.Acquire{Name: name}) {
 		return nil
 	}
 	return s.leaseHeld(name)

@@ -11,10 +11,10 @@ import (
 func (s *State) setNode(c *fsmpb.SetNode) *fsmpb.Outcome {
 	n := c.Node
 	if n.GetName() == "" || n.GetId() == "" {
-		return invalid("node") // refuses the command, and names its invalid field
+		return invalid("node")
 	}
-	// The command must have a cluster id. If the state already has one, the two must be equal.
-	if c.ClusterId == "" || s.clusterID != "" && s.clusterID != c.ClusterId {
+	otherCluster := s.clusterID != "" && s.clusterID != c.ClusterId
+	if c.ClusterId == "" || otherCluster {
 		return invalid("cluster_id")
 	}
 	// Understands is the newest log format that the member supports, and s.format is the one that the cluster uses.
@@ -33,12 +33,13 @@ func (s *State) removeNode(c *fsmpb.RemoveNode) *fsmpb.Outcome {
 	if !ok || n.Id != c.Id {
 		return &fsmpb.Outcome{Code: fsmpb.Code_CODE_NOT_FOUND}
 	}
-	s.putNode(c.Name, nil)
+	s.deleteNode(c.Name)
 	return &fsmpb.Outcome{}
 }
 
-// putNode stores a copy of a member's record, or removes the record if n is nil. It also updates s.digestSum, the sum of the
-// records' hashes from which the state digest is computed.
+func (s *State) deleteNode(name string) { s.putNode(name, nil) }
+
+// putNode stores a copy of a member's record, or removes the record if n is nil.
 func (s *State) putNode(name string, n *fsmpb.Node) {
 	if old, ok := s.nodes.Get(name); ok {
 		s.digestSum -= nodeDigest(old)

@@ -34,7 +34,7 @@ func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outco
 		return nil, invalid("as_of")
 	}
 	d := &fsmpb.Deletion{AsOf: cmp.Or(c.AsOf, s.index)}
-	examined, lastName := uint32(0), "" // how many records were examined, and the name of the last one
+	examined, lastName := uint32(0), ""
 	// Start at the prefix, or at the first possible name after c.After, whichever sorts later.
 	s.keys.Ascend(max(c.Prefix, c.After+"\x00"), func(name string, k *Key) bool {
 		switch {
@@ -45,12 +45,13 @@ func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outco
 			return false
 		case k.Version > d.AsOf: // a version is the index at which the value was written
 			d.Kept++
-		case k.Present: // the key has a value, and is not a tombstone
+		case k.Present:
 			keys = append(keys, k)
 			d.Keys++
 			d.Bytes += uint64(len(k.Value))
 		}
-		examined, lastName = examined+1, name
+		examined++
+		lastName = name
 		return true
 	})
 	return keys, &fsmpb.Outcome{Deletion: d}
@@ -59,7 +60,6 @@ func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outco
 // deletePrefix deletes values without a token. Each key keeps its watermark (P5) and its owner (P16), so the same
 // tokens can write it as before.
 func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
-	// checkRetry returns nil for a new request. Otherwise it returns the remembered outcome, or a refusal.
 	if o, _ := s.checkRetry(c.Principal, c.Request); o != nil {
 		return o
 	}
@@ -68,13 +68,11 @@ func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
 		// A key is stored with its value in one packed string, of which k.Key and k.Lease may be substrings. Without a
 		// copy, the tombstone would keep the deleted value in memory.
 		name, lease := strings.Clone(k.Key), strings.Clone(k.Lease)
-		// Replace the key with a tombstone. keepTombstoneOwner makes that stay while any token that the owner has now can write.
-		deleted := &Key{Key: name, Lease: lease, Watermark: k.Watermark}
-		s.keepTombstoneOwner(deleted)
-		s.replaceKey(name, k, deleted)
+		tombstone := &Key{Key: name, Lease: lease, Watermark: k.Watermark}
+		s.keepTombstoneOwner(tombstone)
+		s.replaceKey(name, k, tombstone)
 		s.emit(Event{Kind: EventDeleted, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: lease})
 	}
-	// Keep the outcome for retries. false: the request neither holds a lease nor waits for one.
-	s.remember(c.Principal, c.Request, o, false)
+	s.remember(c.Principal, c.Request, o, keepUsualTime)
 	return o
 }

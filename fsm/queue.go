@@ -8,18 +8,15 @@ import (
 )
 
 // This file keeps the queues of waiters, and applies the Cancel command. Only the head of a queue, the waiter with the
-// lowest ticket, can be granted the lease. State.readyHeads lists the heads that can be granted now, so that Advance need
-// not search for them.
+// lowest ticket, can be granted the lease. State.readyHeads lists the heads that can be granted now, so that Advance
+// need not search for them.
 //
 // It uses these names from other files:
 //
-//   - State.digestSum is the sum of the records' hashes (digest), from which the state digest is computed.
 //   - A due is an item of pending work: {sort order, kind, lease name, ticket}. State.expiries has one for the timeout
 //     of each wait, and State.readyHeads has one for each head that can be granted, sorted by its ticket.
-//   - before reports whether a ticket or token is from before the newest jump, which has ended its wait or holder.
-//   - remember stores the outcome of a request for its retries. Its last argument is true if the request now holds a
-//     lease or waits for one. updateOutcome replaces a remembered outcome. Its last argument is the time at which the
-//     request is forgotten, and KeepRequestMS is the usual delay until then.
+//   - remember stores the outcome of a request for its retries. updateOutcome replaces a remembered outcome, and sets
+//     the time at which the request is forgotten.
 
 // A Waiter is an acquire in the queue of a lease. Its ticket, the index of the entry that queued it, determines its
 // place (P12). A Waiter is never changed once it is in a State.
@@ -90,7 +87,7 @@ func (s *State) setWaiter(w *Waiter) {
 		s.digestSum -= old.hash
 		s.expiries.Delete(due{old.UntilMS, dueWait, name, old.Ticket})
 	} else {
-		s.leaseByTicket.Set(w.Ticket, name) // the index from tickets to lease names
+		s.leaseByTicket.Set(w.Ticket, name)
 		q, _ := s.queues.Get(name)
 		q.length++
 		s.queues.Set(name, q)
@@ -114,25 +111,24 @@ func (s *State) removeWaiter(w *Waiter) {
 	s.scheduleHeadCheck(name)
 }
 
-// scheduleHeadCheck records that a lease or its queue has changed, so that updateReadyHeads checks again whether the head of the queue
-// can be granted.
+// scheduleHeadCheck records that a lease or its queue has changed, so that updateReadyHeads checks again whether the
+// head of the queue can be granted.
 func (s *State) scheduleHeadCheck(name string) {
 	if _, ok := s.queues.Get(name); ok {
 		s.headsToCheck = append(s.headsToCheck, name)
 	}
 }
 
-// updateReadyHeads brings State.readyHeads up to date for the leases that were touched, and drops their queues if those are
-// empty. It changes only derived data, so it does not affect the state digest.
+// updateReadyHeads brings State.readyHeads up to date for the leases in headsToCheck, and drops their queues if those
+// are empty. It changes only derived data, so it does not affect the state digest.
 func (s *State) updateReadyHeads() {
 	for _, name := range s.headsToCheck {
 		q, ok := s.queues.Get(name)
 		if !ok {
 			continue
 		}
-		oldReadyTicket := q.readyTicket // the ticket that was listed so far, or 0
+		oldReadyTicket := q.readyTicket
 		q.readyTicket = 0
-		// The head is ready if no jump has ended its wait, and the lease has room for it.
 		if w := s.head(name); w != nil && !s.beforeJump(w.Ticket) && s.hasRoomFor(name, w.Acquire) {
 			q.readyTicket = w.Ticket
 		}
@@ -165,15 +161,15 @@ func (s *State) head(name string) (w *Waiter) {
 	return w
 }
 
-// hasRoomFor reports whether the lease could be granted to the request if nobody waited ahead of it. No grace may be running,
-// and the name must not be blocked. If the lease has holders, the request must state the same number of slots as the
-// lease, and enough of those must be free.
+// hasRoomFor reports whether the lease could be granted to the request if nobody waited ahead of it. No grace may be
+// running, and the name must not be blocked. If the lease has holders, the request must state the same number of slots
+// as the lease, and enough of those must be free.
 func (s *State) hasRoomFor(name string, c *fsmpb.Acquire) bool {
 	l, ok := s.leases.Get(name)
 	switch {
 	case !ok:
 		return true
-	case l.GraceUntilMS != 0 || s.beforeJump(l.oldestHolderToken()): // a grace is running, or the holders are from before a jump
+	case l.GraceUntilMS != 0 || s.hasHoldersBeforeJump(l):
 		return false
 	case !l.HasHolders():
 		return true
@@ -197,7 +193,7 @@ func (s *State) enqueue(c *fsmpb.Acquire) *fsmpb.Outcome {
 	s.setWaiter(w)
 	s.emitQueueEvent(EventQueued, w, fsmpb.Reason_REASON_NONE, nil)
 	o := &fsmpb.Outcome{Code: fsmpb.Code_CODE_QUEUED, Name: c.Name, Ticket: w.Ticket}
-	s.remember(c.Principal, c.Request, o, true)
+	s.remember(c.Principal, c.Request, o, keepWhileActive)
 	return o
 }
 
@@ -224,13 +220,14 @@ func (s *State) resumeWait(c *fsmpb.Acquire, o *fsmpb.Outcome) *fsmpb.Outcome {
 func (s *State) dropEndedHeads(name string) {
 	for {
 		w := s.head(name)
-		// Stop if the queue is empty, or if its head still waits: it has not timed out, and no jump has ended its wait.
-		if w == nil || w.UntilMS > s.clockMS && !s.beforeJump(w.Ticket) {
+		if w == nil || s.stillWaits(w) {
 			return
 		}
 		s.endWait(w, s.whyWaitEnded(w))
 	}
 }
+
+func (s *State) stillWaits(w *Waiter) bool { return w.UntilMS > s.clockMS && !s.beforeJump(w.Ticket) }
 
 // endWait removes a waiter from its queue without a grant. It remembers and returns the final outcome of the acquire,
 // which is lease_held after a timeout, and cancelled otherwise.
@@ -248,8 +245,8 @@ func (s *State) endWait(w *Waiter, why fsmpb.Reason) *fsmpb.Outcome {
 	return o
 }
 
-// emitQueueEvent emits the event for a waiter that joins or leaves a queue. o is the final outcome of a waiter that leaves,
-// and nil for one that joins.
+// emitQueueEvent emits the event for a waiter that joins or leaves a queue. o is the final outcome of a waiter that
+// leaves, and nil for one that joins.
 func (s *State) emitQueueEvent(kind EventKind, w *Waiter, why fsmpb.Reason, o *fsmpb.Outcome) {
 	c := w.Acquire
 	e := Event{
@@ -286,32 +283,31 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 	case !hasIdempotencyKey(c.Request):
 		return invalid("request")
 	}
-	s.expireHoldersAndGrace(c.Name) // removes the lease's expired holders
-	defer s.grantHead(c.Name)       // an expiry or this cancel may make room for a waiter
+	s.expireHoldersAndGrace(c.Name)
+	defer s.grantHead(c.Name) // an expiry or this cancel may make room for a waiter
 	o := &fsmpb.Outcome{Name: c.Name}
-	r := s.findRequest(c.Principal, c.Request) // the remembered acquire, or nil
+	acquire := s.findRequest(c.Principal, c.Request)
+	byLeader := c.Attempt != 0
 	switch {
-	case r == nil && c.Attempt != 0:
-		return o // the leader's cancel, of an acquire that has been forgotten: nothing to undo
-	// The acquire is not remembered. Also, its idempotency key is outside its time of validity, or its lane has moved
-	// on to a later request.
-	case r == nil && (!s.idempotencyKeyUsable(c.Request) || s.laneOf(c.Principal, c.Request).hasMovedOn()):
+	case acquire == nil && byLeader:
+		return o // the acquire has been forgotten: nothing to undo
+	case acquire == nil && (!s.idempotencyKeyUsable(c.Request) || s.laneOf(c.Principal, c.Request).hasMovedOn()):
 		return keyExpired() // the acquire may have been applied and forgotten, so its grant can't be found
-	case r == nil:
+	case acquire == nil:
 		// The cancel has arrived before its acquire. Remember the acquire as cancelled, so that it is refused when it
 		// arrives.
 		cancelled := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: c.Name}
-		s.remember(c.Principal, &fsmpb.Request{Key: c.Request.Key, Path: c.Request.Path, UntilMs: c.Request.UntilMs}, cancelled, false)
+		s.remember(c.Principal, &fsmpb.Request{Key: c.Request.Key, Path: c.Request.Path, UntilMs: c.Request.UntilMs}, cancelled, keepUsualTime)
 		o.Cancelled = true
 		return o
-	case c.Attempt != 0 && r.Attempt > c.Attempt: // the leader's cancel, but the client has retried since
+	case byLeader && acquire.Attempt > c.Attempt: // the client has retried since
 		return o
 	}
-	switch r.Outcome.Code {
+	switch acquire.Outcome.Code {
 	case fsmpb.Code_CODE_CANCELLED:
 		o.Cancelled = true
 	case fsmpb.Code_CODE_QUEUED:
-		if w, ok := s.waiters.Get(waiterAt(c.Name, r.Outcome.Ticket)); ok {
+		if w, ok := s.waiters.Get(waiterAt(c.Name, acquire.Outcome.Ticket)); ok {
 			s.endWait(w, fsmpb.Reason_REASON_CANCELLED)
 			o.Cancelled = true
 		}
@@ -322,10 +318,13 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 		}
 		// c.Request might identify a write or release instead of an acquire, and their outcomes can have a token too.
 		// Only a grant has a token that equals the index of its own entry.
-		granted := r.Outcome.Token == r.Outcome.Index
-		// If the request was a grant whose token is still on record, release that token. releaseHolder returns false if
-		// the holder had already expired, and the acquire then does not count as cancelled.
-		if h := s.releasableHolder(l, r.Outcome.Token); h != nil && granted && s.releaseHolder(l, h) {
+		granted := acquire.Outcome.Token == acquire.Outcome.Index
+		h := s.releasableHolder(l, acquire.Outcome.Token)
+		if h == nil || !granted {
+			break
+		}
+		// If the holder had already expired, its token is released too, but the acquire does not count as cancelled.
+		if wasCurrent := s.releaseHolder(l, h); wasCurrent {
 			cancelled := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: c.Name, Token: h.Token}
 			s.updateOutcome(c.Principal, c.Request, cancelled, s.clockMS+KeepRequestMS)
 			o.Cancelled = true

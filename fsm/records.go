@@ -27,7 +27,7 @@ type Lease struct {
 
 	former          *Holder // the holder that was removed last; reset to nil when a lease without holders is granted
 	formerEndReason fsmpb.Reason
-	removeAtMS      uint64 // the cluster time at which this record is removed, if it has no holders
+	removeAtMS      uint64 // when this record is removed, if it has no holders: KeepEndedMS after former ended
 }
 
 // A Holder is one acquisition of a lease, or of some of its slots. It is never changed once it is in a State: a renewal
@@ -65,6 +65,8 @@ func remainingMS(untilMS, clockMS uint64) uint64 { return max(untilMS, clockMS) 
 // HasHolders reports whether the lease has any holders. It does not check their deadlines: an expired holder counts
 // until a later entry removes it.
 func (l *Lease) HasHolders() bool { return len(l.Holders) > 0 }
+
+func (l *Lease) heldOrInGrace() bool { return l.HasHolders() || l.GraceUntilMS != 0 }
 
 // principal returns the principal against whose quota the lease counts: that of its oldest holder, or else of its
 // former one.
@@ -138,14 +140,14 @@ func (l *Lease) onRecord(token, clockMS uint64) *Holder {
 		return nil // still in Holders, but it expired more than ten minutes ago
 	case h != nil:
 		return h
-	case l.formerOnRecord() && l.former.Token == token && clockMS < l.removeAtMS: // removeAtMS is ten minutes after former ended
+	case l.formerOnRecord() && l.former.Token == token && clockMS < l.removeAtMS:
 		return l.former
 	}
 	return nil
 }
 
-// formerOnRecord reports whether the former holder's token stays on record until removeAtMS: the lease is exclusive, the
-// holder has expired without being released, and nobody has acquired the lease since.
+// formerOnRecord reports whether the former holder's token stays on record until removeAtMS: the lease is exclusive,
+// the holder has expired without being released, and nobody has acquired the lease since.
 func (l *Lease) formerOnRecord() bool {
 	return l.Slots == 1 && !l.HasHolders() && l.former != nil && l.formerEndReason == fsmpb.Reason_REASON_EXPIRED
 }

@@ -5,7 +5,7 @@ package fsm
 // Recovery calls it on a stopped node's state, after it has made the index jump, and between two calls of Apply.
 func (s *State) Refound(clusterID string) {
 	for _, n := range s.Nodes() {
-		s.putNode(n.Name, nil) // nil removes the member's record
+		s.deleteNode(n.Name)
 	}
 	s.clusterID = clusterID
 }

@@ -21,13 +21,12 @@ import (
 // A parameter named id identifies a request by its idempotency key (Key), path and request digest. id.UntilMs is the
 // cluster time at which an expiring idempotency key expires, and 0 for a client-chosen one.
 //
-// A shortKey is a compressed request key, and its method long decompresses it. Uncompressed, it is the idempotency key,
-// the path and the principal, with zero bytes between them. State.requests maps these keys to the records, and
-// State.requestRemovals sorts the records by goneMS. KeepRequestMS, ten minutes, is how long a request with a
-// client-chosen key is remembered.
+// A shortKey is a compressed request key. Uncompressed, it is the idempotency key, the path and the principal, with
+// zero bytes between them. State.requests maps these keys to the records, and State.requestRemovals sorts the records
+// by goneMS.
 
-// A packedRequest is a remembered request in its packed form. There can be millions, and few are ever read again, so each is
-// a single string:
+// A packedRequest is a remembered request in its packed form. There can be millions, and few are ever read again, so
+// each is a single string:
 //
 //	8 bytes    goneMS
 //	8 bytes    the record's hash, for the state digest
@@ -114,21 +113,26 @@ func (r packedRequest) unpack() *fsmpb.RequestRecord {
 	return all
 }
 
-// appendEncoded appends the complete fsmpb.RequestRecord to b, in protobuf encoding. It writes the fields that encode has
-// omitted, and then the stored ones. So the field request can occur twice: first with the idempotency key and path, and
-// then with its other parts. Protobuf merges the two when it decodes them.
+// appendEncoded appends the complete fsmpb.RequestRecord to b, in protobuf encoding. It writes the fields that encode
+// has omitted, and then the stored ones. So the field request can occur twice: first with the idempotency key and path,
+// and then with its other parts. Protobuf merges the two when it decodes them.
 func (r packedRequest) appendEncoded(b []byte) []byte {
 	short, rest := r.parts()
 	key, pathAndPrincipal, _ := strings.Cut(short.decompress(), "\x00")
 	path, principal, _ := strings.Cut(pathAndPrincipal, "\x00")
-	// The condition is the opposite of the one in encode. The numbers are field numbers from fsm.proto. In Request, 1
-	// is key and 2 is path. In RequestRecord, 1 is principal, 2 is request, and 5 is gone_ms.
+	const (
+		idKeyField, idPathField              = 1, 2    // of fsmpb.Request
+		principalField, idField, goneMSField = 1, 2, 5 // of fsmpb.RequestRecord
+	)
+	// The condition is the opposite of the one in encode.
 	if r.sequence() == 0 && !ambiguousKeyParts(key, path, principal) {
-		request := appendText(appendText(make([]byte, 0, 256), 1, key), 2, path)
-		b = appendText(appendText(b, 1, principal), 2, string(request))
+		id := appendText(make([]byte, 0, 256), idKeyField, key)
+		id = appendText(id, idPathField, path)
+		b = appendText(b, principalField, principal)
+		b = appendText(b, idField, string(id))
 	}
 	if gone := r.goneMS(); gone != 0 {
-		b = protowire.AppendVarint(protowire.AppendTag(b, 5, protowire.VarintType), gone)
+		b = protowire.AppendVarint(protowire.AppendTag(b, goneMSField, protowire.VarintType), gone)
 	}
 	return append(b, rest...)
 }
@@ -157,7 +161,9 @@ func (s *State) checkRetry(principal string, id *fsmpb.Request) (o *fsmpb.Outcom
 	switch {
 	case o == nil && !s.idempotencyKeyUsable(id):
 		return keyExpired(), 0
-	case o == nil, o.Code == fsmpb.Code_CODE_KEY_REUSED, o.Code == fsmpb.Code_CODE_KEY_EXPIRED: // new, or refused
+	case o == nil:
+		return nil, 0
+	case o.Code == fsmpb.Code_CODE_KEY_REUSED, o.Code == fsmpb.Code_CODE_KEY_EXPIRED:
 		return o, 0
 	}
 	r := s.findRequest(principal, id)
@@ -186,12 +192,11 @@ func (s *State) Decided(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 	}
 	l := s.laneOf(principal, id)
 	r := s.findRequestWithLane(l, principal, id)
-	// There is no record, but there may have been one: the idempotency key has expired, or the request's lane has moved
-	// on to a later request.
-	if r == nil && (id.UntilMs != 0 && id.UntilMs <= s.clockMS || l.hasMovedOn()) {
-		return keyExpired()
-	}
 	if r == nil {
+		expired := id.UntilMs != 0 && id.UntilMs <= s.clockMS
+		if expired || l.hasMovedOn() { // there may have been a record
+			return keyExpired()
+		}
 		return nil
 	}
 	// If the request digests differ, the idempotency key is being reused. But a record without a request digest matches
@@ -211,10 +216,16 @@ func outcomeToStore(o *fsmpb.Outcome) *fsmpb.Outcome {
 	return o
 }
 
+// The values of remember's parameter holdsOrWaits.
+const (
+	keepWhileActive = true // the request was granted a lease, or was queued
+	keepUsualTime   = false
+)
+
 // remember stores the outcome of a new request, and sets the outcome's Index and Attempt. It returns the request key of
 // the record, or "" if it has stored nothing.
 //
-// holdsOrWaits says that the request was granted a lease or was queued. When the record is forgotten depends on it:
+// The record is forgotten as follows:
 //
 //   - A queued request is remembered for as long as it waits.
 //   - Any other request with an expiring idempotency key is forgotten once that key has expired.
@@ -232,7 +243,7 @@ func (s *State) remember(principal string, id *fsmpb.Request, o *fsmpb.Outcome, 
 	case !holdsOrWaits:
 		r.GoneMs = s.clockMS + KeepRequestMS
 	}
-	key = s.enterLane(r) // the lane's request key if r becomes the record of a lane, and otherwise its own
+	key = s.enterLane(r)
 	s.setRequest(key, r)
 	return key
 }
@@ -244,16 +255,18 @@ func worthRemembering(o *fsmpb.Outcome) bool {
 }
 
 // expiringKeyGoneMS returns when to forget a request with an expiring idempotency key: when that key expires, but at
-// least 30 seconds (KeepServerMadeMS) from now. So a retry either finds the record or gets key_expired (P11).
+// least KeepServerMadeMS from now. So a retry either finds the record or gets key_expired (P11).
 func (s *State) expiringKeyGoneMS(id *fsmpb.Request) uint64 {
 	return max(id.UntilMs, s.clockMS+KeepServerMadeMS)
 }
 
+// keepWhileHeld is the goneMS of a grant that is remembered for as long as its holder lasts.
+const keepWhileHeld = 0
+
 // updateOutcome replaces the outcome of a request that is already remembered, as when a waiter is granted or a grant is
 // cancelled. It returns the request key of the record, or "" if there is no record.
 //
-// goneMS is when to forget the request, or 0 to keep it for as long as its holder lasts. For an expiring idempotency
-// key, expiringKeyGoneMS decides instead.
+// goneMS is when to forget the request. For an expiring idempotency key, expiringKeyGoneMS decides instead.
 func (s *State) updateOutcome(principal string, id *fsmpb.Request, o *fsmpb.Outcome, goneMS uint64) shortKey {
 	r := s.findRequest(principal, id)
 	if r == nil {
@@ -294,8 +307,8 @@ func (s *State) findRequestWithLane(l lane, principal string, id *fsmpb.Request)
 	if r := l.recordOf(id); r != nil {
 		return r
 	}
-	// A shortcut: this request names a lane, and no request that names a lane has a record of its own (requestsOutsideLanes
-	// counts those). So the other lookups would find nothing.
+	// A shortcut: this request names a lane, and no request that names a lane has a record of its own. So the other
+	// lookups would find nothing.
 	if l.sequence != 0 && s.requestsOutsideLanes == 0 {
 		return nil
 	}
@@ -305,7 +318,8 @@ func (s *State) findRequestWithLane(l lane, principal string, id *fsmpb.Request)
 	return s.requestInEntry(principal, id)
 }
 
-// requestKeyOfRecord returns the request key under which a record is filed. For the record of a lane, that is the lane's key.
+// requestKeyOfRecord returns the request key under which a record is filed. For the record of a lane, that is the
+// lane's key.
 func requestKeyOfRecord(r *fsmpb.RequestRecord) shortKey {
 	if r.Sequence != 0 {
 		return laneKey(r.Principal, r.Request.Key)
@@ -320,7 +334,7 @@ func (s *State) setRequest(key shortKey, record *fsmpb.RequestRecord) {
 		record.GoneMs = laneGoneMS(record)
 	}
 	r := s.encoder.encode(key, record)
-	s.digestSum += r.hash() // the state digest is computed from this sum of the records' hashes
+	s.digestSum += r.hash()
 	if old, ok := s.requests.Set(r.key(), r); !ok {
 		s.countRequest(key, 1)
 	} else {
@@ -349,7 +363,7 @@ func (s *State) removeRequest(listed packedRequest) {
 
 // countRequest updates the counters when a record is added (delta 1) or removed (delta -1).
 func (s *State) countRequest(key shortKey, delta int) {
-	s.addUse(key.principal(), 0, delta) // adds to the principal's counts: 0 leases, and delta requests
+	s.addUse(key.principal(), Use{Requests: delta})
 	// laneMark occurs in each idempotency key that names a lane, but not in the request key of a lane's record. So this
 	// is a request that may name a lane, but has a record of its own.
 	if strings.Contains(string(key), laneMark) {

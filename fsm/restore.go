@@ -23,7 +23,7 @@ type staging struct {
 	// At the commit, these fields replace their counterparts in State.
 	keys       *table.Table[Key]
 	tombstones table.Tree[due] // the tombstones among the keys, sorted by watermark
-	keySum     uint64          // the sum of the keys' hashes (digest), which is the backup's checksum; becomes State.keySum
+	keySum     uint64          // the sum of the keys' hashes (digest), which is the backup's checksum
 	dataBytes  uint64          // the size of the keys, as the data quota counts it
 	owners     owners          // how many values each lease owns
 }
@@ -83,7 +83,7 @@ func (g *staging) add(records []*fsmpb.KeyRecord) (field string) {
 		last = r.Key
 	}
 	for _, r := range records {
-		g.put(keyFromProto(r)) // keyFromProto converts the protobuf message to a Key
+		g.put(keyFromProto(r))
 	}
 	return ""
 }
@@ -94,14 +94,14 @@ func (g *staging) put(k *Key) {
 	g.owners.replace(nil, k) // nil: k replaces no earlier record
 	g.keySum += k.digest()
 	g.dataBytes += k.bytes()
-	if !k.Present { // the key has no value, so it is a tombstone
+	if !k.Present {
 		g.tombstones.Set(due{at: k.Watermark, kind: dueTombstone, key: k.Key})
 	}
 }
 
-// backupKeyProblem describes what is wrong with a key record of a backup, or returns "" if the record is valid. name is the
-// name to validate. It is r.Key, except that a key from before 0.1.0 may be about to get a new name. previousKey is the
-// key before this one in the backup.
+// backupKeyProblem describes what is wrong with a key record of a backup, or returns "" if the record is valid. name is
+// the name to validate. It is r.Key, except that a key from before 0.1.0 may be about to get a new name. previousKey is
+// the key before this one in the backup.
 //
 // No token, version or watermark may exceed backupIndex. The restore raises the floor above backupIndex, and relies on
 // all these numbers being below the new floor (P5).
@@ -154,7 +154,7 @@ func (s *State) restoreCommit(c *fsmpb.RestoreCommit) *fsmpb.Outcome {
 	s.staging = nil
 	s.emit(Event{Kind: EventRestored})
 	o := &fsmpb.Outcome{}
-	s.remember("", c.Request, o, false) // false: the request neither holds a lease nor waits for one
+	s.remember("", c.Request, o, keepUsualTime)
 	return o
 }
 
@@ -199,7 +199,7 @@ func (g *staging) write(out *frameWriter) {
 	out.writeRecord(stagingField, &fsmpb.StagingRecord{
 		Id: g.id, BackupIndex: g.backupIndex, TtlMs: g.ttlMS, DeadlineMs: g.deadlineMS,
 	})
-	out.writeKeys(stagedField, g.keys, (*Key).toProto) // one record for each key; Key.record converts it to its message
+	out.writeKeys(stagedField, g.keys, (*Key).toProto)
 }
 
 // stagingFromProto returns the staging that a record of a Raft snapshot describes, still without its keys.

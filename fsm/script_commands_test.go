@@ -40,16 +40,16 @@ import (
 // or the version that a write made; a number may then be A, or A+1.
 // "next" is the index of the entry itself.
 type scriptRun struct {
-	t              *testing.T
-	where          string
-	s              *State
-	nowMS          uint64
-	term           uint64
-	next           uint64
-	openLanes      bool
-	names          map[string]uint64 // by as=
-	shown          map[EventKind]bool
-	backup         *Backup
+	t          *testing.T
+	where      string
+	s          *State
+	nowMS      uint64
+	term       uint64
+	next       uint64
+	openLanes  bool
+	names      map[string]uint64 // by as=
+	shown      map[EventKind]bool
+	backup     *Backup
 	backupKeys []*fsmpb.KeyRecord
 	// applied is told of every entry; nil: nobody asks.
 	applied func(index, term uint64, c *fsmpb.Command, o *fsmpb.Outcome)

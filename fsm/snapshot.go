@@ -12,9 +12,6 @@ import (
 
 // This file writes the whole state as a Raft snapshot, and builds a state from one. A frameWriter writes the records
 // with their lengths and the checksum, and a frameReader reads them (frames.go).
-//
-// At the end of the file are the conversions between the state's types and their protobuf messages. The methods named
-// record convert to a message, and leaseFromProto, holderFromProto and keyFromProto convert back.
 
 // A Raft snapshot consists of a magic string, frames, and a checksum:
 //
@@ -62,8 +59,7 @@ func (p *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	out := &frameWriter{w: buffered, sum: sha256.New()}
 	out.writeRaw([]byte(snapshotMagic))
 	s := p.s
-	// The first argument of out.record says which kind of record it writes. It returns false after an error, which
-	// stops a Scan, and out.end then reports the error.
+	// After an error, writeRecord returns false, which stops a Scan. out.finish then reports the error.
 	out.writeRecord(headerField, s.header())
 	s.nodes.Scan(func(_ string, n *fsmpb.Node) bool {
 		return out.writeRecord(nodeField, n)
@@ -114,11 +110,12 @@ func ReadSnapshotHeader(r io.Reader) (*fsmpb.Header, error) {
 	err := in.readMagic(snapshotMagic)
 	if err == nil {
 		var rec *fsmpb.Record
-		// Read the first record, which is nil if there are no records, and load it as the header.
-		if rec, err = in.readRecord(); err == nil && rec == nil {
+		rec, err = in.readRecord()
+		if err == nil && rec == nil {
 			err = badSnapshot("it is empty")
 		} else if err == nil {
-			err = load.loadRecord(rec, true) // true: this is the first record
+			const first = true
+			err = load.loadRecord(rec, first)
 		}
 	}
 	if err != nil {
@@ -159,16 +156,15 @@ func (r *frameReader) readState() (*State, error) {
 	if err := r.verifyChecksum(); err != nil {
 		return nil, err
 	}
-	// There must be a trailer, its count must match the records before it, and there must be at least the header.
 	if trailer == nil || trailer.Records != records || records == 0 {
 		return nil, badSnapshot("it is not complete")
 	}
 	if err := load.finishLease(); err != nil {
 		return nil, err
 	}
-	s.updateReadyHeads() // rebuilds the list of queue heads that can be granted their lease
-	// Compare the state digests, unless the writer computed its digest in another way (DigestVersion). Even then, r.end
-	// has verified the checksum of the bytes.
+	s.updateReadyHeads()
+	// Compare the state digests, unless the writer computed its digest in another way (DigestVersion). Even then,
+	// verifyChecksum has verified the checksum of the bytes.
 	if trailer.DigestVersion == DigestVersion && trailer.Digest != s.Digest() {
 		return nil, badSnapshot("the state built from it has another digest than the one it was written from")
 	}
@@ -210,8 +206,8 @@ func (p *loader) loadHolder(r *fsmpb.HolderRecord) error {
 	return nil
 }
 
-// loadRecord loads one record into the state. first says whether it is the snapshot's first record, which must be the only
-// header.
+// loadRecord loads one record into the state. first says whether it is the snapshot's first record, which must be the
+// only header.
 func (p *loader) loadRecord(rec *fsmpb.Record, first bool) error {
 	s := p.s
 	if h, ok := rec.Record.(*fsmpb.Record_Holder); ok {
@@ -220,10 +216,11 @@ func (p *loader) loadRecord(rec *fsmpb.Record, first bool) error {
 	if err := p.finishLease(); err != nil {
 		return err
 	}
-	// The first record must be a header, and no other record may be one.
-	if h, ok := rec.Record.(*fsmpb.Record_Header); ok != first {
+	h, isHeader := rec.Record.(*fsmpb.Record_Header)
+	if isHeader != first {
 		return badSnapshot("its header is missing or repeated")
-	} else if ok {
+	}
+	if isHeader {
 		return s.loadHeader(h.Header)
 	}
 	switch r := rec.Record.(type) {
@@ -245,7 +242,7 @@ func (p *loader) loadRecord(rec *fsmpb.Record, first bool) error {
 		if r.Request.Request == nil || r.Request.Outcome == nil {
 			return badSnapshot("a request without a key or an outcome")
 		}
-		s.setRequest(requestKeyOfRecord(r.Request), r.Request) // requestKeyOfRecord returns the request key under which it is filed
+		s.setRequest(requestKeyOfRecord(r.Request), r.Request)
 	case *fsmpb.Record_Staging:
 		if s.staging != nil {
 			return badSnapshot("two staged backups")
@@ -321,7 +318,7 @@ func leaseFromProto(r *fsmpb.LeaseRecord) *Lease {
 func (h *Holder) toProto(r *fsmpb.HolderRecord) *fsmpb.HolderRecord {
 	r.Holder, r.Principal, r.Token, r.Take, r.PreviousToken = h.Holder, h.Principal, h.Token, h.Take, h.Previous
 	r.TtlMs, r.DeadlineMs, r.GraceMs, r.Renewals = h.TTLMS, h.DeadlineMS, h.GraceMS, h.Renewals
-	r.Metadata, r.RequestKey = h.Metadata, h.requestKey.decompress() // long decompresses the request key; compressKey undoes that
+	r.Metadata, r.RequestKey = h.Metadata, h.requestKey.decompress()
 	return r
 }
 
@@ -343,8 +340,8 @@ func (k *Key) toProto(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
 	return r
 }
 
-// toSnapshotProto is like record, but adds ownerToken: a token of a deleted key's owner, which keeps the tombstone from
-// being removed while that token can write. Only Raft snapshots store it, because a restore ends all tokens.
+// toSnapshotProto is like toProto, but adds ownerToken: a token of a deleted key's owner, which keeps the tombstone
+// from being removed while that token can write. Only Raft snapshots store it, because a restore ends all tokens.
 func (k *Key) toSnapshotProto(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
 	r.OwnerToken = k.ownerToken
 	return k.toProto(r)

@@ -74,17 +74,17 @@ type State struct {
 	staging  *staging                           // nil unless a backup is being restored
 
 	// These indexes and counters are derived from the fields above. They are rebuilt when a snapshot is read.
-	leaseByToken         tokens                      // the lease name of each token on record
-	deadlines            deadlines                   // when each holder expires
-	expiries             table.Tree[due]             // when each grace and each wait ends
-	leaseRemovals        table.Tree[due]             // when the record of each ended lease is removed
-	requestRemovals      table.Tree[packedRequest]   // the remembered requests that have a time to be forgotten, earliest first
-	tombstones           table.Tree[due]             // ordered by the floor at which they can be removed
-	leaseByTicket        table.Map[uint64, string]   // the lease name of each waiter's ticket
+	leaseByToken         tokens                    // of the tokens on record
+	deadlines            deadlines                 // when each holder expires
+	expiries             table.Tree[due]           // when each grace and each wait ends
+	leaseRemovals        table.Tree[due]           // when the record of each ended lease is removed
+	requestRemovals      table.Tree[packedRequest] // the remembered requests that have a time to be forgotten, earliest first
+	tombstones           table.Tree[due]           // ordered by the floor at which they can be removed
+	leaseByTicket        table.Map[uint64, string]
 	queues               table.Map[string, queue]    // the length of each queue, by lease name; only leases that have waiters
 	readyHeads           table.Tree[due]             // the queue heads that can be granted now, ordered by ticket
 	heldLeases           int                         // how many leases have holders
-	blockedLeases        int                         // how many of those leases have holders from before a jump
+	blockedLeases        int                         // how many of those have holders from before a jump
 	requestsOutsideLanes int                         // how many requests seem to name a lane, but are not stored in its record
 	uses                 map[string]Use              // how many leases and requests each principal has
 	principals           table.Map[string, struct{}] // the map keys of uses, for iterating in a fixed order
@@ -98,7 +98,7 @@ type State struct {
 
 	// These fields are working memory for the entry that is being applied.
 	events       []Event         // the events that Apply will return
-	headsToCheck []string        // leases that have changed (see touch), so that their place in ready must be checked again
+	headsToCheck []string        // the leases whose place in readyHeads must be checked again
 	openLanes    bool            // the command's OpenLanes: whether its requests may start new lanes
 	encoder      *requestEncoder // reused buffers for packing remembered requests
 }
@@ -159,7 +159,7 @@ type Use struct {
 func (s *State) UseOf(principal string) Use { return s.uses[principal] }
 
 // addUse adds to a principal's counts of leases and requests. Negative numbers subtract.
-func (s *State) addUse(principal string, leases, requests int) {
+func (s *State) addUse(principal string, delta Use) {
 	if principal == "" {
 		return
 	}
@@ -167,8 +167,8 @@ func (s *State) addUse(principal string, leases, requests int) {
 	if !known {
 		s.principals.Set(principal, struct{}{})
 	}
-	u.Leases += leases
-	u.Requests += requests
+	u.Leases += delta.Leases
+	u.Requests += delta.Requests
 	s.uses[principal] = u
 	if u == (Use{}) {
 		delete(s.uses, principal)
@@ -208,7 +208,7 @@ func (s *State) Counts() Counts {
 func (s *State) Lease(name string) (*Lease, bool) {
 	l, ok := s.leases.Get(name)
 	if ok {
-		l = s.withBlockAsGrace(l) // replaces holders from before a jump with that grace
+		l = s.withBlockAsGrace(l)
 	}
 	return l, ok
 }
@@ -220,7 +220,7 @@ func (s *State) LastHolder(name string) *Holder {
 	if !ok {
 		return nil
 	}
-	return s.writerOf(l.LastToken).holder // writer finds a holder only if its token is on record
+	return s.writerOf(l.LastToken).holder // nil unless the token is on record
 }
 
 // LeaseOf returns the name of the lease that a token on record belongs to, or "" for an unknown token. It may still
@@ -245,12 +245,14 @@ func (s *State) Key(key string) (*Key, bool) { return s.keys.Get(key) }
 // Leases returns up to limit leases whose names have the prefix and sort after "after", in name order. more reports
 // whether further ones follow.
 func (s *State) Leases(prefix, after string, limit int) (page []*Lease, more bool) {
-	page, more = scan(s.leases, prefix, after, limit, func(*Lease) bool { return true })
+	page, more = scan(s.leases, prefix, after, limit, anyLease)
 	for i, l := range page {
 		page[i] = s.withBlockAsGrace(l)
 	}
 	return page, more
 }
+
+func anyLease(*Lease) bool { return true }
 
 // Keys returns a page of the keys that have a value. Its parameters and results are those of Leases.
 func (s *State) Keys(prefix, after string, limit int) (page []*Key, more bool) {
@@ -304,8 +306,10 @@ func (s *State) setLease(name string, l *Lease) {
 		// has expired and its token stays on record, indexLease adds the token again.
 		s.indexLease(l)
 	}
-	s.scheduleHeadCheck(name) // adds the lease to s.headsToCheck, if it has a queue
+	s.scheduleHeadCheck(name)
 }
+
+func (s *State) removeLease(name string) { s.setLease(name, nil) }
 
 // replaceHolder stores a renewed holder. Renewals are the most common change, so they skip most of the work of
 // setLease. That is safe because a renewal changes only the holder's TTL, deadline and number of renewals, on which no
@@ -325,19 +329,19 @@ func (s *State) reindexRenewal(old, renewed *Holder) {
 // indexLease adds a lease to the indexes, the counters and the state digest. reindexHolders does so for its holders.
 func (s *State) indexLease(l *Lease) {
 	s.digestSum += l.digest()
-	s.addUse(l.principal(), 1, 0) // one more lease, and no more requests
+	s.addUse(l.principal(), Use{Leases: 1})
 	if l.GraceUntilMS != 0 {
 		s.expiries.Set(due{at: l.GraceUntilMS, kind: dueGrace, key: l.Name})
 	}
 	if l.HasHolders() {
 		s.heldLeases++
-		if s.beforeJump(l.oldestHolderToken()) { // its oldest holder is from before the newest jump
+		if s.hasHoldersBeforeJump(l) {
 			s.blockedLeases++
 		}
 	} else {
-		s.leaseRemovals.Set(due{at: l.removeAtMS, kind: dueLease, key: l.Name}) // goneMS is when to remove it
+		s.leaseRemovals.Set(due{at: l.removeAtMS, kind: dueLease, key: l.Name})
 	}
-	if l.formerOnRecord() { // the former holder has expired, but its token can still write
+	if l.formerOnRecord() { // the former holder has expired, but its token can still write in guard mode latest
 		s.leaseByToken.Set(l.former.Token, l.Name)
 	}
 }
@@ -345,13 +349,13 @@ func (s *State) indexLease(l *Lease) {
 // unindexLease undoes indexLease.
 func (s *State) unindexLease(l *Lease) {
 	s.digestSum -= l.digest()
-	s.addUse(l.principal(), -1, 0)
+	s.addUse(l.principal(), Use{Leases: -1})
 	if l.GraceUntilMS != 0 {
 		s.expiries.Delete(due{at: l.GraceUntilMS, kind: dueGrace, key: l.Name})
 	}
 	if l.HasHolders() {
 		s.heldLeases--
-		if s.beforeJump(l.oldestHolderToken()) {
+		if s.hasHoldersBeforeJump(l) {
 			s.blockedLeases--
 		}
 	} else {
@@ -395,6 +399,8 @@ func (s *State) setKey(key string, k *Key) {
 	s.replaceKey(key, old, k)
 }
 
+func (s *State) removeKey(key string) { s.setKey(key, nil) }
+
 // replaceKey is setKey for a caller that has already read the old record. old is nil if there was none.
 func (s *State) replaceKey(key string, old, k *Key) {
 	s.keys.Set(key, k)
@@ -404,7 +410,6 @@ func (s *State) replaceKey(key string, old, k *Key) {
 		s.ownerSum -= old.ownerDigest()
 		s.dataBytes -= old.bytes()
 		if !old.Present {
-			// old was a tombstone. removalFloor is the value that the floor must reach before it can be removed.
 			s.tombstones.Delete(due{at: old.removalFloor(), kind: dueTombstone, key: key})
 		}
 	}

@@ -147,7 +147,7 @@ func (t *deadlines) Min() (first due, ok bool) {
 	if name == "" {
 		return first, false
 	}
-	tokenStart := len(name) - 8 // where the lease name ends and the token begins
+	tokenStart := len(name) - 8
 	at, token := binary.BigEndian.Uint64([]byte(name[:8])), binary.BigEndian.Uint64([]byte(name[tokenStart:]))
 	return due{at, dueHolder, strings.Clone(name[8:tokenStart]), token}, true
 }

@@ -9,11 +9,11 @@ package fsm
 // The owner can have such a token in two cases. An admin's deletion by prefix leaves the watermark as it was. And a
 // write under a shared lease sets the watermark only to the lease's oldest live token.
 
-// keepTombstoneOwner makes a tombstone stay until none of the tokens that its owner has now is on record. Tokens that the owner
-// gets later don't count, or a busy lease would keep its tombstones for ever.
+// keepTombstoneOwner makes a tombstone stay until none of the tokens that its owner has now is on record. Tokens that
+// the owner gets later don't count, or a busy lease would keep its tombstones for ever.
 //
-// keepTombstoneOwner changes k, so it must be called before k is stored. It does nothing if k has a value (Present). It also
-// does nothing until the cluster has recorded log format 4 (SinceUseFormat), which introduced ownerToken.
+// keepTombstoneOwner changes k, so it must be called before k is stored. It does nothing if k has a value (Present). It
+// also does nothing until the cluster has recorded log format 4 (SinceUseFormat), which introduced ownerToken.
 func (s *State) keepTombstoneOwner(k *Key) {
 	if !k.Present && s.format >= SinceUseFormat {
 		k.ownerToken = s.newerOwnerToken(k)
@@ -32,7 +32,7 @@ func (s *State) newerOwnerToken(k *Key) uint64 {
 	if l.HasHolders() {
 		token = l.Holders[len(l.Holders)-1].Token
 	}
-	if token <= k.Watermark || s.writerOf(token).holder == nil { // writer finds no holder for a token that is not on record
+	if token <= k.Watermark || !s.writerOf(token).onRecord() {
 		return 0
 	}
 	return token

@@ -49,7 +49,8 @@ func (s *State) BlockOf(name string) []Block {
 // Blocks examines up to limit leases whose names sort after "after", and returns the blocked ones in name order. To
 // continue the search, pass next as "after". next is "" when no leases are left.
 func (s *State) Blocks(after string, limit int) (found []Block, next string) {
-	page, more := scan(s.leases, "", after, limit, func(*Lease) bool { return true }) // any prefix (""), and no filter
+	const anyPrefix = ""
+	page, more := scan(s.leases, anyPrefix, after, limit, anyLease)
 	if more {
 		next = page[len(page)-1].Name
 	}
@@ -94,7 +95,7 @@ func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
 	if earlier != nil && !earlier.Unblocking.GetMore() { // a finished request, or such a refusal
 		return earlier
 	}
-	soFar := &fsmpb.Unblocking{RestoreFloor: c.RestoreFloor} // what all commands of the request have done so far
+	soFar := &fsmpb.Unblocking{RestoreFloor: c.RestoreFloor}
 	if earlier != nil {
 		soFar = proto.CloneOf(earlier.Unblocking)
 	}
@@ -107,9 +108,9 @@ func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
 	}
 	o := &fsmpb.Outcome{Unblocking: soFar}
 	if earlier == nil {
-		s.remember(c.Principal, c.Request, o, false) // false: the request neither holds a lease nor waits for one
+		s.remember(c.Principal, c.Request, o, keepUsualTime)
 	} else {
-		s.updateOutcome(c.Principal, c.Request, o, s.clockMS+KeepRequestMS) // the last argument is when to forget it
+		s.updateOutcome(c.Principal, c.Request, o, s.clockMS+KeepRequestMS)
 	}
 	return o
 }

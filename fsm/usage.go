@@ -27,7 +27,7 @@ func ownerHash(lease string) uint16 {
 
 // replace updates the counts when k replaces the record old. Either may be nil.
 func (o owners) replace(old, k *Key) {
-	hadValue, hasValue := old != nil && old.Present, k != nil && k.Present // whether old and k have a value
+	hadValue, hasValue := old != nil && old.Present, k != nil && k.Present
 	if hadValue && hasValue && old.Lease == k.Lease {
 		return
 	}
@@ -82,18 +82,21 @@ func (s *State) StagedBytes() uint64 {
 
 // KeyMemoryBytes estimates the memory that a key from ReadBackup takes once it is restored.
 //
-// The state packs each key into a string, called its row, and stores several rows in one block of a B-tree. The
-// constants 32, 112 and 176 are estimates of fixed overheads in bytes: for a row's numbers and lengths, for a
-// tombstone's item in an index, and for a key that is kept as a Go struct.
+// The state packs each key into a string, called its row, and stores several rows in one block of a B-tree.
 func KeyMemoryBytes(k *fsmpb.KeyRecord) uint64 {
-	row := len(k.Key) + len(k.Lease) + len(k.ContentType) + 32
-	outsideRow := 0 // the memory that the key takes in addition to its row
+	const (
+		rowNumbersBytes    = 32
+		tombstoneItemBytes = 112 // in the index of tombstones
+		keyStructBytes     = 176
+	)
+	row := len(k.Key) + len(k.Lease) + len(k.ContentType) + rowNumbersBytes
+	outsideRow := 0
 	switch {
-	case !k.Present: // a tombstone
-		outsideRow = len(k.Key) + 112 // its item in the index of tombstones
+	case !k.Present:
+		outsideRow = len(k.Key) + tombstoneItemBytes
 	case len(k.Value) > maxPackedValue:
 		// The value is too long for a row, so the key is kept as a Go struct. cap includes the allocator's rounding.
-		outsideRow = len(k.Key) + cap(k.Value) + 176
+		outsideRow = len(k.Key) + cap(k.Value) + keyStructBytes
 	default:
 		row += len(k.Value)
 	}

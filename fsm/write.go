@@ -10,8 +10,8 @@ import (
 // An operation refers to tokens by their position in the write: By is the token that acts on the key, and To is a token
 // of the lease that a move gives the key to.
 //
-// The functions pass two slices around. writers[i] is the writer (holder and lease) of c.Tokens[i]. keys[i] is the current
-// record of the key of c.Ops[i], or nil if that key has no record.
+// The functions pass two slices around. writers[i] is the writer (holder and lease) of c.Tokens[i]. keys[i] is the
+// current record of the key of c.Ops[i], or nil if that key has no record.
 //
 // An operation is a put, delete, fence, move or check. A check only compares a key's version, and a fence only raises
 // its watermark. A move changes the key's owner, or makes the key open, which means that it has no owner.
@@ -19,10 +19,9 @@ import (
 // write checks a guarded write, and then applies all of its operations or none. Both happen in one entry, so no new
 // holder can come between the checks and the changes (P4, P16).
 func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
-	if field := invalidWriteField(c); field != "" { // the name of the first invalid field
+	if field := invalidWriteField(c); field != "" {
 		return invalid(field)
 	}
-	// checkRetry returns nil for a new request. Otherwise it returns the remembered outcome, or a refusal.
 	if o, _ := s.checkRetry(c.Principal, c.Request); o != nil {
 		return o
 	}
@@ -37,7 +36,7 @@ func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
 	o := s.firstRefusal(c, writers, keys)
 	if o == nil {
 		o = s.accept(c, writers, keys)
-	} else if s.countRefusal(o) { // only a refusal that a token has caused gets an event
+	} else if causedByToken := s.countRefusal(o); causedByToken {
 		key := c.Ops[o.OpIndex].Key
 		e := Event{
 			Kind: EventRefused, Name: key, Principal: c.Principal, Token: o.Token,
@@ -48,8 +47,7 @@ func (s *State) write(c *fsmpb.Write) *fsmpb.Outcome {
 		}
 		s.emit(e)
 	}
-	// Keep the outcome for retries. false: the request neither holds a lease nor waits for one.
-	s.remember(c.Principal, c.Request, o, false)
+	s.remember(c.Principal, c.Request, o, keepUsualTime)
 	return o
 }
 
@@ -75,8 +73,8 @@ func (s *State) writes(c *fsmpb.Writes) *fsmpb.Outcome {
 	return all
 }
 
-// firstRefusal returns the outcome of the first check that the write fails, or nil if it passes all. The order of the checks
-// is part of the contract: see "Guarded writes" in docs/internals/architecture.md.
+// firstRefusal returns the outcome of the first check that the write fails, or nil if it passes all. The order of the
+// checks is part of the contract: see "Guarded writes" in docs/internals/architecture.md.
 func (s *State) firstRefusal(c *fsmpb.Write, writers []writer, keys []*Key) *fsmpb.Outcome {
 	mustBeLive := c.Guard == fsmpb.Guard_GUARD_HELD
 	for _, op := range c.Ops {
@@ -99,10 +97,8 @@ func (s *State) firstRefusal(c *fsmpb.Write, writers []writer, keys []*Key) *fsm
 	// 3. No token may be below its key's watermark.
 	for i, op := range c.Ops {
 		k := keys[i]
-		for _, tokenPos := range tokenPositions(op) { // token is a position in c.Tokens, and not the token itself
-			// open says whether the key counts as open for this token. It does if it has no owner, except for the token
-			// that receives the key in a move (To): that token is treated as if its lease owned the key already. mark
-			// returns the number to compare, which is usually the token.
+		for _, tokenPos := range tokenPositions(op) {
+			// For the token that receives the key in a move, the key counts as owned by its lease already.
 			open := k != nil && k.Lease == "" && (op.To == nil || tokenPos != *op.To)
 			if k != nil && writers[tokenPos].newWatermark(open) < k.Watermark {
 				return s.refuse(c, i, tokenPos, fsmpb.Code_CODE_STALE_TOKEN, fsmpb.Reason_REASON_BELOW_WATERMARK)
@@ -132,14 +128,14 @@ func (s *State) firstRefusal(c *fsmpb.Write, writers []writer, keys []*Key) *fsm
 	return nil
 }
 
-// tokenRefusal makes the checks of the write's i-th token that don't depend on any key. It returns the refusal, or nil if
-// the token passes.
+// tokenRefusal makes the checks of the write's i-th token that don't depend on any key. It returns the refusal, or nil
+// if the token passes.
 func (s *State) tokenRefusal(c *fsmpb.Write, i int, w writer, mustBeLive bool) *fsmpb.Outcome {
 	t := c.Tokens[i]
 	switch {
 	case t.Token >= s.index: // a token is the index of an earlier entry
 		return s.refuseToken(c, i, fsmpb.Code_CODE_TOKEN_NOT_ISSUED, fsmpb.Reason_REASON_NONE)
-	case w.holder == nil:
+	case !w.onRecord():
 		return s.notOnRecord(c, i)
 	case w.holder.Principal != c.Principal:
 		return &fsmpb.Outcome{Code: fsmpb.Code_CODE_FORBIDDEN}
@@ -231,8 +227,10 @@ type writer struct {
 	oldestLiveToken uint64 // of the lease; 0 if none is live
 }
 
-// newWatermark returns the number that a write compares with the key's watermark, and then stores as the new watermark. open
-// says whether the key is open.
+func (w writer) onRecord() bool { return w.holder != nil }
+
+// newWatermark returns the number that a write compares with the key's watermark, and then stores as the new watermark.
+// open says whether the key is open.
 //
 // The number is usually the writer's token. But under a shared lease, a write by a newer holder would then lock the
 // older holders out. So on the keys that a shared lease owns, all its holders use the lease's oldest live token. On an
@@ -247,7 +245,7 @@ func (w writer) newWatermark(open bool) uint64 {
 
 // writerOf looks up the holder and the lease of a token.
 func (s *State) writerOf(token uint64) (w writer) {
-	leaseName, ok := s.leaseByToken.Get(token) // the name of the token's lease
+	leaseName, ok := s.leaseByToken.Get(token)
 	if !ok || token <= s.floor {
 		return w
 	}
@@ -263,16 +261,16 @@ func (s *State) watermark(key string) uint64 {
 	return 0
 }
 
-// accept applies the operations of a write that has passed every check. Those checks have compared the writers' marks
-// with the old watermarks, so no watermark falls (P5).
+// accept applies the operations of a write that has passed every check. Those checks have compared the new watermarks
+// with the old ones, so no watermark falls (P5).
 func (s *State) accept(c *fsmpb.Write, writers []writer, keys []*Key) *fsmpb.Outcome {
 	o := &fsmpb.Outcome{Version: s.index, Ops: make([]*fsmpb.OpOutcome, len(c.Ops))}
 	for i, op := range c.Ops {
-		k, result := keys[i], &fsmpb.OpOutcome{Kind: op.Kind, Key: op.Key} // result is the result of this operation
+		k, result := keys[i], &fsmpb.OpOutcome{Kind: op.Kind, Key: op.Key}
 		o.Ops[i] = result
 		if next := s.keyAfter(op, writers, k); next != nil {
 			result.Deleted = op.Kind == fsmpb.WriteOp_KIND_DELETE && k.Present
-			s.keepTombstoneOwner(next) // makes a tombstone stay while any token that its owner has now can write
+			s.keepTombstoneOwner(next)
 			s.replaceKey(op.Key, k, next)
 			s.emitKeyEvent(op.Kind, writers[op.By], next, k)
 			k = next
@@ -313,7 +311,9 @@ func (s *State) keyAfter(op *fsmpb.WriteOp, writers []writer, old *Key) *Key {
 	switch {
 	case op.Kind != fsmpb.WriteOp_KIND_MOVE: // only a move changes the owner
 	case op.To != nil:
-		next.Lease, next.Watermark = writers[*op.To].lease.Name, writers[*op.To].newWatermark(false) // false: the key is not open
+		const open = false
+		receiver := writers[*op.To]
+		next.Lease, next.Watermark = receiver.lease.Name, receiver.newWatermark(open)
 	default: // the move opens the key
 		// The watermark becomes the newest token of the acting lease, so no holder of that lease has had a greater one.
 		next.Lease, next.Watermark = "", w.lease.LastToken

@@ -22,7 +22,7 @@ type Rows struct {
 	buf    Packed                     // a reused buffer for building a block
 }
 
-func NewRows() Rows { return Rows{blocks: btree.NewMap[string, string](0)} } // 0 selects the B-tree's default degree
+func NewRows() Rows { return Rows{blocks: btree.NewMap[string, string](defaultDegree)} }
 
 // block returns the block that has the row of that name, or into which that row belongs, and the name of the block's
 // first row. Both are "" if there are no rows.
@@ -42,7 +42,7 @@ func (t *Rows) block(name string) (first, block string) {
 // and end are both the offset at which they would be inserted.
 func seek(block, name string) (begin, end int, row string, found bool) {
 	for unread := Fields(block); unread != ""; {
-		begin = len(block) - len(unread) // f is the unread rest of the block, so this is the offset of the next name
+		begin = len(block) - len(unread)
 		switch n, row := unread.Text(), unread.Text(); {
 		case n == name:
 			return begin, len(block) - len(unread), row, true
@@ -156,8 +156,9 @@ func (t *Rows) Len() int { return t.count }
 // Last returns the greatest name, or "" if there are no rows.
 func (t *Rows) Last() (name string) {
 	_, block, _ := t.blocks.Max()
-	for unread := Fields(block); unread != ""; unread.Text() { // the body reads a name, and the loop's unread.Text() skips its row
+	for unread := Fields(block); unread != ""; {
 		name = unread.Text()
+		unread.Text() // skip its row
 	}
 	return name
 }

@@ -73,9 +73,10 @@ func (t *Table[T]) Set(name string, v *T) {
 		}
 	case isCached:
 		t.cache[i].record, t.cache[i].dirty = v, true
-	// The record is not cached. store writes its row, and returns true if the record could be packed. Only then is it
-	// also cached, in place of the oldest cached record.
-	case t.store(name, v):
+	default:
+		if isPacked := t.store(name, v); !isPacked {
+			return
+		}
 		t.evict(t.oldest)
 		t.cache[t.oldest], t.slots[name] = cached[T]{name: name, record: v}, t.oldest
 		t.oldest = (t.oldest + 1) % len(t.cache)

@@ -10,6 +10,9 @@ import (
 // of the generic B-tree types, the compiler would instantiate all their methods again in each package that uses
 // fsm.State, which takes seconds.
 
+// defaultDegree lets the library choose the size of a B-tree's nodes.
+const defaultDegree = 0
+
 // A Tree is a sorted set of items. Get and Delete find the item that sorts equal to their argument. Scan and Ascend
 // call visit in ascending order until it returns false.
 type Tree[T any] interface {
@@ -48,8 +51,10 @@ type Map[K cmp.Ordered, V any] interface {
 	Copy() Map[K, V] // the copy shares the map's nodes until either of the two is changed
 }
 
-// NewMap returns an empty Map. It is not safe for concurrent changes. The 0 selects the B-tree's default degree.
-func NewMap[K cmp.Ordered, V any]() Map[K, V] { return treeMap[K, V]{btree.NewMap[K, V](0)} }
+// NewMap returns an empty Map. It is not safe for concurrent changes.
+func NewMap[K cmp.Ordered, V any]() Map[K, V] {
+	return treeMap[K, V]{btree.NewMap[K, V](defaultDegree)}
+}
 
 type treeMap[K cmp.Ordered, V any] struct{ *btree.Map[K, V] }
 
