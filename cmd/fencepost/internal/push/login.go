@@ -24,15 +24,14 @@ type Terminal struct {
 // and without prompts, so that the timeouts of unreachable machines don't add up. It then goes through the machines
 // that need input from the user, one at a time.
 func (o SSH) login(ctx context.Context, nodes []*node) {
-	// false: ssh must not prompt the user.
-	inParallel(nodes, func(n *node) { n.session, n.failure = o.dial(ctx, n.Host, false) })
+	inParallel(nodes, func(n *node) { n.session, n.failure = o.dial(ctx, n.Host, noPrompts) })
 	for _, n := range nodes {
 		if n.failure != nil && sshWouldAsk(n.failure) {
 			if o.Terminal == nil {
 				n.failure = fmt.Errorf("%w Check that 'ssh %s' logs in without a question", n.failure, n.Host)
 				continue
 			}
-			n.session, n.failure = o.dial(ctx, n.Host, true) // true: ssh may prompt the user
+			n.session, n.failure = o.dial(ctx, n.Host, allowPrompts)
 		}
 		if n.failure == nil && n.session.wantsPassword {
 			n.failure = o.Terminal.answerSudo(ctx, n)

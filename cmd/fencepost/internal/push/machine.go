@@ -145,10 +145,13 @@ func (n *node) findData() (err error) {
 // readIdentity returns the identity in a data directory on the machine. It is zero if there is none.
 func (n *node) readIdentity(dataDir string) (id datadir.Identity, err error) {
 	name := path.Join(dataDir, "node.json")
-	found, err := n.describe([]string{name}, 0)  // 0: no clock skew, because the file's time is not needed
+	found, err := n.describe([]string{name}, ignoreSkew)
 	_ = json.Unmarshal(found[name].content, &id) // the node itself reports a damaged file
 	return id, err
 }
+
+// ignoreSkew stands in for the result of clockSkew where a file's time is not needed.
+const ignoreSkew time.Duration = 0
 
 // clockSkew returns how far the machine's clock is ahead of the local one, or a negative duration if it is behind. The
 // machine read its clock at some unknown time during the call. So only the part of the difference that lies outside the
@@ -161,8 +164,9 @@ func (n *node) clockSkew() (time.Duration, error) {
 		return 0, err
 	}
 	remoteTime, err := parseTime(fields(lines)["clock"])
-	// The first term counts if the machine's time is after the answer, and the second if it is before the request.
-	return max(0, remoteTime.Sub(answeredAt)) + min(0, remoteTime.Sub(askedAt)), err
+	afterAnswer := max(0, remoteTime.Sub(answeredAt))
+	beforeRequest := min(0, remoteTime.Sub(askedAt))
+	return afterAnswer + beforeRequest, err
 }
 
 // parseTime parses a Unix time of the form SECONDS.NANOSECONDS.

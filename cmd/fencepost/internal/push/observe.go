@@ -121,7 +121,8 @@ func (n *node) askStatus(ctx context.Context) (*cluster.PeerStatus, *x509.Certif
 
 // checkReady returns nil if the node reports that it is ready, and otherwise the reason.
 func (n *node) checkReady(ctx context.Context) error {
-	_, _, err := n.get(ctx, "/readyz", "") // "": no Authorization header
+	const noAuthorization = ""
+	_, _, err := n.get(ctx, "/readyz", noAuthorization)
 	return err
 }
 

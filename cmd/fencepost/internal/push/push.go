@@ -216,8 +216,8 @@ func (p *push) lock() error {
 	// the ssh session.
 	waitSeconds := strconv.FormatFloat(min(p.Wait, callTimeout/2).Seconds(), 'f', 3, 64)
 	for i, n := range nodes {
-		// Refuse if an earlier node has the same directory on the same machine.
-		if j := slices.IndexFunc(nodes[:i], func(o *node) bool { return o.machine.directoryID == n.machine.directoryID }); j >= 0 {
+		sharesDirectory := func(o *node) bool { return o.machine.directoryID == n.machine.directoryID }
+		if j := slices.IndexFunc(nodes[:i], sharesDirectory); j >= 0 {
 			return fmt.Errorf("no machine was changed: ssh leads to the same machine for %s and %s, and one directory can't have both folders", nodes[j].Name, n.Name)
 		}
 		if _, err := n.session.call(command("lock", waitSeconds)); err != nil {
@@ -230,11 +230,12 @@ func (p *push) lock() error {
 // installInRounds installs the folders. Each round installs what is safe now, and waits until the nodes use it, which
 // may make the next step of a rotation safe. A dry run only simulates the rounds.
 func (p *push) installInRounds(ctx context.Context) error {
+	trustsAPICA := func(n *node) bool {
+		return issuerOf(n.Files["api.crt"], certificatesIn(n.onMachine("api-ca.crt"))) != nil
+	}
 	// If no machine trusts the API's CA yet, the clients probably don't either. So this push then leaves the old API
 	// certificates in use.
-	apiCAIsNew := !slices.ContainsFunc(p.withoutFailure(), func(n *node) bool {
-		return issuerOf(n.Files["api.crt"], certificatesIn(n.onMachine("api-ca.crt"))) != nil
-	})
+	apiCAIsNew := !slices.ContainsFunc(p.withoutFailure(), trustsAPICA)
 	for round := 0; round < maxRounds && ctx.Err() == nil; round++ {
 		changes := p.planRound(apiCAIsNew)
 		if len(changes) == 0 && round > 0 {
@@ -254,9 +255,8 @@ func (p *push) installInRounds(ctx context.Context) error {
 			return err
 		}
 		inParallel(p.withoutFailure(), func(n *node) {
-			// The first round also waits for selected nodes that get no files, but don't yet use those that they
-			// have.
-			if changes[n] != nil || round == 0 && n.selected && n.filesUnconfirmed != nil {
+			awaitsEarlierFiles := round == 0 && n.selected && n.filesUnconfirmed != nil
+			if changes[n] != nil || awaitsEarlierFiles {
 				p.installAndAwait(ctx, n, changes[n])
 			}
 		})
@@ -301,7 +301,8 @@ func (n *node) filesToInstall(files map[string][]byte) map[string][]byte {
 	changed := map[string][]byte{}
 	for name, content := range files {
 		f := n.machine.files[name]
-		if f.checksum != setup.Checksum(content) || !f.notRegular && (f.ownerID != n.machine.ownerID || f.mode != modeOf(name)) {
+		wrongAccess := !f.notRegular && (f.ownerID != n.machine.ownerID || f.mode != modeOf(name))
+		if f.checksum != setup.Checksum(content) || wrongAccess {
 			changed[name] = content
 		}
 	}
@@ -350,8 +351,9 @@ func (p *push) rememberIntermediate(changes map[*node]map[string][]byte, until t
 // latestStatus returns the status of the member that has applied the most entries, or nil if no member has answered.
 func (p *push) latestStatus() (latest *cluster.PeerStatus) {
 	for _, n := range p.withoutFailure() {
-		// A node is a member if it has a cluster, and has not been removed from it.
-		if s := n.status; s != nil && s.ClusterID != "" && !s.Removed && (latest == nil || s.Index > latest.Index) {
+		s := n.status
+		isMember := s != nil && s.ClusterID != "" && !s.Removed
+		if isMember && (latest == nil || s.Index > latest.Index) {
 			latest = s
 		}
 	}

@@ -74,7 +74,8 @@ func (p *push) reportOn(n *node) NodeReport {
 	r.Notes = append(r.Notes, n.heldBackNotes...)
 	// The notes so far mean that the push is unfinished. Those that follow are only advice.
 	r.Done = len(r.Notes) == 0
-	if r.NeedsRestart = n.needsRestart() && n.unitAction == ""; r.NeedsRestart {
+	r.NeedsRestart = n.needsRestart() && n.unitAction == ""
+	if r.NeedsRestart {
 		r.Notes = append(r.Notes, "uses the changed settings of "+configFile+" only after a restart; --restart does that")
 	}
 	if n.joinOnlyWarning != "" {

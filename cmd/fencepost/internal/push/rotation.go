@@ -100,8 +100,7 @@ func (s *survey) keepCertificate(n *node, portName string, next *step) {
 func (s *survey) keepCAs(n *node, portName string, next *step) {
 	bundle := portName + "-ca.crt"
 	installed, wanted := certificatesIn(n.onMachine(bundle)), certificatesIn(n.Files[bundle])
-	// The folder's bundle drops no CA that the machine trusts.
-	if len(without(installed, wanted)) == 0 {
+	if dropped := without(installed, wanted); len(dropped) == 0 {
 		return
 	}
 	lacking := s.notKnownTo(func(m *node) bool { return issuerOf(m.onMachine(portName+".crt"), wanted) != nil })

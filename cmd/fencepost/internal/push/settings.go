@@ -122,7 +122,7 @@ func (n *node) readInput(name string, private bool) ([]byte, error) {
 		return nil, err
 	}
 	answer, exists := fields(lines)["input"]
-	f, err := parseFile(answer, 0)       // 0: no clock skew, because the file's time is not needed
+	f, err := parseFile(answer, ignoreSkew)
 	if !exists || f.checksum == "none" { // "none": it is not a file, but for example a directory
 		return nil, fmt.Errorf("the file %s is neither in the node's folder nor on its machine", name)
 	}
@@ -135,6 +135,6 @@ func (n *node) readInput(name string, private bool) ([]byte, error) {
 // isUnreadableBy reports whether a user definitely can't read the file, whatever groups the unit gives that user.
 func (f file) isUnreadableBy(userID string) bool {
 	mode, err := strconv.ParseUint(f.mode, 8, 32)
-	// Neither the group nor others may read the file, and the user is neither its owner nor root.
-	return err == nil && mode&0o044 == 0 && userID != f.ownerID && userID != "0"
+	const groupOrOthersRead, rootID = 0o044, "0"
+	return err == nil && mode&groupOrOthersRead == 0 && userID != f.ownerID && userID != rootID
 }

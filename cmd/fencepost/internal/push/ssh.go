@@ -73,6 +73,12 @@ type session struct {
 	wantsPassword bool // the shell is not ready yet: call sendPassword first
 }
 
+// The values of dial's argument interactive.
+const (
+	noPrompts    = false
+	allowPrompts = true
+)
+
 // dial logs in to host. Unless interactive is set, ssh fails instead of prompting the user.
 func (o SSH) dial(ctx context.Context, host string, interactive bool) (*session, error) {
 	// Use no pseudo-terminal, send keep-alives, and ignore port forwardings and remote commands in the user's ssh

@@ -38,7 +38,7 @@ func (p *push) startNodes(ctx context.Context) {
 		n.unitFailure = p.whyNotStart(n)
 	}
 	stopped = slices.DeleteFunc(stopped, func(n *node) bool { return n.unitFailure != nil })
-	formed := slices.ContainsFunc(p.withoutFailure(), (*node).hasData) // some node has a cluster's data
+	formed := slices.ContainsFunc(p.withoutFailure(), (*node).hasData)
 	runningAfterStart := len(stopped) + len(p.where(func(n *node) bool { return n.running }))
 	// Wait for readiness only if it is possible: a new cluster needs all nodes, and an existing one needs a majority.
 	canBeReady := runningAfterStart == len(p.nodes) || formed && runningAfterStart > len(p.nodes)/2
@@ -47,9 +47,8 @@ func (p *push) startNodes(ctx context.Context) {
 
 // whyNotStart returns an error if the push can't or must not start the node.
 func (p *push) whyNotStart(n *node) error {
-	// Both o and n have data, but of different clusters.
 	ofOtherCluster := func(o *node) bool {
-		return o.machine.data.ClusterID != "" && n.machine.data.ClusterID != "" && o.machine.data.ClusterID != n.machine.data.ClusterID
+		return o.hasData() && n.hasData() && o.machine.data.ClusterID != n.machine.data.ClusterID
 	}
 	switch {
 	case !n.machine.service.hasUnit:
@@ -87,7 +86,8 @@ func (p *push) restartNodes(ctx context.Context) {
 			n.unitFailure = fmt.Errorf("was not restarted: %w", abortReason)
 			continue
 		}
-		p.runSystemctl(ctx, n, "restarted", true, "restart") // true: wait until the node is ready
+		const awaitReady = true
+		p.runSystemctl(ctx, n, "restarted", awaitReady, "restart")
 		if cmp.Or(n.failure, n.unitFailure) != nil {
 			abortReason = fmt.Errorf("%s is not ready after its restart", n.Name)
 		}
