@@ -102,8 +102,8 @@ func (p *plan) planTLSFiles(n Node, t *portCAs) (time.Time, error) {
 		return time.Time{}, err
 	}
 	var key crypto.Signer
-	// The node has a certificate, but another CA than the issuing one has signed it.
-	if cert != nil && cert.CheckSignatureFrom(t.issuer) != nil {
+	fromOtherCA := cert != nil && cert.CheckSignatureFrom(t.issuer) != nil
+	if fromOtherCA {
 		if !p.issuedByTrustedCA(cert, t.portName) {
 			return time.Time{}, fmt.Errorf("%s.crt is not from a trusted CA in %s: repeat 'fencepost init ca use' if that was interrupted, or else move the file and its key away", p.path(file), p.path(caFolder))
 		}
@@ -115,14 +115,15 @@ func (p *plan) planTLSFiles(n Node, t *portCAs) (time.Time, error) {
 	} else {
 		key, err = p.keyOrNew(file + ".key")
 	}
-	// Issue a certificate if a renewal was requested, there is none, it is for another private key, or it lacks the
-	// right host names.
-	if err == nil && (p.renew || cert == nil || !keyMatches(cert, key) || !p.hasRightNames(cert, n)) {
-		p.warnOfLostNames(cert, n)
-		cert, err = p.issue(file+".crt", n, key, t)
-	}
 	if err != nil {
 		return time.Time{}, err
+	}
+	needsCertificate := p.renew || cert == nil || !keyMatches(cert, key) || !p.hasRightNames(cert, n)
+	if needsCertificate {
+		p.warnOfLostNames(cert, n)
+		if cert, err = p.issue(file+".crt", n, key, t); err != nil {
+			return time.Time{}, err
+		}
 	}
 	return cert.NotAfter, nil
 }

@@ -211,5 +211,6 @@ func (s *settings) set(key string, value any) {
 	if n.Kind == yaml.SequenceNode {
 		n.Style = yaml.FlowStyle // planWrite a list on one line: [a, b]
 	}
-	n.LineComment, n.Anchor, s.changed = comment, anchor, true
+	n.LineComment, n.Anchor = comment, anchor
+	s.changed = true
 }

@@ -74,10 +74,10 @@ type state struct {
 // Create only completes and updates the folders, and args may be empty.
 func (d Directory) Create(args []string) (*Report, error) {
 	if len(args) == 0 {
-		// Leave the state as it is, and only make the files agree with it.
-		return d.update(func(*plan) error { return nil })
+		return d.update(keepState)
 	}
-	nodes, err := parseNodes(args, nil) // nil: there are no nodes yet
+	var noKnownNodes []Node
+	nodes, err := parseNodes(args, noKnownNodes)
 	if err == nil {
 		err = checkNodes(nodes)
 	}
@@ -194,7 +194,8 @@ func open(dir string) (p *plan, unlock func() error, err error) {
 // p.isNewCluster.
 func (p *plan) loadState() error {
 	text, err := p.read(stateFile) // nil if the file does not exist
-	if p.isNewCluster = text == nil; p.isNewCluster {
+	p.isNewCluster = text == nil
+	if p.isNewCluster {
 		return err
 	}
 	p.warnOfInvisibleCharacters(stateFile, text)

@@ -62,8 +62,7 @@ func (d Directory) Export(dryRun bool) (*Export, error) {
 // read plans the update of the folders, and fills e.Folders with the contents that they will have afterwards.
 func (e *Export) read() error {
 	p := e.plan
-	// Leave the state as it is, and plan only the writes that make the files agree with it.
-	if err := p.prepare(func(*plan) error { return nil }); err != nil {
+	if err := p.prepare(keepState); err != nil {
 		return err
 	}
 	// prepare updates the history only if it has planned a write. Otherwise update it here, because the operator may

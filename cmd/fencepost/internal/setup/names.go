@@ -23,8 +23,9 @@ func parseExtraName(text string) (string, error) {
 	if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
 		host = host[1 : len(host)-1]
 	}
-	_, ipErr := netip.ParseAddr(host) // nil if host is an IP address
-	if ipErr != nil && strings.ContainsAny(host, ":/") {
+	_, ipErr := netip.ParseAddr(host)
+	isIP := ipErr == nil
+	if !isIP && strings.ContainsAny(host, ":/") {
 		return "", fmt.Errorf("extra name %q: give only a host name or an IP address, without a port or https://", text)
 	}
 	host, err := canonicalHost(host)
@@ -33,7 +34,7 @@ func parseExtraName(text string) (string, error) {
 		return "", fmt.Errorf("extra name %q: %w", text, err)
 	case !wildcard:
 		return host, nil
-	case ipErr == nil || !strings.Contains(host, "."): // such as *.10.0.0.1 or *.com
+	case isIP || !strings.Contains(host, "."): // such as *.10.0.0.1 or *.com
 		return "", fmt.Errorf("extra name %q: a wildcard needs a domain of at least two parts, as in *.example.com", text)
 	}
 	return "*." + host, nil

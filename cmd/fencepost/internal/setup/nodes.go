@@ -160,17 +160,18 @@ func splitAddress(address string) (host string, ports []string, err error) {
 	if m := regexp.MustCompile(`^\[([^\]]*)\](:.*)?$`).FindStringSubmatch(address); m != nil {
 		return m[1], strings.Split(m[2], ":")[1:], nil
 	}
-	_, ipErr := netip.ParseAddr(address) // nil if the whole address is an IP address, without ports
+	_, ipErr := netip.ParseAddr(address)
+	isIPWithoutPorts := ipErr == nil
 	// Refuse an address such as fd00::1:7001, which is a valid IPv6 address both with and without its last part.
 	// Here m[2] is a last part of four or five digits, which looks like a port, and m[1] is what precedes it.
 	if m := regexp.MustCompile(`^(.*:.*):([1-9]\d{3,4})$`).FindStringSubmatch(address); m != nil {
-		if _, err := netip.ParseAddr(m[1]); err == nil && ipErr == nil {
+		if _, err := netip.ParseAddr(m[1]); err == nil && isIPWithoutPorts {
 			return "", nil, fmt.Errorf("%s could be a port or part of the address: write [%s]:%[1]s or [%[3]s]", m[2], m[1], address)
 		}
 	}
 	parts := strings.Split(address, ":")
 	switch {
-	case ipErr == nil:
+	case isIPWithoutPorts:
 		return address, nil, nil
 	case len(parts) > 3 || strings.Contains(address, "::") || strings.ContainsAny(address, "[]"): // probably IPv6 without proper brackets
 		return "", nil, errors.New("write HOST, HOST:PORT or HOST:PORT:RAFT-PORT, with an IPv6 address in brackets: [fd00::1]:7001")
@@ -246,8 +247,8 @@ func checkNodes(nodes []Node) error {
 			}
 			nameByAddress[address] = n.Name
 		}
-		// Refuse a node on a loopback address if another node has an IP address that is not one.
-		if n.isLoopback() && slices.ContainsFunc(nodes, func(o Node) bool { return o.ip().IsValid() && !o.isLoopback() }) {
+		hasNetworkIP := func(o Node) bool { return o.ip().IsValid() && !o.isLoopback() }
+		if n.isLoopback() && slices.ContainsFunc(nodes, hasNetworkIP) {
 			return fmt.Errorf("other machines can't reach %s at the loopback address %s: give its address in the network", n.Name, n.Host)
 		}
 	}

@@ -74,6 +74,9 @@ func (p *plan) prepare(change func(*plan) error) error {
 	return p.recordHistory()
 }
 
+// keepState is the change of a subcommand that only makes the files agree with the state.
+func keepState(*plan) error { return nil }
+
 // create sets the state of a new cluster. If the cluster exists, create only checks that it has these nodes.
 func (p *plan) create(nodes []Node) error {
 	if !p.isNewCluster {
@@ -84,8 +87,11 @@ func (p *plan) create(nodes []Node) error {
 		}
 		return nil
 	}
-	// CA number 1 is created now. It is the only trusted one, and issues the certificates.
-	p.Nodes, p.TrustedCAs, p.IssuingCA, p.addedCA = nodes, []int{1}, 1, 1
+	const firstCA = 1
+	p.Nodes = nodes
+	p.TrustedCAs = []int{firstCA}
+	p.IssuingCA = firstCA
+	p.addedCA = firstCA
 	if len(nodes) != 3 && len(nodes) != 5 {
 		p.warn("a cluster should have 3 or 5 nodes, and this one has %d: it survives %d failures", len(nodes), (len(nodes)-1)/2)
 	}

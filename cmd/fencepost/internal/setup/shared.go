@@ -139,8 +139,8 @@ func (in inheritance) copyIfFileSetting(key, name string) error {
 	}
 	target := path.Join(path.Dir(in.file), name)
 	present, err := in.read(target)
-	// There is nothing to do if the new folder has the file already, or a planned step will write it.
-	if err != nil || present != nil || slices.ContainsFunc(in.steps, func(s step) bool { return s.name == target }) {
+	writesTarget := func(s step) bool { return s.name == target }
+	if err != nil || present != nil || slices.ContainsFunc(in.steps, writesTarget) {
 		return err
 	}
 	var contents [][]byte
@@ -152,9 +152,9 @@ func (in inheritance) copyIfFileSetting(key, name string) error {
 		contents = append(contents, content)
 	}
 	contents = slices.CompactFunc(contents, bytes.Equal)
-	// Copy the file if it holds CA certificates, its name has no directory, and all other folders have it with the same
-	// content.
-	if in.flagHas(key, options.CA) && path.Base(name) == path.Clean(name) && len(contents) == 1 && contents[0] != nil {
+	directlyInFolder := path.Base(name) == path.Clean(name)
+	sameInAllFolders := len(contents) == 1 && contents[0] != nil
+	if in.flagHas(key, options.CA) && directlyInFolder && sameInAllFolders {
 		return in.planWrite(target, contents[0], publicFileMode)
 	}
 	in.warn("%s has %s: %s, as the other nodes do: give the new node that file", in.path(in.file), key, name)
