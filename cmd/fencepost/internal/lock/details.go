@@ -40,24 +40,24 @@ func detailsOfExit(began, ended time.Time, status syscall.WaitStatus) rundetails
 	return d
 }
 
-// describe sets the details for the next write of the job's record. It does nothing unless the job runs once.
-func (k *lock) describe(d rundetails.Details) {
+// setDetails sets the details for the next write of the job's record. It does nothing unless the job runs once.
+func (k *lock) setDetails(d rundetails.Details) {
 	if k.turn != nil {
 		rundetails.Of(k.turn).Details = d
 	}
 }
 
-// describeStart sets the details of a run that is beginning. With --at-most-once, the start already counts as the run's
-// success, so describeStart sets the time of success too.
-func (k *lock) describeStart(began time.Time) {
-	k.describe(rundetails.Details{Began: recordTime(began)})
+// setStartDetails sets the details of a run that is beginning. With --at-most-once, the start already counts as the
+// run's success, so setStartDetails sets the time of success too.
+func (k *lock) setStartDetails(began time.Time) {
+	k.setDetails(rundetails.Details{Began: recordTime(began)})
 	if k.Once.AtMostOnce {
 		rundetails.Of(k.turn).Succeeded = began
 	}
 }
 
-// begin checks under the lease l whether the job is due. If so, it writes the new run to the job's record, with its
-// start time as a detail. It returns the run, and whether the job is due.
+// beginIfDue checks under the lease l whether the job is due. If so, it writes the new run to the job's record, with
+// its start time as a detail. It returns the run, and whether the job is due.
 //
 // The details must not use up so much of the cluster's data quota that the next run can't write the record. To admit a
 // write, the cluster needs room for both the old and the new value. So if a write with details replaces an existing
@@ -65,28 +65,28 @@ func (k *lock) describeStart(began time.Time) {
 //
 // Only the first run of an at-most-once job has no record to replace. (For other jobs, the client makes a trial write
 // first.) So that run writes the record without details, and adds them in a second write.
-func (k *lock) begin(ctx context.Context, l *client.Lease) (client.OnceRun, bool, error) {
+func (k *lock) beginIfDue(ctx context.Context, l *client.Lease) (client.OnceRun, bool, error) {
 	began := k.now()
 	// The usual case: the job is not at-most-once, or it has a record already.
 	if !k.Once.AtMostOnce || rundetails.Of(k.turn).Stored != nil {
-		k.describeStart(began)
+		k.setStartDetails(began)
 		return k.turn.Begin(ctx, l)
 	}
 	run, due, err := k.turn.Begin(ctx, l)
 	if err == nil && due {
-		k.describeStart(began)
-		k.noteDetails()
+		k.setStartDetails(began)
+		k.writeDetails()
 	}
 	return run, due, err
 }
 
-// noteDetails writes the current details to the job's record, without changing the run's state. The details are only
+// writeDetails writes the current details to the job's record, without changing the run's state. The details are only
 // for people, so a failure is ignored.
-func (k *lock) noteDetails() {
+func (k *lock) writeDetails() {
 	if k.turn == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), k.limits.end) // a short timeout, normally one second
+	ctx, cancel := context.WithTimeout(context.Background(), k.limits.details)
 	defer cancel()
 	_ = rundetails.Of(k.turn).Rewrite(ctx)
 }

@@ -24,8 +24,8 @@ const (
 	// job. The shorter that machine's --wait, the likelier that is, and it probably uses the same --wait as we do. So
 	// if our wait is below shortWait, we sleep for headStart before we acquire, to let that machine go first.
 	//
-	// We also add a suffix to our holder label (noteMark), which tells other locks to retry. That alone is not enough,
-	// because older versions of lock and the client libraries ignore the suffix.
+	// We also add a suffix to our holder label (failedStartSuffix), which tells other locks to retry. That alone is not
+	// enough, because older versions of lock and the client libraries ignore the suffix.
 	shortWait = 10 * time.Second
 	headStart = 5 * time.Second
 )
@@ -37,9 +37,9 @@ const (
 	reasonFence         = "fence failed"
 )
 
-// reasonOf returns the reason to store for an error from finding or starting the program. err must already carry its
-// exit code, ExitNotFound or ExitNotExecutable.
-func reasonOf(err error) string {
+// failedStartReason returns the reason to store for an error from finding or starting the program. err must already
+// carry its exit code, ExitNotFound or ExitNotExecutable.
+func failedStartReason(err error) string {
 	if exit.Code(err) == ExitNotFound {
 		return reasonNotFound
 	}
@@ -84,8 +84,10 @@ func (k *lock) recordFailedLookup(ctx context.Context, reason string) {
 	if err != nil {
 		return
 	}
-	defer k.notify()()                    // catch signals until this function returns
-	k.recordFailedStart(ctx, nil, reason) // nil: we don't hold the lease
+	stopCatching := k.catchForwardedSignals()
+	defer stopCatching()
+	var noLease *client.Lease
+	k.recordFailedStart(ctx, noLease, reason)
 }
 
 // recordFailedStart stores the failed start in the job's record. It does nothing unless the job runs once. l is nil
@@ -96,8 +98,7 @@ func (k *lock) recordFailedStart(ctx context.Context, l *client.Lease, reason st
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// untilSignal runs the function, and calls cancel if such a signal arrives.
-	k.untilSignal(cancel, func() {
+	k.runInterruptibly(cancel, func() {
 		if l == nil {
 			k.failedStart.acquireAndRecord(ctx, reason)
 		} else {
@@ -122,8 +123,7 @@ func (f *failedStart) acquireAndRecord(ctx context.Context, reason string) {
 			return
 		}
 	}
-	// This claim has a short TTL, and doesn't wait. marked adds the suffix to the holder label.
-	brief := Claim{Holder: marked(f.claim.Holder), TTL: f.limits.ttl, Slots: f.claim.Slots, Take: f.claim.Take}
+	brief := Claim{Holder: withFailedStartSuffix(f.claim.Holder), TTL: f.limits.ttl, Slots: f.claim.Slots, Take: f.claim.Take}
 	acquiring, cancel := context.WithTimeout(ctx, f.limits.step)
 	defer cancel()
 	l, err := f.client.Acquire(acquiring, f.lease, brief.Options()...)
@@ -156,17 +156,16 @@ func (f *failedStart) shouldRecord(ctx context.Context) bool {
 	if err != nil || !due {
 		return false
 	}
-	// Parse the record that Check has just read. ok is false if there is none. The nil is the lease, which is not
-	// needed here.
-	stored, ok := lastruns.Judge(rundetails.Of(f.turn).Stored, nil)
+	// Parse the record that Check has just read. The lease's state is not needed for that.
+	stored, hasRecord := lastruns.Judge(rundetails.Of(f.turn).Stored, nil)
 	ours.Holder = f.claim.Holder
-	return !ok || !hides(ours, stored)
+	return !hasRecord || !wouldHide(ours, stored)
 }
 
-// hides reports whether recording our failed start (ours) would overwrite a run that should be kept. stored is the
+// wouldHide reports whether recording our failed start (ours) would overwrite a run that should be kept. stored is the
 // parsed record, and stored.Last is its last run. An attempt is a run in the state "trying": it has begun, and has
 // recorded no success.
-func hides(ours client.OnceRun, stored lastruns.Verdict) bool {
+func wouldHide(ours client.OnceRun, stored lastruns.Verdict) bool {
 	last := stored.Last
 	switch {
 	case last.State != "trying": // our write replaces only an attempt, so it hides no other run

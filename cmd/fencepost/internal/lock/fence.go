@@ -45,15 +45,14 @@ func (k *lock) acquireFenced(ctx context.Context, c *client.Client) (*client.Lea
 func (k *lock) beforeStart(ctx context.Context, l *client.Lease, step func(context.Context) error) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// untilSignal runs the function. If such a signal arrives meanwhile, it calls cancel, and returns the signal.
-	if interruptedBy := k.untilSignal(cancel, func() { err = step(ctx) }); interruptedBy != nil {
+	if interruptedBy := k.runInterruptibly(cancel, func() { err = step(ctx) }); interruptedBy != nil {
 		err = fmt.Errorf("%s while waiting for the database", interruptedBy)
 	} else if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	} else if err != nil {
 		k.recordFailedStart(ctx, l, reasonFence)
 	}
-	return NotStarted("the command was not started", err) // adds this prefix and an exit code; nil stays nil
+	return NotStarted("the command was not started", err)
 }
 
 // recheckFence warns if the command has left its login or a table unprotected. A signal that asks lock to exit
@@ -65,7 +64,7 @@ func (k *lock) recheckFence() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var err error
-	interruptedBy := k.untilSignal(cancel, func() { err = k.Fence.Recheck(ctx) })
+	interruptedBy := k.runInterruptibly(cancel, func() { err = k.Fence.Recheck(ctx) })
 	switch {
 	case interruptedBy != nil: // the user wants lock to exit, so print nothing
 	case errors.Is(err, pgfence.ErrPasswordRejected):

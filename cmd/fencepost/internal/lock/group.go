@@ -24,15 +24,15 @@ const maxKillRounds = 100
 // On Linux, lock adopts the job's orphans: a process whose parent has died becomes our child, and we must reap it. lock
 // may also have inherited children from before the job started. Those are not part of the job.
 type group struct {
-	id        int                     // the command's pid, which is also the id of its process group
-	tree      *processTree            // nil if descendants outside the process group can't be found
-	watcher   *watcher                // nil if there is no watcher process
-	terminal  *terminal               // nil if lock has no controlling terminal
-	suspended <-chan os.Signal        // receives the job control signals that would have stopped lock
-	crashing  <-chan os.Signal        // receives the signals that would have crashed lock, leaving grandchildren running
-	exited    chan syscall.WaitStatus // receives the command's exit status, once
-	stopped   chan syscall.Signal     // receives each signal that stops the command itself
-	over      bool                    // whether the process group was found empty, after which its id may be reused
+	id                int                     // the command's pid, which is also the id of its process group
+	tree              *processTree            // nil if descendants outside the process group can't be found
+	watcher           *watcher                // nil if there is no watcher process
+	terminal          *terminal               // nil if lock has no controlling terminal
+	jobControlSignals <-chan os.Signal        // receives the job control signals that would have stopped lock
+	crashSignals      <-chan os.Signal        // receives the signals that would have crashed lock, leaving grandchildren running
+	exited            chan syscall.WaitStatus // receives the command's exit status, once
+	stopped           chan syscall.Signal     // receives each signal that stops the command itself
+	groupGone         bool                    // whether the process group was found empty, after which its id may be reused
 }
 
 // startGroup starts a command in a new process group, with our stdin, stdout and stderr, and then starts its watcher
@@ -40,12 +40,12 @@ type group struct {
 func startGroup(path string, argv, env []string, w *watcher) (*group, error) {
 	g := &group{
 		tree: adoptOrphans(), watcher: w, terminal: openControllingTerminal(),
-		suspended: catchSuspension(), crashing: catchSignals(crashSignals()...),
+		jobControlSignals: catchSuspension(), crashSignals: catchSignals(crashSignals()...),
 		exited: make(chan syscall.WaitStatus, 1), stopped: make(chan syscall.Signal, 1),
 	}
 	attr := &os.ProcAttr{Env: env, Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}, Sys: &syscall.SysProcAttr{Setpgid: true}}
-	DieWithParent(attr.Sys)    // on Linux, the kernel kills the command if lock dies
-	g.terminal.offer(attr.Sys) // if appropriate, start the command in the terminal's foreground
+	DieWithParent(attr.Sys)
+	g.terminal.offerForeground(attr.Sys)
 	started := make(chan error, 1)
 	go func() {
 		// DieWithParent kills the command when the thread that started it exits. So this thread must stay alive, and
@@ -53,9 +53,7 @@ func startGroup(path string, argv, env []string, w *watcher) (*group, error) {
 		runtime.LockOSThread()
 		var p *os.Process
 		var err error
-		// markJob calls the function so that the command inherits a mark, by which the watcher finds the job's
-		// processes.
-		w.markJob(func() { p, err = startProgram(path, argv, attr) })
+		w.startWithJobMark(func() { p, err = startProgram(path, argv, attr) })
 		if err != nil {
 			started <- err
 			return
@@ -67,12 +65,13 @@ func startGroup(path string, argv, env []string, w *watcher) (*group, error) {
 		g.reap()
 	}()
 	if err := <-started; err != nil {
-		g.terminal.takeBack(0) // return to the foreground; 0 stands in for the exit status, as there is no command
+		var noStatus syscall.WaitStatus
+		g.terminal.takeBack(noStatus)
 		return nil, err
 	}
-	ignoreReservedSignals() // real-time signals that Go can't catch, and that would kill lock
+	ignoreReservedSignals()
 	if g.terminal != nil {
-		g.terminal.job = g.id
+		g.terminal.jobGroup = g.id
 	}
 	return g, nil
 }
@@ -167,10 +166,10 @@ func (g *group) kill() error {
 		for _, p := range g.tree.descendants() {
 			if !killed[p.pid] {
 				killed[p.pid] = true
-				// If p leads its process group, or is in another session than lock (a daemon), the job has created that
-				// group. Then kill the whole group, which a concurrent fork can't escape. Ids up to 1 are left out,
-				// because kill(2) gives 0 and -1 other meanings.
-				if p.group > 1 && (p.group == p.pid || p.daemon) {
+				// Prefer to kill a whole group, which a concurrent fork can't escape. Ids up to 1 are left out, because
+				// kill(2) gives 0 and -1 other meanings.
+				jobCreatedGroup := p.group == p.pid || p.daemon
+				if p.group > 1 && jobCreatedGroup {
 					sendSignal(-p.group, syscall.SIGKILL)
 				}
 				err = cmp.Or(err, sendSignal(p.pid, syscall.SIGKILL))
@@ -184,7 +183,7 @@ func (g *group) kill() error {
 }
 
 func (g *group) signalGroup(s syscall.Signal) error {
-	if g.over {
+	if g.groupGone {
 		return nil // the kernel may have reused the group's id
 	}
 	return sendSignal(-g.id, s)
@@ -197,6 +196,9 @@ func sendSignal(pid int, s syscall.Signal) error {
 	}
 	return nil
 }
+
+// processGroupExists probes a process group with signal 0, which delivers nothing.
+func processGroupExists(id int) bool { return syscall.Kill(-id, 0) != syscall.ESRCH }
 
 // hasStoppedDescendant reports whether some descendant is stopped although the command itself is not.
 func (g *group) hasStoppedDescendant() bool {
@@ -214,8 +216,8 @@ func (g *group) hasStoppedDescendant() bool {
 // only the watcher is left, empty dismisses it: it kills the watcher, which has nothing left to watch.
 func (g *group) empty() bool {
 	childless := g.reapOrphans()
-	g.over = g.over || syscall.Kill(-g.id, 0) == syscall.ESRCH // signal 0 only tests whether the group exists
-	if !g.over {
+	g.groupGone = g.groupGone || !processGroupExists(g.id)
+	if !g.groupGone {
 		return false
 	}
 	if g.watcher.isRunning() {

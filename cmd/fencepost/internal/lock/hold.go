@@ -32,10 +32,11 @@ const (
 	exitTimeout = 10 * time.Second
 	// exitPoll is how often we check whether they have exited.
 	exitPoll = 5 * time.Millisecond
-	// stuckPolls is the number of terminal polls between two searches for stopped descendants.
-	stuckPolls = 10
-	// hintPolls is the number of terminal polls after which we tell the user that the command waits for the terminal.
-	hintPolls = 30
+	// pollsPerStopSearch is the number of terminal polls between two searches for stopped descendants.
+	pollsPerStopSearch = 10
+	// pollsBeforeHint is the number of terminal polls after which we tell the user that the command waits for the
+	// terminal.
+	pollsBeforeHint = 30
 	// deadlinePoll is how often we check the lease's deadline. A single timer would not do: timers pause while the
 	// machine sleeps, but the deadline still comes closer.
 	deadlinePoll = 250 * time.Millisecond
@@ -51,8 +52,8 @@ type heldLease interface {
 	Err() error
 }
 
-// A holding supervises a command that runs under a lease. It is not safe for concurrent use.
-type holding struct {
+// A supervisor looks after a command that runs under a lease. It is not safe for concurrent use.
+type supervisor struct {
 	lease   heldLease
 	group   *group                     // the job's processes; its channels deliver the events that run handles
 	send    func(syscall.Signal) error // sends a signal to the job
@@ -68,7 +69,7 @@ type holding struct {
 	killFailed          bool // sending KILL has failed, and we have reported that
 	waitedForRenewal    bool // we woke up late for TERM, and have postponed it once to allow a renewal
 	killed              bool // we have sent KILL, and have told the user
-	pending             pendingKill
+	pendingKill         pendingKill
 }
 
 // A pendingKill is the KILL that follows a TERM. It is zero before the first TERM.
@@ -77,115 +78,116 @@ type pendingKill struct {
 	why   string
 }
 
-// killIn schedules KILL after delay, for a job that has received TERM. It replaces any pending KILL. advice is appended
-// to the message that explains the KILL.
-func (h *holding) killIn(delay time.Duration, advice string) {
-	h.pending = pendingKill{time.After(delay), fmt.Sprintf("it is still running %s after TERM%s", delay, advice)}
+// scheduleKill schedules KILL after delay, for a job that has received TERM. It replaces any pending KILL. advice is
+// appended to the message that explains the KILL.
+func (sv *supervisor) scheduleKill(delay time.Duration, advice string) {
+	sv.pendingKill = pendingKill{time.After(delay), fmt.Sprintf("it is still running %s after TERM%s", delay, advice)}
 }
 
 // kill sends KILL to the job. The first call also prints the reason.
-func (h *holding) kill(why string) {
-	h.signalJob(syscall.SIGKILL)
-	if !h.killed {
-		h.killed = true
-		h.tell("the job gets KILL: %s", why)
+func (sv *supervisor) kill(why string) {
+	sv.signalJob(syscall.SIGKILL)
+	if !sv.killed {
+		sv.killed = true
+		sv.tell("the job gets KILL: %s", why)
 	}
 }
 
 // tell prints a message without blocking. A full pipe or Ctrl-S must not delay a KILL.
-func (h *holding) tell(format string, args ...any) { say(h.messages, format, args...) }
+func (sv *supervisor) tell(format string, args ...any) { say(sv.messages, format, args...) }
 
 // run forwards signals, and kills the job before anybody else can get the lease. It returns when the command itself
 // has exited. lost is nil unless run stopped the job because the lease was lost or could not be renewed.
 //
-// The job gets TERM shortly before the lease's deadline (by h.termLead), and KILL at the deadline. Nobody else can be
+// The job gets TERM shortly before the lease's deadline (by sv.termLead), and KILL at the deadline. Nobody else can be
 // granted the lease for another tenth of the TTL (P7). That margin allows for the KILL to take effect, and for clock
 // drift.
-func (h *holding) run() (status syscall.WaitStatus, lost error) {
-	deadlineCheck := time.NewTimer(min(h.untilTerm(), deadlinePoll))
+func (sv *supervisor) run() (status syscall.WaitStatus, lost error) {
+	deadlineCheck := time.NewTimer(min(sv.untilTerm(), deadlinePoll))
 	defer deadlineCheck.Stop()
 	var poll <-chan time.Time
-	if h.group.terminal != nil {
+	if sv.group.terminal != nil {
 		poll = time.Tick(terminalPoll)
 	}
-	leaseLost := h.lease.Lost()
+	leaseLost := sv.lease.Lost()
 	for {
 		select {
-		case status = <-h.group.exited:
+		case status = <-sv.group.exited:
 			return status, lost
-		case s := <-h.signals:
-			h.forward(s)
+		case s := <-sv.signals:
+			sv.forward(s)
 			// A forwarded TERM is followed by KILL, unless a KILL is pending already.
-			if s == syscall.SIGTERM && h.pending.timer == nil {
-				h.killIn(h.killAfter, ". If it needs longer, raise --kill-after")
+			if s == syscall.SIGTERM && sv.pendingKill.timer == nil {
+				sv.scheduleKill(sv.killAfter, ". If it needs longer, raise --kill-after")
 			}
-		case s := <-h.group.crashing: // lock has received a signal that would have crashed it, such as ABRT
-			h.tell("received %q, so the command gets KILL", s)
-			h.killed = true
-			h.signalJob(syscall.SIGKILL)
-		case s := <-h.group.stopped: // a signal has stopped the command
+		case s := <-sv.group.crashSignals:
+			sv.tell("received %q, so the command gets KILL", s)
+			sv.killed = true
+			sv.signalJob(syscall.SIGKILL)
+		case s := <-sv.group.stopped:
 			// Only the terminal's job control is undone. After an explicit STOP, the command stays stopped.
-			if s != syscall.SIGSTOP && h.group.terminal != nil {
-				h.resume(h.group.id, s)
+			if s != syscall.SIGSTOP && sv.group.terminal != nil {
+				sv.resume(sv.group.id, s)
 			}
-		case s := <-h.group.suspended: // lock's own process group has received a job control signal
-			h.resume(syscall.Getpgrp(), s.(syscall.Signal))
+		case s := <-sv.group.jobControlSignals: // lock's own process group has received a job control signal
+			sv.resume(syscall.Getpgrp(), s.(syscall.Signal))
 		case <-poll:
-			h.pollTerminal()
+			sv.pollTerminal()
 		case <-deadlineCheck.C:
-			if next := h.nextDeadlineCheck(); next > 0 {
+			if next := sv.nextDeadlineCheck(); next > 0 {
 				deadlineCheck.Reset(next)
 				continue
 			}
-			lost = fmt.Errorf("lease %s (token %d) could not be renewed, so the command was stopped", h.lease.Name(), h.lease.Token())
-			h.tell("lease %s cannot be renewed. The command gets TERM, and KILL after %s", h.lease.Name(), h.termLead)
-			h.signalJob(syscall.SIGTERM)
+			lost = fmt.Errorf("lease %s (token %d) could not be renewed, so the command was stopped", sv.lease.Name(), sv.lease.Token())
+			sv.tell("lease %s cannot be renewed. The command gets TERM, and KILL after %s", sv.lease.Name(), sv.termLead)
+			sv.signalJob(syscall.SIGTERM)
 			// This KILL is sent even if a renewal succeeds in the meantime.
-			h.killIn(h.termLead, ". If it needs longer, raise --kill-after and --ttl")
+			sv.scheduleKill(sv.termLead, ". If it needs longer, raise --kill-after and --ttl")
 		case <-leaseLost:
 			leaseLost = nil
 			deadlineCheck.Stop()
 			termSent := lost != nil // only the case above sets lost, when it sends TERM
-			lost = h.lease.Err()
-			if delay := h.killDelayAfterLoss(lost, termSent); delay > 0 {
-				h.tell("%v. The command gets TERM, and KILL after %s", lost, delay)
-				h.signalJob(syscall.SIGTERM)
-				h.killIn(min(delay, h.killAfter), ", and its lease is lost")
+			lost = sv.lease.Err()
+			if delay := sv.killDelayAfterLoss(lost, termSent); delay > 0 {
+				sv.tell("%v. The command gets TERM, and KILL after %s", lost, delay)
+				sv.signalJob(syscall.SIGTERM)
+				sv.scheduleKill(min(delay, sv.killAfter), ", and its lease is lost")
 				continue
 			}
-			h.kill("its lease is lost")
-		case <-h.pending.timer:
-			h.kill(h.pending.why)
+			sv.kill("its lease is lost")
+		case <-sv.pendingKill.timer:
+			sv.kill(sv.pendingKill.why)
 		}
 	}
 }
 
 // nextDeadlineCheck returns the time until the lease's deadline should be checked again, or 0 if the job must get
 // TERM now.
-func (h *holding) nextDeadlineCheck() time.Duration {
-	if h.lease.Err() != nil { // calling Err also starts a renewal that a sleep of the machine has delayed
+func (sv *supervisor) nextDeadlineCheck() time.Duration {
+	if sv.lease.Err() != nil { // calling Err also starts a renewal that a sleep of the machine has delayed
 		return deadlinePoll // run handles the loss when the channel Lost is closed
 	}
-	left := h.untilTerm()
+	left := sv.untilTerm()
 	switch {
 	case left > 0:
-		h.waitedForRenewal = false
+		sv.waitedForRenewal = false
 		return min(left, deadlinePoll)
-	case left < -h.termLead/10 && !h.waitedForRenewal:
+	case left < -sv.termLead/10 && !sv.waitedForRenewal:
 		// TERM is overdue by more than a tenth of termLead. So the machine slept or lock was frozen, and no renewal has
 		// been tried yet. To give a renewal a chance, postpone TERM once: by a third of the time until the deadline,
 		// but by at most twice deadlinePoll.
-		h.waitedForRenewal = true
-		return max(0, min(time.Until(h.lease.Deadline())/3, 2*deadlinePoll))
+		sv.waitedForRenewal = true
+		return max(0, min(time.Until(sv.lease.Deadline())/3, 2*deadlinePoll))
 	}
 	return 0
 }
 
 // killDelayAfterLoss returns the delay between TERM and KILL once the lease is lost, or 0 for an immediate KILL.
 // termSent is true if the job has already received TERM because renewals failed.
-func (h *holding) killDelayAfterLoss(lost error, termSent bool) time.Duration {
+func (sv *supervisor) killDelayAfterLoss(lost error, termSent bool) time.Duration {
 	why, ok := errors.AsType[*client.LostError](lost)
-	if ok && why.Reason != client.LostDeadline { // the cluster reported the loss; our deadline did not cause it
+	reportedByCluster := ok && why.Reason != client.LostDeadline
+	if reportedByCluster {
 		return clusterLossKillDelay
 	}
 	if termSent {
@@ -194,143 +196,141 @@ func (h *holding) killDelayAfterLoss(lost error, termSent bool) time.Duration {
 	// The deadline passed without a TERM, so the machine slept or lock was frozen. If nobody else can have the lease
 	// yet, the job gets up to half of the time until then. Otherwise it may already be running concurrently with its
 	// successor, and gets no time at all.
-	// margin is the time from now until somebody else can get the lease. It is negative if that moment has passed.
-	margin := time.Until(h.lease.Deadline()) + h.lease.TTL()/10
-	return max(0, min(clusterLossKillDelay, margin/2).Truncate(time.Millisecond))
+	untilNextHolder := time.Until(sv.lease.Deadline()) + sv.lease.TTL()/10
+	return max(0, min(clusterLossKillDelay, untilNextHolder/2).Truncate(time.Millisecond))
 }
 
 // untilTerm returns the time until the job must get TERM, unless the lease is renewed first.
-func (h *holding) untilTerm() time.Duration { return time.Until(h.lease.Deadline()) - h.termLead }
+func (sv *supervisor) untilTerm() time.Duration { return time.Until(sv.lease.Deadline()) - sv.termLead }
 
 // leaseLoss returns why the lease is lost, or nil if it is not. It detects a loss even before the channel Lost is
 // closed.
-func (h *holding) leaseLoss() error {
-	if err := h.lease.Err(); errors.Is(err, client.ErrLost) {
+func (sv *supervisor) leaseLoss() error {
+	if err := sv.lease.Err(); errors.Is(err, client.ErrLost) {
 		return err
 	}
 	return nil
 }
 
 // forward passes a signal that lock has received on to the job.
-func (h *holding) forward(s os.Signal) {
-	if t := h.group.terminal; t != nil && (s == syscall.SIGINT || s == syscall.SIGQUIT) {
-		t.interrupted = true // the signal came from lock, so lock need not pass it on to its own group later
+func (sv *supervisor) forward(s os.Signal) {
+	if t := sv.group.terminal; t != nil && (s == syscall.SIGINT || s == syscall.SIGQUIT) {
+		t.forwardedInterrupt = true // the signal came from lock, so lock need not pass it on to its own group later
 	}
-	h.signalJob(s.(syscall.Signal))
+	sv.signalJob(s.(syscall.Signal))
 }
 
 // signalJob sends s to the job. If that fails, it tells the user, unless s is CONT or WINCH, or a failed KILL has
 // already been reported.
-func (h *holding) signalJob(s syscall.Signal) {
-	if err := h.send(s); err != nil && !h.killFailed && s != syscall.SIGCONT && s != syscall.SIGWINCH {
-		h.killFailed = s == syscall.SIGKILL // KILL is sent repeatedly, so report its failure only once
-		h.tell("the command could not be sent %q, and goes on: %v", s, err)
+func (sv *supervisor) signalJob(s syscall.Signal) {
+	if err := sv.send(s); err != nil && !sv.killFailed && s != syscall.SIGCONT && s != syscall.SIGWINCH {
+		sv.killFailed = s == syscall.SIGKILL // KILL is sent repeatedly, so report its failure only once
+		sv.tell("the command could not be sent %q, and goes on: %v", s, err)
 	}
 }
 
 // resume handles a job control signal s, such as that of Ctrl-Z. group is the process group that has received it: the
 // command's or ours. resume continues that group as soon as possible, because the lease's time keeps running, so the
 // job can't stay suspended until the user returns.
-func (h *holding) resume(group int, s syscall.Signal) {
+func (sv *supervisor) resume(group int, s syscall.Signal) {
 	if s == syscall.SIGTSTP {
-		h.tell("the command goes on: it cannot be suspended while it holds lease %s", h.lease.Name())
+		sv.tell("the command goes on: it cannot be suspended while it holds lease %s", sv.lease.Name())
 	}
-	if t := h.group.terminal; t != nil {
-		t.stopped(group, s) // sends CONT; a group that needs the terminal gets CONT only once it can have the terminal
+	if t := sv.group.terminal; t != nil {
+		t.handleStop(group, s) // sends CONT; a group that needs the terminal gets CONT only once it can have the terminal
 	}
 }
 
 // pollTerminal gives the terminal to a process group that waits for it. If the command has to wait for long, it
 // prints a hint.
-func (h *holding) pollTerminal() {
-	t := h.group.terminal
+func (sv *supervisor) pollTerminal() {
+	t := sv.group.terminal
 	// The kernel notifies us only when the command itself stops. If the command is a wrapper, such as timeout or a
 	// nested lock, only a descendant stops. So search for stopped descendants now and then.
-	// If our own group (t.own) has the foreground, and a descendant is stopped, take it that the command's group
-	// (t.job) waits for the terminal.
-	h.polls++
-	if h.polls%stuckPolls == 0 && t.foreground() == t.own && h.group.hasStoppedDescendant() {
-		t.waiting[t.job] = true
+	// If we have the foreground, take it that a stopped descendant waits for the terminal.
+	sv.polls++
+	if sv.polls%pollsPerStopSearch == 0 && t.foreground() == t.ownGroup && sv.group.hasStoppedDescendant() {
+		t.waiting[t.jobGroup] = true
 	}
-	t.poll() // hands over the terminal if it can, and then clears the group's entry in t.waiting
-	if !t.waiting[t.job] {
-		h.waitingPolls = 0
+	t.poll()
+	if !t.waiting[t.jobGroup] {
+		sv.waitingPolls = 0
 	} else {
-		h.waitingPolls++
-		if h.waitingPolls == hintPolls {
-			h.tell("the command holds lease %s and waits for the terminal: bring it to the foreground with fg", h.lease.Name())
+		sv.waitingPolls++
+		if sv.waitingPolls == pollsBeforeHint {
+			sv.tell("the command holds lease %s and waits for the terminal: bring it to the foreground with fg", sv.lease.Name())
 		}
 	}
 }
 
 // awaitLeftovers gives the processes that the command left behind a moment to exit by themselves. An example is a tee
 // that is writing its last lines.
-func (h *holding) awaitLeftovers() {
-	timeout := time.After(min(leftoverKillDelay, h.untilTerm()))
-	for poll := time.Tick(exitPoll); !h.group.empty(); {
+func (sv *supervisor) awaitLeftovers() {
+	timeout := time.After(min(leftoverKillDelay, sv.untilTerm()))
+	for poll := time.Tick(exitPoll); !sv.group.empty(); {
 		select {
 		case <-poll:
 		case <-timeout:
 			return
-		case <-h.lease.Lost():
+		case <-sv.lease.Lost():
 			return
 		}
 	}
 }
 
-// finish stops the processes that the command left behind, and waits until they have exited. After an error, some
-// processes may still be running, so the lease must not be released.
+// stopLeftovers stops the processes that the command left behind, and waits until they have exited. After an error,
+// some processes may still be running, so the lease must not be released.
 //
-// exited is true if the command exited of its own accord: no signal killed it, and we had not stopped it because of the
-// lease. The leftover processes then get a moment to exit before TERM.
-func (h *holding) finish(exited bool) error {
-	if h.group.empty() {
+// exitedByItself is true if the command exited of its own accord: no signal killed it, and we had not stopped it
+// because of the lease. The leftover processes then get a moment to exit before TERM.
+func (sv *supervisor) stopLeftovers(exitedByItself bool) error {
+	if sv.group.empty() {
 		return nil
 	}
-	termSent := h.pending.timer != nil
-	if exited && !termSent {
-		h.awaitLeftovers()
-		if h.group.empty() {
+	termSent := sv.pendingKill.timer != nil
+	if exitedByItself && !termSent {
+		sv.awaitLeftovers()
+		if sv.group.empty() {
 			return nil
 		}
 		what := "processes"
-		if left := h.group.tree.descendants(); len(left) > 0 {
+		if left := sv.group.tree.descendants(); len(left) > 0 {
 			what = fmt.Sprintf("process %d (%q)", left[0].pid, left[0].name)
 		}
-		h.tell("stopping %s that the command left running: nothing may outlive lease %s", what, h.lease.Name())
+		sv.tell("stopping %s that the command left running: nothing may outlive lease %s", what, sv.lease.Name())
 	}
-	leaseLost := h.lease.Lost()
+	leaseLost := sv.lease.Lost()
 	poll := time.Tick(exitPoll)
 	var giveUp <-chan time.Time // nil until this function's first KILL; fires exitTimeout later
 	// If the job has already received TERM, its pending KILL stays as it is. A shell dies of TERM immediately, but
 	// its children received the same TERM, and keep the rest of their time.
-	if h.killed {
-		h.killIn(0, "") // the job has had KILL already, so repeat it without delay
+	if sv.killed {
+		sv.scheduleKill(0, "") // the job has had KILL already, so repeat it without delay
 	} else if !termSent {
-		h.signalJob(syscall.SIGTERM)
-		h.killIn(leftoverKillDelay, ", and its command has ended")
+		sv.signalJob(syscall.SIGTERM)
+		sv.scheduleKill(leftoverKillDelay, ", and its command has ended")
 	}
-	for !h.group.empty() {
-		why := h.pending.why
+	for !sv.group.empty() {
+		why := sv.pendingKill.why
 		select {
 		case <-poll:
 			// Until the first KILL, check the lease directly: timers pause while the machine sleeps, so Lost may be
 			// closed late. After the first KILL, each poll repeats it.
-			if giveUp == nil && h.leaseLoss() == nil {
+			if giveUp == nil && sv.leaseLoss() == nil {
 				continue
 			}
 			why = "its lease is lost"
 		case <-giveUp:
 			return fmt.Errorf("processes that the command started have not ended %s after KILL", exitTimeout)
-		case s := <-h.signals:
-			h.forward(s)
+		case s := <-sv.signals:
+			sv.forward(s)
 			continue
 		case <-leaseLost:
 			leaseLost = nil
 			why = "its lease is lost"
-		case <-h.pending.timer:
+		case <-sv.pendingKill.timer:
 		}
-		h.kill(why)
+		sv.kill(why)
 		if giveUp == nil {
 			giveUp = time.After(exitTimeout)
 		}

@@ -64,7 +64,7 @@ func TestAfterASleepTheJobGetsTermBeforeKill(t *testing.T) {
 				lease.leave(54 * time.Second)
 				job := &group{exited: make(chan syscall.WaitStatus)}
 				sent := make(map[syscall.Signal]time.Time)
-				h := &holding{lease: lease, group: job, killAfter: 3 * time.Second, termLead: 3 * time.Second, messages: io.Discard}
+				h := &supervisor{lease: lease, group: job, killAfter: 3 * time.Second, termLead: 3 * time.Second, messages: io.Discard}
 				h.send = func(s syscall.Signal) error {
 					if sent[s].IsZero() {
 						sent[s] = time.Now()
@@ -102,16 +102,16 @@ func TestASleepEndsTheTimeThatAShellsChildrenHaveAfterTerm(t *testing.T) {
 		lease := &sleepyLease{lost: make(chan struct{})}
 		lease.leave(54 * time.Second)
 		job := &group{id: syscall.Getpgrp()} // any group that is not empty
-		h := &holding{lease: lease, group: job, messages: io.Discard}
+		h := &supervisor{lease: lease, group: job, messages: io.Discard}
 		h.send = func(s syscall.Signal) error {
-			job.over = s == syscall.SIGKILL
+			job.groupGone = s == syscall.SIGKILL
 			return nil
 		}
-		h.killIn(20*time.Second, "")
+		h.scheduleKill(20*time.Second, "")
 		woke := time.Now().Add(time.Second)
 		time.AfterFunc(time.Second, func() { lease.leave(-time.Hour) })
 
-		err := h.finish(false)
+		err := h.stopLeftovers(false)
 
 		if late := time.Since(woke); err != nil || late < 0 || late > deadlinePoll {
 			t.Errorf("the job ended %s after waking, with %v", late, err)

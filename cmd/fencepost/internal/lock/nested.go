@@ -37,12 +37,11 @@ func entryPrefix(name string) string { return url.QueryEscape(name) + "=" }
 func WarnIfNested(ctx context.Context, w io.Writer, c *client.Client, name string, claim Claim) {
 	entries := enclosingLeases()
 	sameName := func(entry string) bool { return strings.HasPrefix(entry, entryPrefix(name)) }
-	// There is nothing to warn of if the claim doesn't wait, or if no enclosing lock has this lease.
 	if claim.Wait == 0 || !slices.ContainsFunc(entries, sameName) {
 		return
 	}
 	// Confirm with the cluster: the variables can outlive their lease, or belong to another cluster.
-	ctx, cancel := context.WithTimeout(ctx, 5*reportWaitAfter) // five seconds
+	ctx, cancel := context.WithTimeout(ctx, 5*reportWaitAfter)
 	defer cancel()
 	lease, err := c.GetLease(ctx, name)
 	// blocked means that the claim can't be granted while the enclosing locks hold their slots. Without permission to
@@ -50,13 +49,13 @@ func WarnIfNested(ctx context.Context, w io.Writer, c *client.Client, name strin
 	// that number exceeds the lease's slots.
 	blocked := isForbidden(err) && 2*claim.Take > claim.Slots
 	if err == nil {
-		var ours uint64 // the slots that the enclosing locks hold
+		var enclosingSlots uint64
 		for _, h := range lease.Holders {
 			if slices.Contains(entries, entryPrefix(name)+strconv.FormatUint(h.Token, 10)) {
-				ours += h.Take
+				enclosingSlots += h.Take
 			}
 		}
-		blocked = ours > 0 && ours+claim.Take > lease.Slots
+		blocked = enclosingSlots > 0 && enclosingSlots+claim.Take > lease.Slots
 	}
 	if blocked {
 		say(w, "warning: this job is waiting for a lease that it holds: it gets %s only after the lock around it has ended", name)

@@ -10,7 +10,7 @@ import (
 // noteLimits are the time limits for writing notes to a job's record: how a run ended (details.go), or that it could
 // not start (failedstart.go). Notes are only for people, so they must not delay lock for long.
 type noteLimits struct {
-	end     time.Duration // the timeout for writing a run's details, which delays the command's start or the release
+	details time.Duration // the timeout for writing a run's details, which delays the command's start or the release
 	step    time.Duration // the timeout for each step of recording a failed start
 	ttl     time.Duration // the TTL of a lease acquired to record a failed start; others wait this long if we die with it
 	release time.Duration // the timeout for releasing that lease
@@ -27,7 +27,7 @@ type NoteLimitKey struct{}
 // noteLimitsOf returns the default limits, unless a test has put a duration into ctx.
 func noteLimitsOf(ctx context.Context) noteLimits {
 	if d, ok := ctx.Value(NoteLimitKey{}).(time.Duration); ok {
-		return noteLimits{end: d, step: d, ttl: d, release: d, retry: d}
+		return noteLimits{details: d, step: d, ttl: d, release: d, retry: d}
 	}
-	return noteLimits{end: time.Second, step: 2 * time.Second, ttl: 3 * time.Second, release: time.Second, retry: 6 * time.Second}
+	return noteLimits{details: time.Second, step: 2 * time.Second, ttl: 3 * time.Second, release: time.Second, retry: 6 * time.Second}
 }

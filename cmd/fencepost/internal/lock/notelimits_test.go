@@ -51,7 +51,7 @@ func (n *hangingNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	return answer.Result(), nil
 }
 
-func (n *hangingNode) connect(opts ...client.Option) (*client.Client, error) {
+func (n *hangingNode) openLinkAndTimer(opts ...client.Option) (*client.Client, error) {
 	return client.New([]string{"http://n1"}, append(opts, client.WithTransport(n))...)
 }
 
@@ -64,7 +64,7 @@ func TestANoteThatHangsDelaysTheReleaseByASecond(t *testing.T) {
 			}
 		}
 		node := newHangingNode(t, `"ended"`)
-		c, err := node.connect()
+		c, err := node.openLinkAndTimer()
 		must(err)
 		defer c.Close()
 		var stderr printed
@@ -77,8 +77,8 @@ func TestANoteThatHangsDelaysTheReleaseByASecond(t *testing.T) {
 		must(err)
 
 		ended := time.Now()
-		k.describe(detailsOfExit(ended, ended, 0))
-		k.noteDetails()
+		k.setDetails(detailsOfExit(ended, ended, 0))
+		k.writeDetails()
 		k.release(l, releaseTimeout)
 		held, _ := node.cluster.Held()
 		if took := time.Since(ended); !node.hung.Load() || took != time.Second || held != 0 || stderr.text.Len() > 0 {
@@ -96,7 +96,7 @@ func TestAFailedStartGivesUpSoonWhateverHangs(t *testing.T) {
 				Name: "job", Once: client.Once{For: "A"}, WaitGiven: true, Timeout: time.Hour,
 				Claim: Claim{Holder: "a", TTL: time.Hour, Grace: time.Minute, Wait: client.Forever, Slots: 1, Take: 1},
 			}
-			c, err := node.connect()
+			c, err := node.openLinkAndTimer()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -22,7 +22,7 @@ func TestAMarkedHolderIsAwaitedOnlyForSeconds(t *testing.T) {
 		{"a holder that stays", time.Hour, 6 * time.Second, 9},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			c, err := newHangingNode(t, "nothing").connect()
+			c, err := newHangingNode(t, "nothing").openLinkAndTimer()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -17,8 +17,8 @@ import (
 )
 
 // This file runs a job that runs once: per period (--once-per), or per value. Several machines may start the same
-// job, and the job's record tells them whether it is still due. A run counts, so that the job is no longer due, when
-// it has succeeded. With --at-most-once, it counts as soon as it has started.
+// job, and the job's record tells them whether it is still due. A run counts, so that the job is no longer due,
+// when it has succeeded. With --at-most-once, it counts as soon as it has started.
 //
 // A turn (client.OnceTurn) is one chance to run the job. It reads and writes the job's record. A run's details are its
 // times and exit status, which the record has only for people. k.progress() is stderr, unless --quiet is set.
@@ -36,47 +36,48 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 		return exit.UsageError(err)
 	}
 	k.turn = turn
-	k.failedStart, err = k.newFailedStart(c) // for noting in the record that the command could not start
+	k.failedStart, err = k.newFailedStart(c)
 	if err != nil {
 		return exit.UsageError(err)
 	}
-	if run, due, err := k.check(ctx, c, turn); err != nil || !due {
+	if run, due, err := k.checkDue(ctx, c, turn); err != nil || !due {
 		return k.notRun(run, err)
 	}
 	if !k.WaitGiven {
 		k.Wait = turn.Patience() // one period, or a day for a job that runs once per value
 	}
-	defer k.notify()()                // catch signals until this function returns
-	l, err := k.acquireFenced(ctx, c) // also fences the database, if there is one
+	stopCatching := k.catchForwardedSignals()
+	defer stopCatching()
+	l, err := k.acquireFenced(ctx, c)
 	if err != nil {
 		return err
 	}
 	bounded, cancel := context.WithTimeout(ctx, k.Timeout)
 	defer cancel()
-	run, due, err := k.begin(bounded, l) // checks again and, if the job is due, writes the run to the record
+	run, due, err := k.beginIfDue(bounded, l)
 	if err != nil || !due {
 		k.release(l, releaseTimeout)
 		return k.notRun(run, err)
 	}
 	k.reportPeriodBoundary(run)
-	k.period = subjectOf(run)
-	// hold runs the command, calls the function if the command has succeeded, and releases the lease.
-	return k.hold(l, func() error { return k.record(ctx, turn, l) })
+	k.periodOrValue = periodOrValueOf(run)
+	return k.runCommand(l, func() error { return k.recordSuccess(ctx, turn, l) })
 }
 
-// check reads the job's record, without the lease, and reports whether the job is due. If not, it returns the run that
-// counts. If the cluster is unavailable, check retries for as long as an acquire would: k.Wait plus k.Timeout, or
-// without limit if k.Wait is client.Forever.
-func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTurn) (client.OnceRun, bool, error) {
+// checkDue reads the job's record, without the lease, and reports whether the job is due. If not, it returns the run
+// that counts. If the cluster is unavailable, checkDue retries for as long as an acquire would: k.Wait plus k.Timeout,
+// or without limit if k.Wait is client.Forever.
+func (k *lock) checkDue(ctx context.Context, c *client.Client, turn *client.OnceTurn) (client.OnceRun, bool, error) {
 	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
 	defer cancel()
-	defer tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)() // if this takes long, print why
+	stopReporting := tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
+	defer stopReporting()
 	var warnedAt time.Time
 	for {
 		run, due, err := turn.Check(bounded)
-		// Return, unless the wait is unlimited, the cluster is unavailable, and ctx is still live. In that one case,
-		// the client has given up after its patience although we want to keep waiting, so we retry.
-		if k.Wait != client.Forever || !errors.Is(err, client.ErrUnavailable) || ctx.Err() != nil {
+		// The client gives up after its patience, even if we want to wait forever.
+		retry := k.Wait == client.Forever && errors.Is(err, client.ErrUnavailable) && ctx.Err() == nil
+		if !retry {
 			return run, due, err
 		}
 		if time.Since(warnedAt) >= warnAgainAfter {
@@ -103,12 +104,12 @@ func (k *lock) notRun(run client.OnceRun, err error) error {
 		verb = "was already started"
 	}
 	say(k.progress(), "%s", display.Printable(fmt.Sprintf("%s %s for %s: by %s with token %d, at %s",
-		k.job(), verb, subjectOf(run), run.Holder, run.Token, run.Started.Format(time.RFC3339))))
+		k.jobName(), verb, periodOrValueOf(run), run.Holder, run.Token, run.Started.Format(time.RFC3339))))
 	return nil
 }
 
-// job returns the job's name for messages.
-func (k *lock) job() string {
+// jobName returns the job's name for messages.
+func (k *lock) jobName() string {
 	if k.Once.Name == "" {
 		return k.Name
 	}
@@ -117,7 +118,7 @@ func (k *lock) job() string {
 
 // reportFailure prints a line if the command has failed, because cron mails output but ignores the exit code.
 func (k *lock) reportFailure(status syscall.WaitStatus) {
-	switch job := display.Printable(k.job()); {
+	switch job := display.Printable(k.jobName()); {
 	case status.Signaled():
 		say(k.Stderr, "%s failed: the command was ended by signal %d (%s)", job, status.Signal(), status.Signal())
 	case status.ExitStatus() != 0:
@@ -125,29 +126,29 @@ func (k *lock) reportFailure(status syscall.WaitStatus) {
 	}
 }
 
-// record stores the success of a command that has exited with 0.
+// recordSuccess stores the success of a command that has exited with 0.
 //
 // If lock has received TERM or INT, ctx is done, and no success is stored. The command received the signal too, and
 // many commands then exit with 0 although their work is half done.
-func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Lease) error {
-	shared := rundetails.Of(turn) // the extra data that the turn puts into its next write
-	shared.Succeeded = shared.Details.Ended
+func (k *lock) recordSuccess(ctx context.Context, turn *client.OnceTurn, l *client.Lease) error {
+	nextWrite := rundetails.Of(turn)
+	nextWrite.Succeeded = nextWrite.Details.Ended
 	if k.Once.AtMostOnce { // the run has counted since its start, so only its details are left to write
-		k.noteDetails()
+		k.writeDetails()
 		return nil
 	}
 	if ctx.Err() != nil {
-		k.noteDetails()
+		k.writeDetails()
 		return exit.With(ExitNotRecorded, errors.New("the command was asked to end, so its run is not recorded, and may be repeated"))
 	}
 	// The write may continue past k.Timeout until extension is done. That happens when the lease is lost, or when a
-	// signal asks lock to exit, at which untilSignal calls endExtension.
+	// signal asks lock to exit.
 	extension, endExtension := context.WithCancel(l.Context())
 	defer endExtension()
 	bounded, cancel := k.recordContext(extension)
 	defer cancel()
 	var err error
-	k.untilSignal(endExtension, func() { _, err = turn.Record(bounded) })
+	k.runInterruptibly(endExtension, func() { _, err = turn.Record(bounded) })
 	if err != nil {
 		return exit.With(ExitNotRecorded, fmt.Errorf("the command succeeded, but %v", exit.ExplainTimeout(bounded, err)))
 	}
@@ -174,8 +175,10 @@ func (k *lock) recordContext(extension context.Context) (context.Context, contex
 	}
 }
 
-// subjectOf returns what a run is for: its value, or else the start of its period.
-func subjectOf(run client.OnceRun) string { return cmp.Or(run.Value, run.Period.Format(time.RFC3339)) }
+// periodOrValueOf returns what a run is for: its value, or else the start of its period.
+func periodOrValueOf(run client.OnceRun) string {
+	return cmp.Or(run.Value, run.Period.Format(time.RFC3339))
+}
 
 // reportPeriodBoundary tells the user if a run counts for a period that has not begun yet. It also warns if daylight
 // saving time would move the run into another period.
@@ -183,7 +186,7 @@ func (k *lock) reportPeriodBoundary(run client.OnceRun) {
 	// A run that starts a few seconds before a period's start (run.Period) counts for that period, because schedulers
 	// don't fire exactly on time.
 	if early := run.Period.Sub(run.Started); early > 0 {
-		say(k.progress(), "this run is %s early, and counts for the period from %s", early.Round(time.Millisecond), subjectOf(run))
+		say(k.progress(), "this run is %s early, and counts for the period from %s", early.Round(time.Millisecond), periodOrValueOf(run))
 	}
 	// Without a zone, periods follow UTC, whereas the scheduler probably follows local time. Daylight saving moves a
 	// run by an hour, which matters only for longer periods.
@@ -199,8 +202,8 @@ func changesPeriod(run client.OnceRun, length time.Duration, zone *time.Location
 	sincePeriodStart := max(0, run.Started.Sub(run.Period))
 	for week := range 53 {
 		_, other := run.Started.AddDate(0, 0, 7*week).In(zone).Zone()
-		// moved is how long after the period's start the run would begin under the other offset.
-		if moved := sincePeriodStart + time.Duration(offset-other)*time.Second; moved < 0 || moved >= length {
+		shift := time.Duration(offset-other) * time.Second
+		if shifted := sincePeriodStart + shift; shifted < 0 || shifted >= length {
 			return true
 		}
 	}

@@ -63,7 +63,7 @@ func TestAnEndlessCheckPausesAndNamesTheCause(t *testing.T) {
 		k.Name = "job"
 		k.Wait = client.Forever
 		k.Stderr = &stderr
-		_, _, err = k.check(ctx, c, turn)
+		_, _, err = k.checkDue(ctx, c, turn)
 		if reads := proxy.reads.Load(); err == nil || reads < 2 || reads > 100 {
 			t.Errorf("after %d reads: %v", reads, err)
 		}

@@ -21,9 +21,9 @@ func adoptOrphans() *processTree { return nil }
 // ignoreReservedSignals does nothing. On Linux, it ignores the real-time signals that Go can't catch.
 func ignoreReservedSignals() {}
 
-// inBackground ignores SIGTTOU from now on, and runs f. So f can use the terminal even if our process group is not in
+// withoutSIGTTOU ignores SIGTTOU from now on, and runs f. So f can use the terminal even if our process group is not in
 // the foreground.
-func inBackground(f func()) {
+func withoutSIGTTOU(f func()) {
 	signal.Ignore(syscall.SIGTTOU)
 	f()
 }

@@ -34,14 +34,14 @@ const (
 type lock struct {
 	Config
 	path    string         // the program's path, as found through PATH
-	signals chan os.Signal // the signals that lock receives; set by notify
+	signals chan os.Signal // the signals that lock receives; set by catchForwardedSignals
 	renewed chan struct{}  // tells the watcher of each renewal; its buffer holds one value
 
 	// These fields are only for a job that runs once.
-	period      string           // the period or value that this run is for, as in FENCEPOST_PERIOD
-	turn        *client.OnceTurn // reads and writes the job's record; nil for other jobs
-	failedStart *failedStart     // notes in the record that the command could not start
-	limits      noteLimits       // the timeouts for writing notes
+	periodOrValue string           // what this run is for, as in FENCEPOST_PERIOD
+	turn          *client.OnceTurn // reads and writes the job's record; nil for other jobs
+	failedStart   *failedStart     // notes in the record that the command could not start
+	limits        noteLimits       // the timeouts for writing notes
 }
 
 // Run acquires the lease, runs the command and releases the lease. Its error carries the exit code (see package
@@ -52,7 +52,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if k.path, err = exec.LookPath(k.Argv[0]); err != nil && !errors.Is(err, exec.ErrDot) {
 		err = cannotRun(withShellHint(err, k.Argv)) // fail now, instead of after waiting for the lease
 		if k.RunsOnce() {
-			k.recordFailedLookup(ctx, reasonOf(err)) // note the failure in the job's record
+			k.recordFailedLookup(ctx, failedStartReason(err))
 		}
 		return err
 	}
@@ -66,12 +66,14 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if k.RunsOnce() {
 		return k.runOnce(ctx, c)
 	}
-	defer k.notify()()                // catch signals until Run returns
-	l, err := k.acquireFenced(ctx, c) // calls acquire, and fences the database if there is one
+	stopCatching := k.catchForwardedSignals()
+	defer stopCatching()
+	l, err := k.acquireFenced(ctx, c)
 	if err != nil {
 		return err
 	}
-	return k.hold(l, nil) // nil: there is no success to record
+	var noSuccessToRecord func() error
+	return k.runCommand(l, noSuccessToRecord)
 }
 
 // reportRenewal tells the watcher that the lease's deadline has moved. It never blocks.
@@ -88,23 +90,22 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 	WarnIfNested(ctx, k.Stderr, c, k.Name, k.Claim)
 	acquiring, cancel := context.WithCancel(ctx)
 	defer cancel()
-	bounded, endWait := WaitBound(acquiring, k.Wait, k.Timeout) // times out after k.Wait plus k.Timeout
+	bounded, endWait := WaitBound(acquiring, k.Wait, k.Timeout)
 	defer endWait()
 	var l *client.Lease
 	var err error
-	// tellWaiting prints in the background why the wait takes long. stopReporting stops that, and reports whether
-	// anything was printed.
-	began, stopReporting := time.Now(), tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
-	// untilSignal runs the function. If a signal asks lock to exit meanwhile, it calls cancel, and returns the signal.
-	interruptedBy := k.untilSignal(cancel, func() {
+	began := time.Now()
+	stopReporting := tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
+	interruptedBy := k.runInterruptibly(cancel, func() {
 		l, err = c.Acquire(bounded, k.Name, k.Options()...)
-		if heldForNote(err) { // the holder is only recording a failed start, and will soon release the lease
-			stopReporting()                                // the regular wait is over
-			l, err = k.acquireAfterNote(acquiring, c, err) // polls for a few seconds
+		if heldForFailedStart(err) {
+			stopReporting()
+			l, err = k.acquireAfterFailedStart(acquiring, c, err)
 		}
 	})
 	if interruptedBy == nil && ctx.Err() == nil {
-		if stopReporting() && err == nil {
+		reported := stopReporting()
+		if reported && err == nil {
 			say(k.progress(), "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
 		}
 		if errors.Is(err, client.ErrHeld) {
@@ -154,11 +155,11 @@ func NotStarted(prefix string, err error) error {
 	return exit.With(ExitNotAcquired, fmt.Errorf("%s: %w", prefix, err))
 }
 
-// hold runs the command under the lease, and releases the lease once all processes of the job have exited.
+// runCommand runs the command under the lease, and releases the lease once all processes of the job have exited.
 //
-// record stores the success of a job that runs once, and is nil for other jobs. hold calls it before the release, if
-// the command exited with 0 and was not stopped for the loss of the lease.
-func (k *lock) hold(l *client.Lease, record func() error) error {
+// recordSuccess stores the success of a job that runs once, and is nil for other jobs. runCommand calls it before the
+// release, if the command exited with 0 and was not stopped for the loss of the lease.
+func (k *lock) runCommand(l *client.Lease, recordSuccess func() error) error {
 	// Let our messages appear before the command's output, unless their reader is slow.
 	k.Stderr.CatchUp()
 	if err := l.Err(); err != nil { // lock may have been stopped for a while since the acquire
@@ -169,28 +170,23 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	g, err := startGroup(k.path, k.Argv, k.environ(l), w)
 	if err != nil {
 		err = cannotRun(err)
-		// describe sets the note for the job's record, and noteDetails writes it. Both do nothing unless the job runs
-		// once.
-		k.describe(rundetails.Details{NotStarted: reasonOf(err)})
-		k.noteDetails()
+		k.setDetails(rundetails.Details{NotStarted: failedStartReason(err)})
+		k.writeDetails()
 		k.release(l, releaseTimeout)
 		return err
 	}
-	// A holding supervises the running job. If renewals fail, it sends TERM shortly before the lease's deadline (by
-	// termLead), and KILL at the deadline.
-	h := &holding{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, termLead: min(k.KillAfter, k.TTL/LossParts)}
-	h.messages = k.Stderr
-	status, lost := h.run() // returns when the command exits; lost is set if h stopped it because of the lease
-	k.describe(detailsOfExit(began, k.now(), status))
-	// Stop the processes that the command left behind. If the command exited of its own accord, they first get a moment
-	// to exit too.
-	leftoverErr := h.finish(status.Exited() && lost == nil)
-	w.dismiss()                 // the watcher is no longer needed
-	g.terminal.takeBack(status) // move lock back to the terminal's foreground
+	sv := &supervisor{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, termLead: min(k.KillAfter, k.TTL/LossParts)}
+	sv.messages = k.Stderr
+	status, lost := sv.run()
+	k.setDetails(detailsOfExit(began, k.now(), status))
+	exitedByItself := status.Exited() && lost == nil
+	leftoverErr := sv.stopLeftovers(exitedByItself)
+	w.dismiss()
+	g.terminal.takeBack(status)
 	result := exitOf(status)
-	recording := record != nil && result == nil && lost == nil
+	recording := recordSuccess != nil && result == nil && lost == nil
 	if lost == nil {
-		lost = h.leaseLoss() // the lease may have been lost without h.run noticing
+		lost = sv.leaseLoss() // the lease may have been lost without sv.run noticing
 	}
 	// The watcher killed the job while lock was stopped. The lease can still look valid here, if the answer to a
 	// renewal was waiting when lock continued.
@@ -198,9 +194,9 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 		lost = fmt.Errorf("lease %s (token %d) ran out while lock was stopped, so the job got KILL", k.Name, l.Token())
 	}
 	if recording {
-		result = record()
+		result = recordSuccess()
 	} else if lost == nil {
-		k.noteDetails()
+		k.writeDetails()
 	}
 	switch {
 	case leftoverErr != nil:
@@ -210,17 +206,17 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	default:
 		k.release(l, releaseTimeout)
 	}
-	k.recheckFence() // warns if the job has removed the database's protection
-	// A lost lease gives ExitLost, with one exception. If record has tried to store a success, its result decides,
-	// because the cluster accepts that write only if nobody else has had the lease. The exception doesn't apply to an
-	// at-most-once job, which stores no success at its end.
-	if lost != nil && (!recording || k.Once.AtMostOnce) {
+	k.recheckFence()
+	// The result of storing a success outweighs a lost lease, because the cluster accepts that write only if nobody
+	// else has had the lease. An at-most-once job stores no success at its end.
+	triedToStoreSuccess := recording && !k.Once.AtMostOnce
+	if lost != nil && !triedToStoreSuccess {
 		return exit.With(ExitLost, lost)
 	}
 	if k.RunsOnce() {
 		k.reportFailure(status)
 	}
-	k.dieOfInterrupt(status) // if Ctrl-C killed the command, lock may die of INT too, so that a calling shell aborts
+	k.passInterruptToShell(status)
 	return result
 }
 
@@ -251,8 +247,8 @@ func (k *lock) environ(l *client.Lease) []string {
 	if k.Fence != nil {
 		out = append(out, k.Fence.Variable(l.Token())) // PGOPTIONS, with the lease and token
 	}
-	if k.period != "" {
-		out = append(out, "FENCEPOST_PERIOD="+k.period)
+	if k.periodOrValue != "" {
+		out = append(out, "FENCEPOST_PERIOD="+k.periodOrValue)
 	}
 	return append(append(out, k.Set...), "FENCEPOST_LEASE="+k.Name, "FENCEPOST_TOKEN="+strconv.FormatUint(l.Token(), 10))
 }

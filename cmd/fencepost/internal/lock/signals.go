@@ -9,15 +9,16 @@ import (
 	"time"
 )
 
-// notify starts catching the signals that lock forwards to the job. They arrive on k.signals until stop is called.
-func (k *lock) notify() (stop func()) {
+// catchForwardedSignals starts catching the signals that lock forwards to the job. They arrive on k.signals until stop
+// is called.
+func (k *lock) catchForwardedSignals() (stop func()) {
 	k.signals = catchSignals(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT, syscall.SIGWINCH)
 	return func() { signal.Stop(k.signals) }
 }
 
-// untilSignal runs work, and waits until it returns. If TERM, INT, HUP or QUIT arrives meanwhile, it calls cancel,
+// runInterruptibly runs work, and waits until it returns. If TERM, INT, HUP or QUIT arrives meanwhile, it calls cancel,
 // and returns that signal. Otherwise it returns nil.
-func (k *lock) untilSignal(cancel, work func()) (received os.Signal) {
+func (k *lock) runInterruptibly(cancel, work func()) (received os.Signal) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -57,13 +58,13 @@ func catchSignals(signals ...os.Signal) chan os.Signal {
 	return caught
 }
 
-// dieOfInterrupt passes a Ctrl-C on to a calling shell. command is the command's exit status.
+// passInterruptToShell passes a Ctrl-C on to a calling shell. command is the command's exit status.
 //
 // Some shells, such as bash, abort a script after Ctrl-C only if their child dies of INT. So if the command died of
 // INT, and our parent is such a shell, lock kills itself with INT. The shell reports that as status 130, which is also
 // the exit code that lock would have used. Other parents could tell a death by signal from an exit, so under them lock
 // exits normally.
-func (k *lock) dieOfInterrupt(command syscall.WaitStatus) {
+func (k *lock) passInterruptToShell(command syscall.WaitStatus) {
 	if command.Signaled() && command.Signal() == syscall.SIGINT && calledByShell() {
 		k.Stderr.Flush()
 		signal.Reset(syscall.SIGINT)

@@ -14,9 +14,9 @@ import (
 // kills this process.
 func WithoutSignals(stderr io.Writer) io.Writer {
 	// Go dies of a broken pipe only on descriptors 1 and 2, so write to a duplicate with a higher number.
-	const firstFree = 3
+	const lowestFD = 3
 	if stderr == os.Stderr {
-		if fd, err := unix.FcntlInt(uintptr(unix.Stderr), unix.F_DUPFD_CLOEXEC, firstFree); err == nil {
+		if fd, err := unix.FcntlInt(uintptr(unix.Stderr), unix.F_DUPFD_CLOEXEC, lowestFD); err == nil {
 			stderr = os.NewFile(uintptr(fd), os.Stderr.Name())
 		}
 	}
@@ -27,6 +27,6 @@ func WithoutSignals(stderr io.Writer) io.Writer {
 type backgroundWriter struct{ io.Writer }
 
 func (w backgroundWriter) Write(message []byte) (n int, err error) {
-	inBackground(func() { n, err = w.Writer.Write(message) }) // runs the write with SIGTTOU blocked or ignored
+	withoutSIGTTOU(func() { n, err = w.Writer.Write(message) })
 	return n, err
 }

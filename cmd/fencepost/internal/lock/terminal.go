@@ -27,14 +27,14 @@ const (
 // rest of the shell's pipeline. The kernel stops a group that uses the terminal from the background. We then move
 // that group to the foreground and continue it.
 //
-// A nil *terminal means that there is no terminal. Only offer and takeBack accept nil, and then do nothing.
+// A nil *terminal means that there is no terminal. Only offerForeground and takeBack accept nil, and then do nothing.
 type terminal struct {
-	fd       int
-	own, job int          // the ids of our process group and the command's
-	waiting  map[int]bool // the groups that are stopped until they get the foreground
-	resuming map[int]int  // for each group, how many more times it gets CONT, once per poll
-	// interrupted is true if lock has received an INT or QUIT, and has forwarded it to the job.
-	interrupted bool
+	fd                 int
+	ownGroup, jobGroup int          // the ids of our process group and the command's
+	waiting            map[int]bool // the groups that are stopped until they get the foreground
+	resuming           map[int]int  // for each group, how many more times it gets CONT, once per poll
+	// forwardedInterrupt is true if lock has received an INT or QUIT, and has forwarded it to the job.
+	forwardedInterrupt bool
 }
 
 // openControllingTerminal returns nil if lock has no controlling terminal.
@@ -43,7 +43,7 @@ func openControllingTerminal() *terminal {
 	if err != nil {
 		return nil
 	}
-	return &terminal{fd: fd, own: syscall.Getpgrp(), waiting: map[int]bool{}, resuming: map[int]int{}}
+	return &terminal{fd: fd, ownGroup: syscall.Getpgrp(), waiting: map[int]bool{}, resuming: map[int]int{}}
 }
 
 // foreground returns the process group that is in the foreground, or 0 after a hangup.
@@ -52,15 +52,15 @@ func (t *terminal) foreground() int {
 	return group
 }
 
-// offer sets attr so that the command starts in the foreground, in two cases: if lock is alone in its process group, or
-// if both stdin and stdout are the terminal. Otherwise another process of our group may need the terminal, such as a
-// pager or a calling script. offer does nothing if lock itself is in the background.
-func (t *terminal) offer(attr *syscall.SysProcAttr) {
-	if t == nil || t.foreground() != t.own {
+// offerForeground sets attr so that the command starts in the foreground, in two cases: if lock is alone in its process
+// group, or if both stdin and stdout are the terminal. Otherwise another process of our group may need the terminal,
+// such as a pager or a calling script. offerForeground does nothing if lock itself is in the background.
+func (t *terminal) offerForeground(attr *syscall.SysProcAttr) {
+	if t == nil || t.foreground() != t.ownGroup {
 		return
 	}
 	// If lock leads its group and is in no pipeline, no other process shares the group.
-	alone := t.own == os.Getpid() && !slices.ContainsFunc([]*os.File{os.Stdin, os.Stdout, os.Stderr}, isPipe)
+	alone := t.ownGroup == os.Getpid() && !slices.ContainsFunc([]*os.File{os.Stdin, os.Stdout, os.Stderr}, isPipe)
 	if alone || stream.IsTerminal(os.Stdin) && stream.IsTerminal(os.Stdout) {
 		attr.Foreground, attr.Ctty = true, t.fd
 	}
@@ -71,9 +71,9 @@ func isPipe(f *os.File) bool {
 	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
 
-// stopped handles a group that job control has stopped with signal s. After Ctrl-Z (TSTP), the group is simply
+// handleStop handles a group that job control has stopped with signal s. After Ctrl-Z (TSTP), the group is simply
 // continued. Any other signal means that it needs the foreground.
-func (t *terminal) stopped(group int, s syscall.Signal) {
+func (t *terminal) handleStop(group int, s syscall.Signal) {
 	if s == syscall.SIGTSTP {
 		t.resuming[group] = resumePolls
 	} else {
@@ -84,14 +84,14 @@ func (t *terminal) stopped(group int, s syscall.Signal) {
 
 // poll continues the groups that were suspended, and moves a group that waits for the terminal to the foreground.
 func (t *terminal) poll() {
-	for _, group := range []int{t.own, t.job} {
+	for _, group := range []int{t.ownGroup, t.jobGroup} {
 		if t.resuming[group] > 0 {
 			t.resuming[group]--
 			syscall.Kill(-group, syscall.SIGCONT)
 		}
 		// Switch only between our two groups. While another has the terminal, such as the shell's, we must not take
 		// it.
-		if foreground := t.foreground(); t.waiting[group] && (foreground == t.own || foreground == t.job) {
+		if foreground := t.foreground(); t.waiting[group] && (foreground == t.ownGroup || foreground == t.jobGroup) {
 			t.waiting[group] = false
 			setTerminalGroup(t.fd, group)
 			syscall.Kill(-group, syscall.SIGCONT)
@@ -109,21 +109,23 @@ func (t *terminal) takeBack(s syscall.WaitStatus) {
 	}
 	signal.Ignore(syscall.SIGTTOU) // our last messages may come from the background
 	foreground := t.foreground()
-	// Do nothing after a hangup. Also leave the terminal to a group other than the job's, as long as that group exists
-	// (signal 0 tests that).
-	if foreground <= 0 || foreground != t.job && syscall.Kill(-foreground, 0) != syscall.ESRCH {
+	if hungUp := foreground <= 0; hungUp {
 		return
 	}
-	setTerminalGroup(t.fd, t.own)
-	syscall.Kill(-t.own, syscall.SIGCONT) // a process of our group may have been waiting for the terminal
-	// If the command died of an INT or QUIT that we did not forward, take it that the signal came from the keyboard.
-	if !t.interrupted && s.Signaled() && (s.Signal() == syscall.SIGINT || s.Signal() == syscall.SIGQUIT) {
-		syscall.Kill(-t.own, s.Signal()) // lock itself catches this signal, and survives
+	if foreground != t.jobGroup && processGroupExists(foreground) { // another group, such as the shell's, keeps the terminal
+		return
+	}
+	setTerminalGroup(t.fd, t.ownGroup)
+	syscall.Kill(-t.ownGroup, syscall.SIGCONT) // a process of our group may have been waiting for the terminal
+	diedOfInterrupt := s.Signaled() && (s.Signal() == syscall.SIGINT || s.Signal() == syscall.SIGQUIT)
+	fromKeyboard := diedOfInterrupt && !t.forwardedInterrupt
+	if fromKeyboard {
+		syscall.Kill(-t.ownGroup, s.Signal()) // lock itself catches this signal, and survives
 	}
 }
 
 // setTerminalGroup moves a process group to the foreground.
 func setTerminalGroup(fd, group int) {
 	// Errors are ignored: the command still runs without the foreground.
-	inBackground(func() { unix.IoctlSetPointerInt(fd, unix.TIOCSPGRP, group) }) // inBackground keeps SIGTTOU from stopping us
+	withoutSIGTTOU(func() { unix.IoctlSetPointerInt(fd, unix.TIOCSPGRP, group) })
 }

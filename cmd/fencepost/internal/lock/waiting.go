@@ -37,12 +37,12 @@ func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Cl
 		// Read the lease until there is a result other than a timeout. Only the first read prints a holder or a
 		// timeout, but a later one still prints a definite failure.
 		for ctx.Err() == nil {
-			who, err := waitingFor(ctx, c, name)
+			who, err := describeHolder(ctx, c, name)
 			switch {
 			case ctx.Err() != nil:
 				return
 			case err == nil && !printed:
-				say(progress, "waiting for lease %s, %s, %s", name, who, limitOf(wait))
+				say(progress, "waiting for lease %s, %s, %s", name, who, describeWaitLimit(wait))
 			case timedOut(err) && !printed: // the cluster may only be slow
 				say(progress, "%s", whyNoAnswer(name, err))
 			case err != nil && !timedOut(err):
@@ -54,7 +54,11 @@ func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Cl
 			}
 		}
 	}()
-	return func() bool { cancel(); <-done; return printed }
+	return func() bool {
+		cancel()
+		<-done
+		return printed
+	}
 }
 
 // timedOut reports whether a call has failed with no known cause other than a timeout. The client returns an
@@ -81,16 +85,16 @@ func whyNoAnswer(name string, err error) string {
 	return display.Printable(fmt.Sprintf("no node has answered yet: still trying to acquire lease %s: %v", name, err))
 }
 
-// limitOf returns a phrase that says how long the wait may last.
-func limitOf(wait time.Duration) string {
+// describeWaitLimit returns a phrase that says how long the wait may last.
+func describeWaitLimit(wait time.Duration) string {
 	if wait == client.Forever {
 		return "without a limit"
 	}
 	return "for up to " + wait.String()
 }
 
-// waitingFor reads the lease, and returns a phrase that says who holds it, or why else it is unavailable.
-func waitingFor(ctx context.Context, c *client.Client, name string) (who string, err error) {
+// describeHolder reads the lease, and returns a phrase that says who holds it, or why else it is unavailable.
+func describeHolder(ctx context.Context, c *client.Client, name string) (who string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reportWaitAfter)
 	defer cancel()
 	switch l, err := c.GetLease(ctx, name); {

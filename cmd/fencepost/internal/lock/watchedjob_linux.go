@@ -29,11 +29,11 @@ type watchedJob struct {
 	session int     // the session of lock and its caller
 	mark    jobMark // a random number that the job's processes inherit as a resource limit; 0 if there is none
 
-	lock     int                // lock's pid: the watcher's parent when it started
-	group    int                // a pidfd of the command, used to signal its process group; -1 if there is none
-	known    map[processID]bool // the processes that are known to belong to the job
-	children []int              // the command's children at the last listing
-	activity activity           // the command's activity just before the last listing
+	lockPid      int                // the watcher's parent when it started
+	commandPidfd int                // used to signal the command's process group; -1 if there is none
+	known        map[processID]bool // the processes that are known to belong to the job
+	children     []int              // the command's children at the last listing
+	activity     activity           // the command's activity just before the last listing
 }
 
 // An activity is a fingerprint of a process that changes whenever the process gets a child. It is cheap to read,
@@ -52,21 +52,21 @@ func readActivity(pid int) (a activity, ok bool) {
 	return a, err == nil
 }
 
-// open initializes the fields that don't come from the watcher's arguments.
-func (j *watchedJob) open() {
-	j.lock = os.Getppid()
+// init initializes the fields that don't come from the watcher's arguments.
+func (j *watchedJob) init() {
+	j.lockPid = os.Getppid()
 	j.known = map[processID]bool{j.command: true}
-	j.group = -1
+	j.commandPidfd = -1
 	fd, err := unix.PidfdOpen(j.command.pid, 0)
 	if err == nil && j.command.exists() { // otherwise fd may refer to another process with the same pid
-		j.group = fd
+		j.commandPidfd = fd
 	}
 }
 
 // signalGroup sends s to the command's process group, and reports whether that succeeded. It uses the pidfd, so it
 // can't hit a later group with the same id. Signal 0 only tests whether the group exists.
 func (j *watchedJob) signalGroup(s unix.Signal) bool {
-	return unix.PidfdSendSignal(j.group, s, nil, pidfdSignalProcessGroup) == nil
+	return unix.PidfdSendSignal(j.commandPidfd, s, nil, pidfdSignalProcessGroup) == nil
 }
 
 // rememberChildren adds the command's children to j.known. When lock dies, the kernel kills the command, and its
@@ -105,13 +105,12 @@ func (j *watchedJob) rememberChildren() {
 func (j *watchedJob) freeze() {
 	j.signalGroup(unix.SIGSTOP)
 	var roots []int
-	if os.Getppid() == j.lock { // lock is still alive
-		roots = append(roots, j.lock)
+	if os.Getppid() == j.lockPid { // lock is still alive
+		roots = append(roots, j.lockPid)
 	}
 	for id := range j.known {
 		roots = append(roots, id.pid)
 	}
-	// listTrees lists the roots and their descendants.
 	for _, p := range j.find(listTrees(roots), j.mark.isOn, j.signalGroup(0)) {
 		j.known[p.processID] = true
 		p.signal(unix.SIGSTOP) // not KILL yet: its children would lose the parent by which we find them
@@ -121,7 +120,7 @@ func (j *watchedJob) freeze() {
 // kill sends KILL to the job's processes, and then to those that they forked meanwhile.
 func (j *watchedJob) kill() {
 	killed := map[processID]bool{}
-	for range maxKillRounds { // limited, in case the job keeps forking
+	for range maxKillRounds {
 		// List the processes before killing any, while they still have their parents.
 		all := listProcesses()
 		found := j.find(all, j.mark.isOn, j.signalGroup(0))

@@ -19,9 +19,9 @@ import (
 // lock postpones at each renewal. This file is lock's side. The watcher's own code starts at RunWatcher.
 
 const (
-	// watcherLagParts is a divisor of the TTL: the watcher kills the job a twentieth of the TTL after the lease's
-	// deadline. That is later than lock's own KILL, and halfway to the moment at which somebody else can get the lease.
-	watcherLagParts = 20
+	// The watcher kills the job a twentieth of the TTL after the lease's deadline. That is later than lock's own KILL,
+	// and halfway to the moment at which somebody else can get the lease.
+	watcherLagDivisor = 20
 	// rearmEvery is how often we set the watcher's timer even without hearing of a renewal, because the client may
 	// skip a call of its renewal hook.
 	rearmEvery = time.Second
@@ -56,8 +56,8 @@ func newWatcher(l heldLease, renewed <-chan struct{}, warnings io.Writer) *watch
 	return &watcher{lease: l, renewed: renewed, warnings: warnings}
 }
 
-// markJob chooses the job's mark, and calls start. The process that start creates inherits the mark.
-func (w *watcher) markJob(start func()) {
+// startWithJobMark chooses the job's mark, and calls start. The process that start creates inherits the mark.
+func (w *watcher) startWithJobMark(start func()) {
 	if w == nil {
 		start()
 		return
@@ -87,13 +87,13 @@ func (w *watcher) launch(pid int, tree *processTree) error {
 	if err != nil {
 		return err
 	}
-	watcherEnd, err := w.connect()
+	watcherEnd, err := w.openLinkAndTimer()
 	if err != nil {
 		return err
 	}
 	defer unix.Close(watcherEnd)
 	closeAllOnExec()
-	args := watchedJob{command: command.processID, session: session, mark: w.mark}.args() // the watcher's command line
+	args := watchedJob{command: command.processID, session: session, mark: w.mark}.args()
 	err = w.spawn(args, watcherEnd)
 	// The systemd recipe in docs/guide/recipes.md finds the command as lock's oldest child, with pgrep --oldest. Among
 	// children with the same start time, pgrep picks the lowest pid. So if the watcher has the command's start time and
@@ -107,9 +107,9 @@ func (w *watcher) launch(pid int, tree *processTree) error {
 	return err
 }
 
-// connect creates the link and the timer, and starts a goroutine that keeps the timer up to date. It returns the
-// watcher's end of the link.
-func (w *watcher) connect() (watcherEnd int, err error) {
+// openLinkAndTimer creates the link and the timer, and starts a goroutine that keeps the timer up to date. It returns
+// the watcher's end of the link.
+func (w *watcher) openLinkAndTimer() (watcherEnd int, err error) {
 	w.timer, err = unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC) // this clock runs while the machine sleeps
 	if err != nil {
 		return 0, os.NewSyscallError("timerfd_create", err)
@@ -185,7 +185,7 @@ func (w *watcher) followLease(ctx context.Context) {
 // arm sets the timer to expire shortly after the lease's deadline, but no sooner than atLeast from now. Pass 0 for no
 // such minimum.
 func (w *watcher) arm(atLeast time.Duration) {
-	left := time.Until(w.lease.Deadline()) + w.lease.TTL()/watcherLagParts
+	left := time.Until(w.lease.Deadline()) + w.lease.TTL()/watcherLagDivisor
 	left = max(left, atLeast, time.Nanosecond) // zero would disarm the timer
 	setting := unix.ItimerSpec{Value: unix.NsecToTimespec(left.Nanoseconds())}
 	unix.TimerfdSettime(w.timer, 0, &setting, nil) // it fails only for invalid arguments

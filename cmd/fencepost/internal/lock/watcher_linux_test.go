@@ -42,7 +42,7 @@ func TestTheWatchersKillIsDueBetweenOursAndTheNextHolder(t *testing.T) {
 		defer w.dismiss()
 		wantDue(t, w, 23*time.Second, func() {
 			lease.leave(20 * time.Second)
-			theirs, err := w.connect()
+			theirs, err := w.openLinkAndTimer()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -69,7 +69,7 @@ func TestTheWatcherLeavesTheTimeAfterTermAtAForcedRelease(t *testing.T) {
 		lease.leave(time.Millisecond)
 		w := &watcher{lease: lease}
 		defer w.dismiss()
-		theirs, err := w.connect()
+		theirs, err := w.openLinkAndTimer()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -150,7 +150,7 @@ func TestTheWatcherFreezesTheJobOutsideItsGroupToo(t *testing.T) {
 	command, _ := readProcess(cmd.Process.Pid)
 	session, _ := unix.Getsid(0)
 	job := watchedJob{command: command.processID, session: session}
-	job.open()
+	job.init()
 	defer job.kill()
 	var child int
 	if _, err := fmt.Fscan(out, &child); err != nil {

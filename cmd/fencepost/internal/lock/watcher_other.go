@@ -8,7 +8,7 @@ import (
 )
 
 // A watcher is lock's handle on the watcher process, which exists only on Linux. Here, newWatcher returns nil, and the
-// methods do nothing. Only markJob still calls its argument, which starts the command.
+// methods do nothing. Only startWithJobMark still calls its argument, which starts the command.
 type watcher struct{}
 
 // RunWatcher does nothing: only on Linux does a job have a watcher.
@@ -16,7 +16,7 @@ func RunWatcher() {}
 
 func newWatcher(heldLease, <-chan struct{}, io.Writer) *watcher { return nil }
 
-func (*watcher) markJob(start func())           { start() }
+func (*watcher) startWithJobMark(start func())  { start() }
 func (*watcher) start(int, *processTree)        {}
 func (*watcher) reaped(int, syscall.WaitStatus) {}
 func (*watcher) isRunning() bool                { return false }

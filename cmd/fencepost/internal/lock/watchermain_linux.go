@@ -38,15 +38,15 @@ func RunWatcher() {
 	if len(os.Args) != 2 || os.Args[0] != watcherName {
 		return
 	}
-	signal.Ignore()                                         // all signals
-	ignoreReservedSignals()                                 // and the real-time signals that os/signal doesn't cover
+	signal.Ignore() // all signals
+	ignoreReservedSignals()
 	os.WriteFile("/proc/self/comm", []byte(watcherName), 0) // if this fails, the name is "exe"
 	var job watchedJob
 	if _, err := fmt.Sscan(os.Args[1], &job.command.pid, &job.command.started, &job.session, &job.mark); err != nil {
 		os.Exit(2)
 	}
-	job.open() // initializes the remaining fields
-	if err := awaitEnd(&job); err != nil {
+	job.init()
+	if err := awaitLockDeathOrDeadline(&job); err != nil {
 		os.Exit(1)
 	}
 	unix.Write(watcherLink, []byte{1}) // if lock is only stopped, this tells it later why the job was killed
@@ -56,9 +56,9 @@ func RunWatcher() {
 	os.Exit(0)
 }
 
-// awaitEnd returns nil once lock has died, or the timer has expired. Meanwhile it keeps a list of the command's
-// children, so that they can still be found after the command has died.
-func awaitEnd(job *watchedJob) error {
+// awaitLockDeathOrDeadline returns nil once lock has died, or the timer has expired. Meanwhile it keeps a list of the
+// command's children, so that they can still be found after the command has died.
+func awaitLockDeathOrDeadline(job *watchedJob) error {
 	events := []unix.PollFd{{Fd: watcherLink, Events: unix.POLLIN}, {Fd: watcherTimer, Events: unix.POLLIN}}
 	for interval := firstScanInterval; ; interval = min(interval*3/2, maxScanInterval) {
 		job.rememberChildren()
