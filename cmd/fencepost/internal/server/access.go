@@ -17,13 +17,13 @@ import (
 
 // This file sets up a node's permissions and TLS.
 
-// usePermissions loads the permissions file into the node's settings, and reloads it on changes until ctx is done. If
-// no file is configured, it returns nil, which lets every client do everything. In that case it fails if mayBeOpen
-// finds that unsafe.
-func (c *Config) usePermissions(ctx context.Context) (*access.Source, error) {
+// loadPermissions loads the permissions file into the node's settings, and reloads it on changes until ctx is done. If
+// no file is configured, it returns nil, which lets every client do everything. In that case it fails if
+// checkSafeWithoutAuth finds that unsafe.
+func (c *Config) loadPermissions(ctx context.Context) (*access.Source, error) {
 	cfg := &c.Node
 	if c.AuthFile == "" {
-		if err := c.mayBeOpen(); err != nil {
+		if err := c.checkSafeWithoutAuth(); err != nil {
 			return nil, err
 		}
 		cfg.Logger.Warn("everybody who reaches this node may do everything: 'fencepost auth --help' shows how to change that")
@@ -63,7 +63,7 @@ func cachedDigest(s *access.Source) func() string {
 }
 
 // reloaders returns a reloader for each kind of file that the node reloads on SIGHUP. A reloader pairs the kind's name
-// ("raft", "http" or "permissions") with the function that reloads it. Call reloaders after useTLS.
+// ("raft", "http" or "permissions") with the function that reloads it. Call reloaders after loadTLS.
 func (c *Config) reloaders(permissions *access.Source) (all []reloader) {
 	if s := c.Node.RaftTLS; s != nil {
 		all = append(all, reloader{s.Use, s.Reload})
@@ -77,12 +77,11 @@ func (c *Config) reloaders(permissions *access.Source) (all []reloader) {
 	return all
 }
 
-// mayBeOpen checks a node that has no permissions file. It returns an error if other machines could connect to the API
-// or Raft port without a client certificate, unless --insecure-no-auth allows that.
-func (c *Config) mayBeOpen() error {
-	// For each port, tls is the CA file against which it checks client certificates, and flag is the flag that sets it.
-	for _, port := range []struct{ address, tls, flag string }{{c.Node.HTTPAddr, c.HTTPTLS.ClientCA, "--tls-client-ca"}, {c.Node.RaftAddr, c.RaftTLS.CA, "--raft-tls-ca"}} {
-		if port.tls == "" && !c.InsecureNoAuth && !isLoopback(port.address) {
+// checkSafeWithoutAuth checks a node that has no permissions file. It returns an error if other machines could connect
+// to the API or Raft port without a client certificate, unless --insecure-no-auth allows that.
+func (c *Config) checkSafeWithoutAuth() error {
+	for _, port := range []struct{ address, clientCA, flag string }{{c.Node.HTTPAddr, c.HTTPTLS.ClientCA, "--tls-client-ca"}, {c.Node.RaftAddr, c.RaftTLS.CA, "--raft-tls-ca"}} {
+		if port.clientCA == "" && !c.InsecureNoAuth && !isLoopback(port.address) {
 			return exit.UsageError(fmt.Errorf("%s can be reached from other machines, and nobody would have to authenticate: "+
 				"set --auth-file (see 'fencepost auth --help') or %s, or allow it with --insecure-no-auth", port.address, port.flag))
 		}
@@ -98,8 +97,8 @@ func isLoopback(address string) bool {
 	return err != nil || host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// useTLS loads the node's certificates into c.Node. It fails if the TLS flags are incomplete, or a file is unusable.
-func (c *Config) useTLS() (err error) {
+// loadTLS loads the node's certificates into c.Node. It fails if the TLS flags are incomplete, or a file is unusable.
+func (c *Config) loadTLS() (err error) {
 	cfg, api, raft, log := &c.Node, c.HTTPTLS, c.RaftTLS, c.Node.Logger
 	switch {
 	// Some of Raft's TLS flags are set, but not all.

@@ -8,9 +8,9 @@ import (
 // DefaultName is the name of a single node that was started without --name.
 const DefaultName = "n1"
 
-// defaultAlone fills in defaults if the node is alone: a cluster of one, started with --expect 1 and no --peers. No
-// other node has to reach it, so the user need not give it a name or addresses to advertise.
-func (c *Config) defaultAlone() {
+// setSingleNodeDefaults fills in defaults if the node is alone: a cluster of one, started with --expect 1 and no
+// --peers. No other node has to reach it, so the user need not give it a name or addresses to advertise.
+func (c *Config) setSingleNodeDefaults() {
 	node := &c.Node
 	if node.Expect != 1 || len(node.Peers) > 0 {
 		return
@@ -28,7 +28,7 @@ func (c *Config) defaultAlone() {
 // ownAddress returns the address at which this process can connect to its own listen address.
 func ownAddress(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
-	if err == nil && isWildcard(host) { // it listens on all interfaces, as with ":7001" or "0.0.0.0:7001"
+	if err == nil && isWildcard(host) {
 		return net.JoinHostPort("127.0.0.1", port)
 	}
 	return listen

@@ -18,7 +18,7 @@ import (
 // on every machine. It opens no port and no data directory. A missing file is not an error, because Check may run on a
 // different machine than the node.
 func Check(c Config) error {
-	c.defaultAlone() // a cluster of one node gets defaults for its name, addresses and peers
+	c.setSingleNodeDefaults()
 	// Create a nameless, unfiltered logger only to validate the log level.
 	_, badLog := c.Log.newLogger(io.Discard, "", nil)
 	errs := []error{badLog, c.checkListeners(), checkProfileAddress(c.PprofAddr), c.checkPermissions()}
@@ -30,7 +30,7 @@ func Check(c Config) error {
 	c.Node.Logger = hclog.NewNullLogger()
 	c.Node.Exit = func(string) {}
 	c.Node.HTTPAddr = cmp.Or(c.AdvertiseHTTP, c.Node.HTTPAddr)
-	errs = append(errs, unlessMissing(c.useTLS())) // useTLS loads the certificates into c.Node
+	errs = append(errs, unlessMissing(c.loadTLS()))
 	if c.HTTPTLS.Cert != "" && c.Node.HTTPTLS == nil {
 		// The API is to use TLS, but its files could not be loaded. Validate only checks whether this field is nil, so
 		// an empty placeholder will do.
@@ -49,9 +49,7 @@ func unlessMissing(err error) error {
 
 func (c *Config) checkPermissions() error {
 	if c.AuthFile == "" {
-		// Without permissions, mayBeOpen fails if other machines could connect unauthenticated, unless a flag allows
-		// it.
-		return c.mayBeOpen()
+		return c.checkSafeWithoutAuth()
 	}
 	_, err := access.Load(c.AuthFile)
 	return unlessMissing(err)

@@ -82,15 +82,15 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout io.Writer,
 		log.SetLevel(hclog.Off) // nodes that stop together would log errors about each other
 		stop()
 	})
-	raft := processMetrics(log)      // the metrics of the Go runtime and the Raft library, which all nodes share
-	input := newDevInput(c, stdin)   // input.wrap lets control requests intercept the API's calls to the node
+	sharedMetrics := processMetrics(log)
+	input := newDevInput(c, stdin)
 	errs := make([]error, c.Nodes+1) // one for each node, and a last one for reading stdin
 	var wg sync.WaitGroup
 	for i, cfg := range nodes {
 		cfg.Logger = log.Named(cfg.Name)
 		wg.Go(func() {
 			// "": no separate port for health probes. CatchUp flushes the log if a broken node exits the process.
-			if errs[i] = serveNode(ctx, cfg.HTTPAddr, "", cfg, httpapi.Options{}, raft, writer.CatchUp, input.wrap); errs[i] != nil {
+			if errs[i] = serveNode(ctx, cfg.HTTPAddr, "", cfg, httpapi.Options{}, sharedMetrics, writer.CatchUp, input.wrap); errs[i] != nil {
 				stop() // if one node fails, stop all of them
 			}
 		})
@@ -98,9 +98,8 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout io.Writer,
 	announced := make(chan struct{})
 	if c.ExitWithParent || c.Control {
 		wg.Go(func() {
-			// read returns when stdin is closed. writerAfter holds back its answers to control requests until announced
-			// is closed, so that the endpoints are printed first.
-			errs[c.Nodes] = input.read(ctx, writerAfter{announced, stdout})
+			// The endpoints must be printed before any answer to a control request.
+			errs[c.Nodes] = input.serveUntilClosed(ctx, writerAfter{announced, stdout})
 			interrupt()
 		})
 	}
@@ -114,19 +113,19 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout io.Writer,
 	}
 	close(announced)
 	wg.Wait()
-	// last is for the final message. Its writes never block, and Flush waits only briefly for a stalled reader.
-	last := logwriter.New(stdout)
-	defer last.Flush()
-	return c.reportStop(last, cmp.Or(errs...)) // report only the first error: the others most likely have the same cause
+	// Writes to a logwriter never block, and Flush waits only briefly for a stalled reader.
+	finalOutput := logwriter.New(stdout)
+	defer finalOutput.Flush()
+	return c.reportStop(finalOutput, cmp.Or(errs...)) // report only the first error: the others most likely have the same cause
 }
 
 // newLogger returns the logger of all nodes. If only errors are logged, it hides Raft's harmless errors about a node
-// that it could not reach (missesNode).
+// that it could not reach.
 func (c DevConfig) newLogger(writer *logwriter.Writer) (hclog.Logger, error) {
 	if hclog.LevelFromString(c.Log.Level) < hclog.Error {
 		return c.Log.newLogger(writer, "dev", nil) // nil: hide nothing
 	}
-	return c.Log.newLogger(writer, "dev", missesNode)
+	return c.Log.newLogger(writer, "dev", isHarmlessRaftError)
 }
 
 // reportStop prints that the cluster has stopped. If err is not nil, it returns err instead, with a hint if a port was
@@ -185,10 +184,10 @@ func (c DevConfig) announce(stdout io.Writer, peers []string) {
 	printDevHelp(stdout, peers, c.DataDir)
 }
 
-// missesNode reports whether a log message of Raft is only about a timeout, a closed connection or an election. All
-// nodes are in this process, so the cause is their start, their stop or a busy machine, and Raft retries. Errors of
-// the disk and the state machine have other messages.
-func missesNode(_ hclog.Level, message string, _ ...any) bool {
+// isHarmlessRaftError reports whether a log message of Raft is only about a timeout, a closed connection or an
+// election. All nodes are in this process, so the cause is their start, their stop or a busy machine, and Raft retries.
+// Errors of the disk and the state machine have other messages.
+func isHarmlessRaftError(_ hclog.Level, message string, _ ...any) bool {
 	return slices.ContainsFunc([]string{
 		"failed to make request", "failed to heartbeat", "failed to appendEntries", "failed to pipeline", "failed to start pipeline",
 		"failed to decode incoming command", "failed to flush response", "peer has newer term",

@@ -15,7 +15,7 @@ import (
 // only node, so that it can intercept the API's calls.
 type devInput struct {
 	stdin      io.Reader
-	controlled chan *control.Node // passes the node from wrap to read; nil without --control
+	controlled chan *control.Node // passes the node from wrap to serveUntilClosed; nil without --control
 }
 
 func newDevInput(c DevConfig, stdin io.Reader) devInput {
@@ -36,9 +36,9 @@ func (in devInput) wrap(node *cluster.Node) httpapi.Node {
 	return controlled
 }
 
-// read blocks until stdin is closed or ctx is done. With --control, it answers the requests from stdin on stdout.
-// Otherwise it discards the input.
-func (in devInput) read(ctx context.Context, stdout io.Writer) error {
+// serveUntilClosed blocks until stdin is closed or ctx is done. With --control, it answers the requests from stdin on
+// stdout. Otherwise it discards the input.
+func (in devInput) serveUntilClosed(ctx context.Context, stdout io.Writer) error {
 	// A read of stdin can't be cancelled. Interruptible runs this function in the background, and returns early if ctx
 	// is done. It expects a result, for which none is a placeholder.
 	_, err := stream.Interruptible(ctx, func() (none struct{}, err error) {

@@ -9,10 +9,10 @@ import (
 	"fencepost/cluster/certs"
 )
 
-// measuredTLS returns the API's TLS configuration, and registers a histogram of how long handshakes wait. Handshakes
-// are expensive, so a node starts them one after another. Package certs makes each wait for its turn inside the
-// callback GetConfigForClient, so measuredTLS times that callback.
-func measuredTLS(source *certs.Source, registry prometheus.Registerer) *tls.Config {
+// tlsConfigWithWaitMetric returns the API's TLS configuration, and registers a histogram of how long handshakes wait.
+// Handshakes are expensive, so a node starts them one after another. Package certs makes each wait for its turn inside
+// the callback GetConfigForClient, so tlsConfigWithWaitMetric times that callback.
+func tlsConfigWithWaitMetric(source *certs.Source, registry prometheus.Registerer) *tls.Config {
 	waits := promauto.With(registry).NewHistogram(prometheus.HistogramOpts{
 		Name:    "fencepost_tls_handshake_wait_seconds",
 		Help:    "Time that a TLS handshake of the API has waited for its turn. The count is the number of handshakes.",

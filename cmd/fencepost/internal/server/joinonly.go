@@ -30,8 +30,6 @@ func (c *Config) checkJoinOnly(ctx context.Context) error {
 	if id.ClusterID != "" { // the node has data
 		return nil
 	}
-	// Ask the peers for their status, with this node's certificate and signature, until one of them reports a cluster
-	// (survey.Formed) or joinPatience has passed.
 	credentials := survey.Credentials{TLS: c.Node.HTTPTLS, Sign: c.Node.SignRequest}
 	err = credentials.Await(ctx, c.Node.Peers, joinPatience, survey.Formed)
 	if err != nil && ctx.Err() == nil {

@@ -17,9 +17,9 @@ var leaderGauges = []string{
 	"fencepost_raft_leader_oldestLogAge",
 }
 
-// withoutStaleGauges returns a gatherer that omits leaderGauges while the node is not the leader. Otherwise a former
-// leader would keep reporting their last values.
-func withoutStaleGauges(all prometheus.Gatherer, node *cluster.Node) prometheus.Gatherer {
+// withoutLeaderGaugesOnFollower returns a gatherer that omits leaderGauges while the node is not the leader. Otherwise
+// a former leader would keep reporting their last values.
+func withoutLeaderGaugesOnFollower(all prometheus.Gatherer, node *cluster.Node) prometheus.Gatherer {
 	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		families, err := all.Gather()
 		if node.Status().IsLeader {

@@ -15,14 +15,13 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
-// limitMemory sets Go's soft memory limit, near which the garbage collector works harder. flag is the value of
-// --memory-limit, and cgroup is the control group's limit in bytes, or 0. The limit is GOMEMLIMIT if that is set, or
-// else flag, or else 90 % of cgroup.
-func limitMemory(flag string, cgroup int64) error {
-	limit := cgroup / 10 * 9
-	if flag != "" {
+// limitMemory sets Go's soft memory limit, near which the garbage collector works harder. The limit is GOMEMLIMIT if
+// that is set, or else --memory-limit, or else 90 % of the control group's limit. cgroupBytes is 0 if there is none.
+func limitMemory(flagValue string, cgroupBytes int64) error {
+	limit := cgroupBytes / 10 * 9
+	if flagValue != "" {
 		var err error
-		if limit, err = parseBytes(flag); err != nil {
+		if limit, err = parseBytes(flagValue); err != nil {
 			return exit.UsageError(err)
 		}
 	}
@@ -58,11 +57,11 @@ func cgroupLimit() int64 {
 // memoryUse returns the size of the live heap, and how large it may grow: three quarters of the memory limit. Both
 // are 0 without a limit. The last quarter is left for garbage, or the collector would run constantly.
 func memoryUse() (used, limit uint64) {
-	most := debug.SetMemoryLimit(-1) // a negative argument only reads the limit
-	if most == math.MaxInt64 {       // Go's value for no limit
+	memoryLimit := debug.SetMemoryLimit(-1) // a negative argument only reads the limit
+	if memoryLimit == math.MaxInt64 {       // Go's value for no limit
 		return 0, 0
 	}
 	alive := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(alive)
-	return alive[0].Value.Uint64(), uint64(most) / 4 * 3
+	return alive[0].Value.Uint64(), uint64(memoryLimit) / 4 * 3
 }

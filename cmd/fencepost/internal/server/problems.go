@@ -18,9 +18,9 @@ const (
 	// memberCheckInterval is how often a node asks the members for their problems. That happens in the background,
 	// because a scrape of the metrics would otherwise wait for every member that is down.
 	memberCheckInterval = 10 * time.Second
-	// tokenNotice is how long an auth token is reported as expiring: for this long before its expiry, and for as long
-	// after it. 'cluster status' uses the same period.
-	tokenNotice = 7 * 24 * time.Hour
+	// tokenExpiryWindow is how long an auth token is reported as expiring: for this long before its expiry, and for as
+	// long after it. 'cluster status' uses the same period.
+	tokenExpiryWindow = 7 * 24 * time.Hour
 )
 
 // problemMetrics is a Prometheus collector for the problems that 'fencepost cluster status' reports, so that alerts can
@@ -31,8 +31,8 @@ type problemMetrics struct {
 	members      atomic.Pointer[[]cluster.Member] // the latest result of checkMembers
 }
 
-// watchProblems returns a gatherer of the node's problemMetrics, and keeps them up to date until stop is called.
-func watchProblems(node *cluster.Node, cfg cluster.Config, permissions *access.Source) (_ prometheus.Gatherer, stop func()) {
+// startProblemMetrics returns a gatherer of the node's problemMetrics, and keeps them up to date until stop is called.
+func startProblemMetrics(node *cluster.Node, cfg cluster.Config, permissions *access.Source) (_ prometheus.Gatherer, stop func()) {
 	m := &problemMetrics{permissions: permissions, certificates: []*certs.Source{cfg.HTTPTLS, cfg.RaftTLS}}
 	m.members.Store(&[]cluster.Member{{Name: cfg.Name}}) // until the first check, the node knows only itself
 	registry := prometheus.NewRegistry()
@@ -85,9 +85,8 @@ func (m *problemMetrics) Collect(ch chan<- prometheus.Metric) {
 			problem, prometheus.Labels{"member": name})
 	}
 
-	// Endings returns a warning for each certificate or CA that is not valid, or expires soon.
-	ending := slices.ContainsFunc(m.certificates, func(s *certs.Source) bool { return s != nil && len(s.Endings()) > 0 })
-	send("fencepost_certificate_problem", "1 while a certificate of this node, or a CA that it trusts, is not valid or expires soon.", ending, nil)
+	hasCertificateProblem := slices.ContainsFunc(m.certificates, func(s *certs.Source) bool { return s != nil && len(s.Endings()) > 0 })
+	send("fencepost_certificate_problem", "1 while a certificate of this node, or a CA that it trusts, is not valid or expires soon.", hasCertificateProblem, nil)
 
 	expiring := m.permissions != nil && hasExpiringToken(m.permissions.Policy(), time.Now())
 	send("fencepost_auth_token_expiring", "1 from a week before some auth token expires until a week after.", expiring, nil)
@@ -107,10 +106,10 @@ func permissionsDiffer(members []cluster.Member) bool {
 	return len(digests) > 1
 }
 
-// hasExpiringToken reports whether a principal's auth token expires within tokenNotice before or after now.
+// hasExpiringToken reports whether a principal's auth token expires within tokenExpiryWindow before or after now.
 func hasExpiringToken(policy *access.Policy, now time.Time) bool {
 	for _, principal := range policy.Principals {
-		if expires := principal.TokenExpires; !expires.IsZero() && expires.Sub(now).Abs() <= tokenNotice {
+		if expires := principal.TokenExpires; !expires.IsZero() && expires.Sub(now).Abs() <= tokenExpiryWindow {
 			return true
 		}
 	}

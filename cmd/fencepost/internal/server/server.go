@@ -25,8 +25,8 @@ import (
 	"fencepost/httpapi"
 )
 
-// drainBound is how long a stopping node waits for HTTP requests in flight to finish.
-const drainBound = 5 * time.Second
+// drainTimeout is how long a stopping node waits for HTTP requests in flight to finish.
+const drainTimeout = 5 * time.Second
 
 // exitBroken is the exit status of a node that can't continue safely, because its disk hangs or fails, or it can't
 // apply an entry.
@@ -57,7 +57,7 @@ type Log struct {
 // Run runs a node until ctx is done, and logs to writer. It also changes process-wide state: the memory limit, and the
 // global sink for Raft's metrics. If the node can't continue safely, it exits the process with exitBroken.
 func Run(ctx context.Context, c Config, writer *logwriter.Writer) error {
-	c.defaultAlone() // a cluster of one node gets defaults for its name, addresses and peers
+	c.setSingleNodeDefaults()
 	if err := limitMemory(c.MemoryLimit, cgroupLimit()); err != nil {
 		return err
 	}
@@ -68,17 +68,16 @@ func Run(ctx context.Context, c Config, writer *logwriter.Writer) error {
 	}
 	// memoryUse reports the live heap as of the last garbage collection, so the node runs one to get a fresh figure.
 	c.Node.Logger, c.Node.MemoryUse, c.Node.MeasureMemory = log, memoryUse, runtime.GC
-	permissions, err := c.usePermissions(ctx) // nil if there is no permissions file
+	permissions, err := c.loadPermissions(ctx) // nil if there is no permissions file
 	if err != nil {
 		return err
 	}
 	// From here on, c.Node.HTTPAddr is the address that others use, as package cluster expects.
 	listen := c.Node.HTTPAddr
 	c.Node.HTTPAddr = cmp.Or(c.AdvertiseHTTP, listen)
-	if err := c.useTLS(); err != nil {
+	if err := c.loadTLS(); err != nil {
 		return err
 	}
-	// With --join-only, a node without data starts only if a peer has a cluster. That check may wait for the peers.
 	if err := c.checkJoinOnly(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -134,12 +133,10 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 		}
 		return err
 	}
-	// problems exports what 'cluster status' warns of as metrics. withoutStaleGauges hides the Raft gauges that only a
-	// leader updates, while this node is not the leader.
-	problems, stopWatching := watchProblems(node, cfg, opts.Access)
+	problems, stopWatching := startProblemMetrics(node, cfg, opts.Access)
 	defer stopWatching()
-	opts.Gatherer = prometheus.Gatherers{node.Metrics(), withoutStaleGauges(raftMetrics, node), problems}
-	server, handler, accepting := serverOf(l, node, wrap(node), cfg, opts)
+	opts.Gatherer = prometheus.Gatherers{node.Metrics(), withoutLeaderGaugesOnFollower(raftMetrics, node), problems}
+	server, handler, accepting := newAPIServer(l, node, wrap(node), cfg, opts)
 	defer handler.Close()
 	stopProbes, err := serveProbes(probeAddr, node, server)
 	if err != nil {
@@ -157,7 +154,7 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 	log.Info("stopping: handing over what can be handed over")
 	stopWatching()
 	err = node.Close() // hands over leadership; from here on, new requests are answered with a refusal
-	drain, cancel := context.WithTimeout(context.Background(), drainBound)
+	drain, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	if drainErr := server.Shutdown(drain); drainErr != nil {
 		server.Close()
@@ -166,9 +163,9 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 	return err
 }
 
-// serverOf returns the HTTP server and handler of a node's API, and the listener to serve, which is l, wrapped in TLS
-// if that is configured. served is what the API calls: node itself, or a wrapper around it.
-func serverOf(l net.Listener, node *cluster.Node, served httpapi.Node, cfg cluster.Config, opts httpapi.Options) (*http.Server, *httpapi.Handler, net.Listener) {
+// newAPIServer returns the HTTP server and handler of a node's API, and the listener to serve, which is l, wrapped in
+// TLS if that is configured. served is what the API calls: node itself, or a wrapper around it.
+func newAPIServer(l net.Listener, node *cluster.Node, served httpapi.Node, cfg cluster.Config, opts httpapi.Options) (*http.Server, *httpapi.Handler, net.Listener) {
 	opts.Logger, opts.Version, opts.TLS, opts.Address = cfg.Logger.Named("http"), cfg.Version, cfg.HTTPTLS, cfg.HTTPAddr
 	opts.Peers = node // knows the other nodes, through which the API can forward if it is cut off from the leader
 	tlsMetrics := prometheus.NewRegistry()
@@ -176,13 +173,11 @@ func serverOf(l net.Listener, node *cluster.Node, served httpapi.Node, cfg clust
 	handler := httpapi.New(served, opts)
 	server := httpapi.NewServer(handler)
 	if cfg.HTTPTLS != nil {
-		// measuredTLS is the API's TLS configuration, plus a metric of how long handshakes wait.
-		l = tls.NewListener(l, measuredTLS(cfg.HTTPTLS, tlsMetrics))
+		l = tls.NewListener(l, tlsConfigWithWaitMetric(cfg.HTTPTLS, tlsMetrics))
 		server.ErrorLog = cfg.HTTPTLS.ErrorLog(server.ErrorLog)
-		// The server's own ConnState hook counts connections. Add the hook Idle, which closes an idle connection if its
-		// client certificate is no longer accepted.
-		count := server.ConnState
-		server.ConnState = func(c net.Conn, s http.ConnState) { count(c, s); cfg.HTTPTLS.Idle(c, s) }
+		// Idle closes an idle connection if its client certificate is no longer accepted.
+		countConnections := server.ConnState
+		server.ConnState = func(c net.Conn, s http.ConnState) { countConnections(c, s); cfg.HTTPTLS.Idle(c, s) }
 	}
 	return server, handler, l
 }

@@ -25,7 +25,7 @@ func TestDevHidesElectionsButNotDiskErrors(t *testing.T) {
 		"failed to commit logs":                     false,
 		"failed to persist vote":                    false,
 	} {
-		if got := missesNode(hclog.Error, message); got != want {
+		if got := isHarmlessRaftError(hclog.Error, message); got != want {
 			t.Errorf("%q: hidden is %t, want %t", message, got, want)
 		}
 	}
