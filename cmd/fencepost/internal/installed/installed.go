@@ -38,7 +38,7 @@ func (s Start) Check(ctx context.Context) error {
 		return s.checkImage(imageDataDir)
 	}
 	u := readUnit(ctx)
-	if u.runsThisProcess { // the unit has started this process, so this is no start by hand
+	if u.runsThisProcess {
 		return nil
 	}
 	// Either check can refuse the start. The unit's error is preferred, because it names the command that starts the
@@ -82,15 +82,14 @@ func (s Start) checkUnit(u unit) error {
 	if u.config == "" || !s.isNodeOf(u.config) || sameFile(u.dataDir, s.DataDir) {
 		return nil
 	}
-	// mayHaveNode means that the unit may have this node's data, even if none is visible: the unit is enabled, and s
-	// would start empty. The data could be on a volume that is not mounted, or be unreadable for this user.
-	mayHaveNode := u.enabled && !hasData(s.DataDir)
-	if u.unknown != "" && mayHaveNode { // u.unknown says why the unit's data directory could not be determined
+	// The unit's data could be on a volume that is not mounted, or be unreadable for this user.
+	mayHaveHiddenData := u.enabled && !hasData(s.DataDir)
+	if u.whyDataDirUnknown != "" && mayHaveHiddenData {
 		return fmt.Errorf("not started: can't tell where %s keeps this node's data, because %s. In %s the node would start empty, "+
-			"and could replace the real member.\nStart the unit with 'sudo systemctl start fencepost', or name the directory with --data-dir", unitName, u.unknown, s.DataDir)
+			"and could replace the real member.\nStart the unit with 'sudo systemctl start fencepost', or name the directory with --data-dir", unitName, u.whyDataDirUnknown, s.DataDir)
 	}
 	// The start is fine if the unit names no data directory, or if its directory neither has data nor may have some.
-	if u.dataDir == "" || !hasData(u.dataDir) && !mayHaveNode {
+	if u.dataDir == "" || !hasData(u.dataDir) && !mayHaveHiddenData {
 		return nil
 	}
 	advice := fmt.Sprintf("Start the unit with:\n  sudo systemctl start fencepost\n"+

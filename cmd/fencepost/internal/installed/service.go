@@ -22,8 +22,8 @@ const (
 	systemctlTimeout = 10 * time.Second
 )
 
-// A service has the unit's settings, in which no variable is expanded yet.
-type service struct {
+// rawSettings holds the unit's settings, in which no variable is expanded yet.
+type rawSettings struct {
 	command          string   // the command line in ExecStart; "" if there is no unit
 	environment      []string // NAME=VALUE
 	environmentFiles []string
@@ -36,7 +36,7 @@ type service struct {
 }
 
 // askSystemd returns the unit's settings as systemctl reports them. They are empty if systemctl fails.
-func askSystemd(ctx context.Context) (s service) {
+func askSystemd(ctx context.Context) (s rawSettings) {
 	const properties = "ExecStart,Environment,EnvironmentFiles,WorkingDirectory,StateDirectory,ConfigurationDirectory,User,UnitFileState,InvocationID"
 	ctx, cancel := context.WithTimeout(ctx, systemctlTimeout)
 	defer cancel()
@@ -64,7 +64,7 @@ func unitDirectories() []string {
 // readUnitFiles reads the unit's file, and its drop-ins: the *.conf files in fencepost.service.d that override its
 // settings. An admin can disable ("mask") a unit by putting an empty file in its place. readUnitFiles skips that file
 // and reads the real one, because a masked unit still has its data.
-func readUnitFiles(directories []string) (s service) {
+func readUnitFiles(directories []string) (s rawSettings) {
 	var text []byte
 	dropIns := map[string]string{} // maps a drop-in's file name to its path
 	// Go backward, so that a file in an earlier directory overrides one of the same name in a later directory.
@@ -89,7 +89,7 @@ func readUnitFiles(directories []string) (s service) {
 	specifiers := strings.NewReplacer("%S", "/var/lib", "%E", "/etc", "%N", "fencepost", "%p", "fencepost", "%%", "%")
 	for name, value := range assignments(specifiers.Replace(strings.Join(parts, "\n"))) {
 		if name == "ExecStart" {
-			value = strings.Join(words(value), " ") // remove the quotes, as systemctl does
+			value = strings.Join(splitQuoted(value), " ") // remove the quotes, as systemctl does
 		}
 		s.set(name, value)
 	}
@@ -97,7 +97,7 @@ func readUnitFiles(directories []string) (s service) {
 }
 
 // set applies one NAME=VALUE line of a unit. As in systemd, an empty value resets a list.
-func (s *service) set(name, value string) {
+func (s *rawSettings) set(name, value string) {
 	extend := func(list []string, items ...string) []string {
 		if value == "" {
 			return nil
@@ -108,7 +108,7 @@ func (s *service) set(name, value string) {
 	case "ExecStart":
 		s.command = value
 	case "Environment":
-		s.environment = extend(s.environment, words(value)...)
+		s.environment = extend(s.environment, splitQuoted(value)...)
 	case "EnvironmentFile":
 		s.environmentFiles = extend(s.environmentFiles, strings.TrimPrefix(value, "-")) // "-" marks an optional file
 	case "WorkingDirectory":
@@ -140,8 +140,8 @@ func assignments(text string) iter.Seq2[string, string] {
 	}
 }
 
-// words splits a text at spaces outside quotes, and removes the quotes.
-func words(text string) (all []string) {
+// splitQuoted splits a text at spaces outside quotes, and removes the quotes.
+func splitQuoted(text string) (all []string) {
 	const quoted = `"([^"]*)"|'([^']*)'`
 	quotes := regexp.MustCompile(quoted)
 	for _, word := range regexp.MustCompile(`(?:`+quoted+`|\S)+`).FindAllString(text, -1) {

@@ -15,14 +15,14 @@ const (
 	usualDataDir = "/var/lib/fencepost"
 )
 
-// A unit describes how systemd runs this machine's node. It is zero if there is no unit. It is derived from a service,
-// the type that holds the unit's raw settings, such as its command line and environment.
+// A unit describes how systemd runs this machine's node. It is zero if there is no unit. It is derived from
+// rawSettings.
 type unit struct {
-	config  string // the path of the configuration file
-	dataDir string // the data directory; "" if the unit leaves that to its configuration file
-	unknown string // the reason why dataDir could not be determined, or "" if it could
-	user    string
-	enabled bool
+	config            string // the path of the configuration file
+	dataDir           string // the data directory; "" if the unit leaves that to its configuration file
+	whyDataDirUnknown string // "" if dataDir could be determined
+	user              string
+	enabled           bool
 
 	runsThisProcess bool // the unit has started this process; no other field is set then
 }
@@ -37,8 +37,8 @@ func readUnit(ctx context.Context) unit {
 	return s.unit()
 }
 
-// unit finds the configuration file and the data directory in the service's command line and environment.
-func (s service) unit() unit {
+// unit finds the configuration file and the data directory in the unit's command line and environment.
+func (s rawSettings) unit() unit {
 	if s.command == "" {
 		return unit{}
 	}
@@ -46,9 +46,9 @@ func (s service) unit() unit {
 	if s.invocation != "" && s.invocation == os.Getenv("INVOCATION_ID") {
 		return unit{runsThisProcess: true}
 	}
-	variables, unreadable := s.variables()
+	variables, unreadableFile := s.variables()
 	// Expand the variables in the command line, and split it into words.
-	args := words(os.Expand(s.command, func(name string) string {
+	args := splitQuoted(os.Expand(s.command, func(name string) string {
 		if value, ok := variables[name]; ok {
 			return value
 		}
@@ -62,7 +62,7 @@ func (s service) unit() unit {
 	}
 	// Assume the usual configuration file if its path has an unknown variable, or if the path is missing and may be set
 	// in the unreadable environment file.
-	if strings.Contains(u.config, "$") || u.config == "" && unreadable != "" {
+	if strings.Contains(u.config, "$") || u.config == "" && unreadableFile != "" {
 		u.config = usualConfig
 	}
 	switch {
@@ -70,17 +70,17 @@ func (s service) unit() unit {
 	case u.config == "":
 		return unit{config: usualConfig, dataDir: cmp.Or(u.dataDir, usualDataDir), user: s.user}
 	// The data directory is missing or has an unknown variable, and the unreadable file may define it.
-	case unreadable != "" && (u.dataDir == "" || strings.Contains(u.dataDir, "$")):
-		u.unknown = "you can't read " + unreadable
+	case unreadableFile != "" && (u.dataDir == "" || strings.Contains(u.dataDir, "$")):
+		u.whyDataDirUnknown = "you can't read " + unreadableFile
 	case strings.Contains(u.dataDir, "$"):
-		u.unknown = "its --data-dir has a variable that the unit does not set"
+		u.whyDataDirUnknown = "its --data-dir has a variable that the unit does not set"
 	}
 	return u
 }
 
-// variables returns the service's environment variables. If this user may not read one of the environment files,
-// unreadable is that file's name.
-func (s service) variables() (variables map[string]string, unreadable string) {
+// variables returns the unit's environment variables. If this user may not read one of the environment files,
+// unreadableFile is that file's name.
+func (s rawSettings) variables() (variables map[string]string, unreadableFile string) {
 	// systemd itself sets these two, from the unit's StateDirectory and ConfigurationDirectory.
 	variables = map[string]string{
 		"STATE_DIRECTORY":         filepath.Join("/var/lib", s.stateDirectory),
@@ -91,22 +91,22 @@ func (s service) variables() (variables map[string]string, unreadable string) {
 		variables[name] = value
 	}
 	for _, pattern := range s.environmentFiles {
-		for _, file := range matches(pattern) {
+		for _, file := range globOrPattern(pattern) {
 			text, err := os.ReadFile(file)
 			if os.IsPermission(err) {
-				unreadable = file
+				unreadableFile = file
 			}
 			for name, value := range assignments(string(text)) {
-				variables[name] = strings.Join(words(value), " ")
+				variables[name] = strings.Join(splitQuoted(value), " ")
 			}
 		}
 	}
-	return variables, unreadable
+	return variables, unreadableFile
 }
 
-// matches returns the files that match a glob pattern. If there are none, it returns the pattern itself: this user
-// may be unable to list a parent directory, and reading the path then reveals the permission error.
-func matches(pattern string) []string {
+// globOrPattern returns the files that match a glob pattern. If there are none, it returns the pattern itself: this
+// user may be unable to list a parent directory, and reading the path then reveals the permission error.
+func globOrPattern(pattern string) []string {
 	if files, _ := filepath.Glob(pattern); len(files) > 0 {
 		return files
 	}
@@ -114,7 +114,7 @@ func matches(pattern string) []string {
 }
 
 // absolute resolves a relative path against the unit's working directory.
-func (s service) absolute(path string) string {
+func (s rawSettings) absolute(path string) string {
 	if path == "" || filepath.IsAbs(path) {
 		return path
 	}
