@@ -18,9 +18,9 @@ const retryPause = 20 * time.Millisecond
 type Node struct {
 	*cluster.Node
 
-	mu         sync.Mutex               // guards the maps
-	replaced   map[grant]uint64         // the TTL, in milliseconds, of each holder that must not learn of its loss
-	successors map[holderLabel][]uint64 // for each successor, the tokens of the holders that it replaces
+	mu             sync.Mutex               // guards the maps
+	replacedTTLsMS map[grant]uint64         // the holders that must not learn of their loss
+	successors     map[holderLabel][]uint64 // for each successor, the tokens of the holders that it replaces
 }
 
 // A grant identifies a holder by the lease's name and its token.
@@ -34,7 +34,7 @@ type holderLabel struct{ name, holder string }
 
 // Wrap puts a node under the control of a test.
 func Wrap(node *cluster.Node) *Node {
-	return &Node{Node: node, replaced: map[grant]uint64{}, successors: map[holderLabel][]uint64{}}
+	return &Node{Node: node, replacedTTLsMS: map[grant]uint64{}, successors: map[holderLabel][]uint64{}}
 }
 
 // revoke releases the lease of the selected holders by force.

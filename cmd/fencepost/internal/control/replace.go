@@ -39,11 +39,11 @@ func (n *Node) replace(ctx context.Context, req request) (answer, error) {
 
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.replaced)+len(holders) > maxReplaced {
+	if len(n.replacedTTLsMS)+len(holders) > maxReplaced {
 		return answer{}, fmt.Errorf("at most %d holders can be replaced: start another node", maxReplaced)
 	}
 	for _, h := range holders {
-		n.replaced[grant{req.Name, h.Token}] = h.TTLMS // for Renew, which reports this TTL
+		n.replacedTTLsMS[grant{req.Name, h.Token}] = h.TTLMS
 		next.Take += h.Take
 	}
 	n.successors[holderLabel{req.Name, next.Holder}] = tokens // for Acquire, which recognizes the successor by its label
@@ -56,7 +56,7 @@ func (n *Node) replace(ctx context.Context, req request) (answer, error) {
 func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
 	next := holderLabel{c.Name, c.Holder}
 	n.mu.Lock()
-	former, isSuccessor := n.successors[next] // former has the tokens of the holders to replace
+	formerTokens, isSuccessor := n.successors[next]
 	n.mu.Unlock()
 	if !isSuccessor {
 		return n.Node.Acquire(ctx, received, c, options)
@@ -71,22 +71,22 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 		if queued != nil {
 			queued()
 		}
-		if err := n.handOver(ctx, next, former); err != nil {
+		if err := n.clearWayFor(ctx, next, formerTokens); err != nil {
 			abort(err)
 		}
 	}
 	reply, err := n.Node.Acquire(wait, received, c, options)
 	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_OK {
 		// If other holders have left meanwhile, the successor may have been granted the lease without queueing. Then
-		// handOver has not run, so release the former holders here. Releasing them twice does no harm.
-		err = n.release(ctx, c.Name, former)
+		// clearWayFor has not run, so release the former holders here. Releasing them twice does no harm.
+		err = n.release(ctx, c.Name, formerTokens)
 	}
 	return reply, err
 }
 
-// handOver cancels the waiters that are ahead of the successor, and releases the former holders.
+// clearWayFor cancels the waiters that are ahead of the successor, and releases the former holders.
 // Clients whose wait is cancelled queue again.
-func (n *Node) handOver(ctx context.Context, next holderLabel, former []uint64) error {
+func (n *Node) clearWayFor(ctx context.Context, next holderLabel, formerTokens []uint64) error {
 	ahead, err := n.waitersAhead(ctx, next)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (n *Node) handOver(ctx context.Context, next holderLabel, former []uint64) 
 			return fmt.Errorf("cancel the wait of %s: %w", w.Acquire.Holder, err)
 		}
 	}
-	return n.release(ctx, next.name, former)
+	return n.release(ctx, next.name, formerTokens)
 }
 
 // waitersAhead returns the waiters that are ahead of the successor in the queue.
@@ -126,7 +126,7 @@ func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal, options clu
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for i, r := range renewals {
-		if ttl, ok := n.replaced[grant{r.Name, r.Token}]; ok {
+		if ttl, ok := n.replacedTTLsMS[grant{r.Name, r.Token}]; ok {
 			reply.Outcome[i] = &fsmpb.Outcome{Name: r.Name, Token: r.Token, TtlMs: ttl, ExpiresInMs: uint64(replacedExpiry.Milliseconds())}
 		}
 	}

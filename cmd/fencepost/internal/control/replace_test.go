@@ -59,12 +59,12 @@ func beginReplacement(t *testing.T, n *Node) string {
 // The embedded node has Acquire and Renew, too. If the API called those, nobody would be replaced.
 func TestTheAPICallsTheWrapper(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n, former := startHeld(t)
+		n, formerTokens := startHeld(t)
 		api := httpapi.New(n, httpapi.Options{})
 		defer api.Close()
 		for _, call := range []struct{ verb, body string }{
 			{"acquire", fmt.Sprintf(`{"holder":%q,"wait_ms":5000}`, beginReplacement(t, n))},
-			{"renew", fmt.Sprintf(`{"token":%d}`, former)},
+			{"renew", fmt.Sprintf(`{"token":%d}`, formerTokens)},
 		} {
 			w := httptest.NewRecorder()
 			api.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v1/leases/job/"+call.verb, strings.NewReader(call.body)))
