@@ -13,8 +13,8 @@ import (
 
 // This file judges from the pods' answers whether a rollout is safe. A survey.Answer is one pod's status, or in Err the
 // reason why the pod did not answer. In the status, ID is the pod's member ID, Members has the IDs of all members that
-// it knows, and Index is that of the last entry that it has applied. isAbsent(Err) means that the pod does not exist. A
-// pod's ordinal is its number in the StatefulSet, from 0.
+// it knows, and Index is that of the last entry that it has applied. A pod's ordinal is its number in the StatefulSet,
+// from 0.
 
 // A member counts as down if it has not heard from the leader for more than maxSilenceMS, or is more than maxLag
 // entries behind. It could not keep up the quorum while another member restarts.
@@ -27,13 +27,13 @@ const (
 // Helm's flag.
 const repairAdvice = "If this change is the repair, skip the check with --no-hooks"
 
-// keepsQuorum returns an error if the rollout could cost the cluster its quorum. pods holds the answers of all possible
-// pods, by ordinal. replicas is the number of pods after the rollout.
+// checkKeepsQuorum returns an error if the rollout could cost the cluster its quorum. pods holds the answers of all
+// possible pods, by ordinal. replicas is the number of pods after the rollout.
 //
 // Kubernetes first deletes the pods with an ordinal of replicas or more. Then it replaces the others from the last to
 // the first, and waits for each to be ready. It does not check the pods that it has yet to replace, so it would stop
 // one member while another is down.
-func keepsQuorum(pods []survey.Answer, replicas int) error {
+func checkKeepsQuorum(pods []survey.Answer, replicas int) error {
 	if nothingServes(pods) {
 		return nil
 	}
@@ -44,7 +44,7 @@ func keepsQuorum(pods []survey.Answer, replicas int) error {
 		}
 		return fmt.Errorf("with the new settings, %w. A running cluster can't switch its TLS, its CA or its node secret in one step", err)
 	}
-	if err := keepsMembers(pods, replicas); err != nil {
+	if err := checkKeepsMembers(pods, replicas); err != nil {
 		return err
 	}
 	newest := newestOf(pods)
@@ -69,8 +69,8 @@ func keepsQuorum(pods []survey.Answer, replicas int) error {
 		strings.Join(down, ", "), repairAdvice)
 }
 
-// keepsMembers returns an error if one of the pods that Kubernetes would delete answers as a member.
-func keepsMembers(pods []survey.Answer, replicas int) error {
+// checkKeepsMembers returns an error if one of the pods that Kubernetes would delete answers as a member.
+func checkKeepsMembers(pods []survey.Answer, replicas int) error {
 	members := newestOf(pods).Members
 	for _, pod := range slices.Backward(pods[replicas:]) {
 		if slices.Contains(members, pod.ID) {
@@ -88,7 +88,7 @@ func newestOf(pods []survey.Answer) survey.Answer {
 // mayRejectSettings reports whether the new TLS settings or permissions, with which the hook asks, may be why a pod has
 // not answered. They are not the cause if the pod does not exist, or refuses connections.
 func mayRejectSettings(pod survey.Answer) bool {
-	return pod.Err != nil && !isAbsent(pod.Err) && !errors.Is(pod.Err, syscall.ECONNREFUSED)
+	return pod.Err != nil && !isPodAbsent(pod.Err) && !errors.Is(pod.Err, syscall.ECONNREFUSED)
 }
 
 // isUp reports whether a pod is a healthy member that has caught up with newest, the most up-to-date pod.
@@ -103,7 +103,7 @@ func isUp(pod, newest survey.Answer) bool {
 //     nothing, because a network policy may cause them.
 //   - Every pod that exists has answered, and none belongs to a cluster yet.
 func nothingServes(pods []survey.Answer) bool {
-	existing := slices.DeleteFunc(slices.Clone(pods), func(pod survey.Answer) bool { return isAbsent(pod.Err) })
+	existing := slices.DeleteFunc(slices.Clone(pods), func(pod survey.Answer) bool { return isPodAbsent(pod.Err) })
 	if len(existing) == 1 && errors.Is(existing[0].Err, syscall.ECONNREFUSED) {
 		return true
 	}

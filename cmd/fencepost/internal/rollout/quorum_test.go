@@ -74,7 +74,7 @@ func TestOnlyARolloutThatKeepsTheQuorumPasses(t *testing.T) {
 		{"DED--", 3, 3, "--no-hooks"},
 		{"DDS--", 3, 3, "--no-hooks"},
 	} {
-		err := keepsQuorum(answers(tt.states, tt.members), tt.replicas)
+		err := checkKeepsQuorum(answers(tt.states, tt.members), tt.replicas)
 		if (err == nil) != (tt.refusal == "") || !strings.Contains(fmt.Sprint(err), tt.refusal) {
 			t.Errorf("%+v: got %v", tt, err)
 		}
@@ -83,11 +83,11 @@ func TestOnlyARolloutThatKeepsTheQuorumPasses(t *testing.T) {
 
 func TestARollbackThatRestartsNothingOnlyHasToKeepTheMembers(t *testing.T) {
 	for _, states := range []string{"U-U--", "DDS--", "DDD--"} {
-		if err := keepsMembers(answers(states, 3), 3); err != nil {
+		if err := checkKeepsMembers(answers(states, 3), 3); err != nil {
 			t.Errorf("%s: %v", states, err)
 		}
 	}
-	if keepsMembers(answers("UUU--", 3), 1) == nil {
+	if checkKeepsMembers(answers("UUU--", 3), 1) == nil {
 		t.Error("two of three members may lose their pods")
 	}
 }

@@ -37,7 +37,7 @@ type Plan struct {
 func (p Plan) Check(ctx context.Context) error {
 	exists := func(pod string) bool {
 		_, err := net.DefaultResolver.LookupHost(ctx, hostOf(pod))
-		return !isAbsent(err)
+		return !isPodAbsent(err)
 	}
 	if !slices.ContainsFunc(p.Pods, exists) {
 		// No pod exists, so there is no quorum to lose. Return before reading the Secrets: the deployment tool Argo CD
@@ -49,15 +49,14 @@ func (p Plan) Check(ctx context.Context) error {
 		return err
 	}
 	// restarts watches for nodes that stop or start, which means that an earlier rollout is still in progress.
-	restarts := stability{needed: p.Stable}
-	// Await asks all pods for their status again and again, until this function returns nil or the time is up.
+	restarts := stability{quietPeriod: p.Stable}
 	return credentials.Await(ctx, p.Pods, p.Stable+p.Timeout, func(pods []survey.Answer) error {
 		if p.Applied {
 			// No pod restarts, but pods that 'kubectl scale' has added may be deleted. None of those may be a member.
-			return keepsMembers(pods, p.Replicas)
+			return checkKeepsMembers(pods, p.Replicas)
 		}
 		unstable := restarts.observe(pods, time.Now())
-		return cmp.Or(keepsQuorum(pods, p.Replicas), unstable)
+		return cmp.Or(checkKeepsQuorum(pods, p.Replicas), unstable)
 	})
 }
 
@@ -100,9 +99,9 @@ func hostOf(pod string) string {
 	return u.Hostname()
 }
 
-// isAbsent reports whether err means that the pod does not exist: DNS does not know its name. That is proof, because
+// isPodAbsent reports whether err means that the pod does not exist: DNS does not know its name. That is proof, because
 // the nodes' Service publishes the name of every pod that exists, even if the pod is not ready.
-func isAbsent(err error) bool {
+func isPodAbsent(err error) bool {
 	dns, ok := errors.AsType[*net.DNSError](err)
 	return ok && dns.IsNotFound
 }

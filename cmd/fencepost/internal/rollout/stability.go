@@ -12,12 +12,12 @@ import (
 // a pod at the same time. A single check could miss the earlier rollout, because all nodes are up between two of its
 // restarts. So stability watches the pods for a while.
 type stability struct {
-	needed time.Duration // how long no node may stop or start
-	boots  []string      // each pod's boot ID, which changes at every start; "" if the pod doesn't answer
-	since  time.Time     // when boots last changed
+	quietPeriod time.Duration // how long no node may stop or start
+	boots       []string      // each pod's boot ID, which changes at every start; "" if the pod doesn't answer
+	since       time.Time     // when boots last changed
 }
 
-// observe records the pods' latest answers. It returns nil if no node has stopped or started for s.needed, and
+// observe records the pods' latest answers. It returns nil if no node has stopped or started for s.quietPeriod, and
 // otherwise an error.
 func (s *stability) observe(pods []survey.Answer, now time.Time) error {
 	var boots []string
@@ -28,7 +28,7 @@ func (s *stability) observe(pods []survey.Answer, now time.Time) error {
 		s.boots = boots
 		s.since = now
 	}
-	if now.Sub(s.since) < s.needed {
+	if now.Sub(s.since) < s.quietPeriod {
 		return errors.New("nodes are restarting. Wait until the earlier rollout has ended")
 	}
 	return nil

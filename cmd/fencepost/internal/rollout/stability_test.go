@@ -6,7 +6,7 @@ import (
 )
 
 func TestARestartBeginsTheWaitAgain(t *testing.T) {
-	s := stability{needed: 20 * time.Second}
+	s := stability{quietPeriod: 20 * time.Second}
 	pods := answers("UUU--", 3)
 	for _, step := range []struct {
 		second int64
