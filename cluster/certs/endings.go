@@ -8,11 +8,8 @@ import (
 	"time"
 )
 
-// This file describes certificates that expire soon, which it calls endings. It reads these fields of the set in use:
-//   - pair is this process's certificate and private key.
-//   - begins and ends are the period in which that certificate is usable. If Options.Host is set, ends is before the
-//     certificate's own expiry if a CA in its chain expires earlier.
-//   - authorities are the CAs that verify servers, and clientCAs are those that verify clients.
+// This file describes certificates that expire soon, which it calls endings. If Options.Host is set, a certSet's
+// validUntil is the earliest expiry in the certificate's chain, so it can be before the certificate's own.
 
 const day = 24 * time.Hour
 
@@ -24,23 +21,23 @@ const maxEndingCAs = 3
 // which clients are verified. It returns nil if the process has no certificate of its own.
 func (s *Source) Endings() (problems []string) {
 	loaded, now := s.current.Load(), s.Now()
-	if loaded.pair == nil {
+	if loaded.ownCert == nil {
 		return nil
 	}
-	leaf := loaded.pair.Leaf
+	leaf := loaded.ownCert.Leaf
 	// caEndsFirst is true if a CA in the chain expires before the certificate, or if the certificate's issuer expires
 	// at the same time. Renewing only the certificate won't help then.
-	caEndsFirst := loaded.ends.Before(leaf.NotAfter) || slices.ContainsFunc(loaded.authorities, func(ca *x509.Certificate) bool {
-		return ca.NotAfter.Equal(loaded.ends) && slices.Equal(ca.RawSubject, leaf.RawIssuer)
+	caEndsFirst := loaded.validUntil.Before(leaf.NotAfter) || slices.ContainsFunc(loaded.serverCAs, func(ca *x509.Certificate) bool {
+		return ca.NotAfter.Equal(loaded.validUntil) && slices.Equal(ca.RawSubject, leaf.RawIssuer)
 	})
 	switch {
-	case now.Before(loaded.begins):
-		problems = append(problems, fmt.Sprintf("the %s certificate is not valid before %s. Check the clock", s.Use, stamp(loaded.begins)))
-	case !endsSoon(loaded.begins, loaded.ends, now): // nothing to report
+	case now.Before(loaded.validFrom):
+		problems = append(problems, fmt.Sprintf("the %s certificate is not valid before %s. Check the clock", s.Use, formatTime(loaded.validFrom)))
+	case !endsSoon(loaded.validFrom, loaded.validUntil, now): // nothing to report
 	case caEndsFirst:
-		problems = append(problems, fmt.Sprintf("the CA of the %s certificate %s. Replace the CA and then the certificates: see 'fencepost init ca --help'", s.Use, describeExpiry(loaded.ends, now)))
+		problems = append(problems, fmt.Sprintf("the CA of the %s certificate %s. Replace the CA and then the certificates: see 'fencepost init ca --help'", s.Use, describeExpiry(loaded.validUntil, now)))
 	default:
-		problems = append(problems, fmt.Sprintf("the %s certificate %s. Renew it, which needs no restart: see 'fencepost init renew --help'", s.Use, describeExpiry(loaded.ends, now)))
+		problems = append(problems, fmt.Sprintf("the %s certificate %s. Renew it, which needs no restart: see 'fencepost init renew --help'", s.Use, describeExpiry(loaded.validUntil, now)))
 	}
 	reportedCAs := 0
 	for _, ca := range loaded.clientCAs {
@@ -49,7 +46,7 @@ func (s *Source) Endings() (problems []string) {
 			return other.NotAfter.After(ca.NotAfter) && slices.Equal(other.RawSubjectPublicKeyInfo, ca.RawSubjectPublicKeyInfo)
 		})
 		// The warning above may have been about this same CA.
-		alreadyReported := caEndsFirst && ca.NotAfter.Equal(loaded.ends) && len(problems) > 0
+		alreadyReported := caEndsFirst && ca.NotAfter.Equal(loaded.validUntil) && len(problems) > 0
 		if reportedCAs < maxEndingCAs && !renewed && !alreadyReported && endsSoon(ca.NotBefore, ca.NotAfter, now) {
 			reportedCAs++
 			problems = append(problems, fmt.Sprintf("the CA %q, which %s connections are checked against, %s. Replace the certificates that it has signed, and remove it",

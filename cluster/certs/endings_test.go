@@ -37,9 +37,9 @@ func TestEndingsSayWhatExpires(t *testing.T) {
 		{"a CA of clients", goodLeaf, goodCA, []*x509.Certificate{certificate("jobs", year, 3*day)}, `the CA "jobs"`},
 		{"a renewed CA", goodLeaf, goodCA, []*x509.Certificate{certificate("ca", year, 3*day)}, ""},
 	} {
-		have := &set{
-			pair: &tls.Certificate{Leaf: tt.leaf}, begins: tt.leaf.NotBefore, ends: endOf([][]*x509.Certificate{{tt.leaf, tt.ca}}),
-			authorities: []*x509.Certificate{tt.ca}, clientCAs: append(tt.others, tt.ca),
+		have := &certSet{
+			ownCert: &tls.Certificate{Leaf: tt.leaf}, validFrom: tt.leaf.NotBefore, validUntil: chainsExpiry([][]*x509.Certificate{{tt.leaf, tt.ca}}),
+			serverCAs: []*x509.Certificate{tt.ca}, clientCAs: append(tt.others, tt.ca),
 		}
 		s := &Source{Options: Options{Use: "raft", Now: func() time.Time { return now }}}
 		s.current.Store(have)

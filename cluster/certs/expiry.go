@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// This file warns before this process's certificate expires, and reports when it is no longer fit for use. In a set,
-// begins and ends are the period in which that certificate is valid.
+// This file warns before this process's certificate expires, and reports when it is no longer fit for use.
 
 // handOverMargin is how early CheckValidity reports a certificate as about to expire. That gives a leader time to
 // hand over leadership while its connections still work.
@@ -23,50 +22,50 @@ func warningThresholds() []time.Duration {
 	return []time.Duration{30 * 24 * time.Hour, 7 * 24 * time.Hour, 24 * time.Hour, 0}
 }
 
-// warn logs a warning each time that the certificate's remaining time falls below another threshold, and an error
-// once the certificate has expired.
-func (s *Source) warn(loaded *set, now time.Time) {
-	// s.warned is the last logged warning. Start again if the certificate was replaced by one with another expiry.
-	if !s.warned.expiry.Equal(loaded.ends) {
-		s.warned = warning{expiry: loaded.ends}
+// warnOfExpiry logs a warning each time that the certificate's remaining time falls below another threshold, and an
+// error once the certificate has expired.
+func (s *Source) warnOfExpiry(loaded *certSet, now time.Time) {
+	// Start again if the certificate was replaced by one with another expiry.
+	if !s.lastWarning.expiry.Equal(loaded.validUntil) {
+		s.lastWarning = warning{expiry: loaded.validUntil}
 	}
-	left, stage := loaded.ends.Sub(now), 0
+	left, stage := loaded.validUntil.Sub(now), 0
 	for i, threshold := range warningThresholds() {
 		// A threshold is reached if less time than that is left. But a threshold counts only if it is shorter than
 		// the certificate's whole lifetime. An expired certificate has reached all thresholds.
-		if left < threshold && threshold < loaded.ends.Sub(loaded.begins) || left < 0 {
+		if left < threshold && threshold < loaded.validUntil.Sub(loaded.validFrom) || left < 0 {
 			stage = i + 1
 		}
 	}
-	if stage <= s.warned.stage {
+	if stage <= s.lastWarning.stage {
 		return
 	}
-	s.warned.stage = stage
+	s.lastWarning.stage = stage
 	if left < 0 {
 		s.Logger.Error("the certificate has run out: others refuse this node; replace the files, no restart is needed (expired certificate)",
-			"use", s.Use, "file", s.files.Cert, "valid_until", stamp(loaded.ends))
+			"use", s.Use, "file", s.files.Cert, "valid_until", formatTime(loaded.validUntil))
 		return
 	}
-	s.Logger.Warn("the certificate runs out: it expires soon", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(loaded.ends), "in", left.Round(time.Minute))
+	s.Logger.Warn("the certificate runs out: it expires soon", "use", s.Use, "file", s.files.Cert, "valid_until", formatTime(loaded.validUntil), "in", left.Round(time.Minute))
 }
 
 // Left returns the time until the certificate expires, which is negative afterwards. If Options.Host is set, an
 // earlier expiry of a CA in the certificate's chain counts too.
-func (s *Source) Left() time.Duration { return s.current.Load().ends.Sub(s.Now()) }
+func (s *Source) Left() time.Duration { return s.current.Load().validUntil.Sub(s.Now()) }
 
 // CheckValidity returns an error if, by the local clock, the certificate is not yet valid, has expired, or is
 // about to expire. A node with such a certificate should not be the leader.
 func (s *Source) CheckValidity() error {
 	now, loaded := s.Now(), s.current.Load()
-	margin := min(handOverMargin, max(0, loaded.ends.Sub(loaded.begins)/10)) // at most a tenth of the lifetime
+	margin := min(handOverMargin, max(0, loaded.validUntil.Sub(loaded.validFrom)/10)) // at most a tenth of the lifetime
 	switch {
-	case now.Before(loaded.begins):
-		return fmt.Errorf("the %s certificate is not yet valid: it is from %s on, and the clock here says %s", s.Use, stamp(loaded.begins), stamp(now))
-	case now.After(loaded.ends.Add(-margin)):
-		return fmt.Errorf("the %s certificate has run out or is about to: it is valid until %s, and the clock here says %s (expired or expiring certificate)", s.Use, stamp(loaded.ends), stamp(now))
+	case now.Before(loaded.validFrom):
+		return fmt.Errorf("the %s certificate is not yet valid: it is from %s on, and the clock here says %s", s.Use, formatTime(loaded.validFrom), formatTime(now))
+	case now.After(loaded.validUntil.Add(-margin)):
+		return fmt.Errorf("the %s certificate has run out or is about to: it is valid until %s, and the clock here says %s (expired or expiring certificate)", s.Use, formatTime(loaded.validUntil), formatTime(now))
 	}
 	return nil
 }
 
-// stamp formats a time for messages.
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+// formatTime formats a time for messages.
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

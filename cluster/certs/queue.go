@@ -46,12 +46,12 @@ type queued struct {
 	turn  chan struct{} // closed when the handshake gets the turn
 }
 
-// await waits for a handshake's turn, and passes the turn on. fromNode is true if the peer is another node. gone
-// reports whether the peer has disconnected meanwhile. await returns false if it has, and the handshake should then
-// be dropped.
-func (q *handshakeQueue) await(fromNode bool, gone func() bool) bool {
+// await waits for a handshake's turn, and passes the turn on. fromNode is true if the peer is another node.
+// disconnected reports whether the peer has disconnected meanwhile. await returns false if it has, and the handshake
+// should then be dropped.
+func (q *handshakeQueue) await(fromNode bool, disconnected func() bool) bool {
 	q.takeTurn(fromNode)
-	starts := !gone()
+	starts := !disconnected()
 	if starts {
 		runtime.Gosched() // let the other runnable goroutines go first
 	}

@@ -15,28 +15,29 @@ import (
 )
 
 const (
-	// refusalEvery is the minimum interval between two log lines about the same host and the same kind of failure.
-	refusalEvery = time.Minute
-	maxRefusals  = 64 // the most lines that are logged within that interval, for all hosts together
+	// failureLogInterval is the minimum interval between two log lines about the same host and the same kind of
+	// failure.
+	failureLogInterval = time.Minute
+	maxFailureLines    = 64 // the most lines that are logged within that interval, for all hosts together
 )
 
-// refusals logs failed TLS handshakes. Each line has a field "check", which is a short name for the kind of failure,
-// such as "expired" or "wrong name". refusals limits the rate of those lines, so that they can't flood the log.
-type refusals struct {
+// failureLog logs failed TLS handshakes. Each line has a field "check", which is a short name for the kind of failure,
+// such as "expired" or "wrong name". failureLog limits the rate of those lines, so that they can't flood the log.
+type failureLog struct {
 	Options // the Source's options, for the logger, the clock (Now), and the Source's purpose (Use)
 
 	mu       sync.Mutex           // guards loggedAt
 	loggedAt map[string]time.Time // when each pair of host and check was last logged
 }
 
-// note logs a handshake with peer that failed with err, subject to the rate limit.
-func (r *refusals) note(peer string, err error) {
+// logFailure logs a handshake with peer that failed with err, subject to the rate limit.
+func (r *failureLog) logFailure(peer string, err error) {
 	check, detail := r.classify(err)
 	r.report(peer, check, detail)
 }
 
 // report logs a failure that is already classified, subject to the rate limit. The limit ignores the peer's port.
-func (r *refusals) report(peer, check, detail string) {
+func (r *failureLog) report(peer, check, detail string) {
 	if r.shouldLog(HostOf(peer) + " " + check) {
 		r.Logger.Warn("a TLS connection was refused", "use", r.Use, "peer", peer, "check", check, "detail", detail)
 	}
@@ -44,12 +45,12 @@ func (r *refusals) report(peer, check, detail string) {
 
 // shouldLog reports whether the rate limit allows a line now, and if so, counts that line. key consists of the peer's
 // host and the check.
-func (r *refusals) shouldLog(key string) bool {
+func (r *failureLog) shouldLog(key string) bool {
 	now := r.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.loggedAt, func(_ string, at time.Time) bool { return now.Sub(at) >= refusalEvery })
-	if _, logged := r.loggedAt[key]; logged || len(r.loggedAt) >= maxRefusals {
+	maps.DeleteFunc(r.loggedAt, func(_ string, at time.Time) bool { return now.Sub(at) >= failureLogInterval })
+	if _, logged := r.loggedAt[key]; logged || len(r.loggedAt) >= maxFailureLines {
 		return false
 	}
 	r.loggedAt[key] = now
@@ -57,7 +58,7 @@ func (r *refusals) shouldLog(key string) bool {
 }
 
 // classify returns the short name of a handshake's failure, and a human-readable explanation.
-func (r *refusals) classify(err error) (check, detail string) {
+func (r *failureLog) classify(err error) (check, detail string) {
 	var invalid x509.CertificateInvalidError
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError
@@ -67,10 +68,10 @@ func (r *refusals) classify(err error) (check, detail string) {
 	switch now := r.Now(); {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.Before(invalid.Cert.NotBefore):
 		return "not yet valid", fmt.Sprintf("the certificate of %s is valid from %s on, and the clock here says %s: one of the two clocks may be wrong",
-			invalid.Cert.Subject, stamp(invalid.Cert.NotBefore), stamp(now))
+			invalid.Cert.Subject, formatTime(invalid.Cert.NotBefore), formatTime(now))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "expired", fmt.Sprintf("the certificate of %s was valid until %s, and the clock here says %s",
-			invalid.Cert.Subject, stamp(invalid.Cert.NotAfter), stamp(now))
+			invalid.Cert.Subject, formatTime(invalid.Cert.NotAfter), formatTime(now))
 	case errors.As(err, &unknown):
 		return "unknown authority", err.Error()
 	case errors.As(err, &name):
@@ -88,17 +89,17 @@ func (r *refusals) classify(err error) (check, detail string) {
 const handshakePrefix = "http: TLS handshake error from "
 
 // ErrorLog returns a logger for http.Server.ErrorLog. It logs the HTTP server's failed TLS handshakes through the
-// Source's refusals, with the rate limit. It passes all other lines to fallback, or discards them if fallback is nil.
+// Source's failureLog, with the rate limit. It passes all other lines to fallback, or discards them if fallback is nil.
 func (s *Source) ErrorLog(fallback *log.Logger) *log.Logger {
 	if fallback == nil {
 		fallback = log.New(io.Discard, "", 0)
 	}
-	return log.New(serverLog{&s.refused, fallback}, "", 0)
+	return log.New(serverLog{&s.failures, fallback}, "", 0)
 }
 
 // serverLog is the writer behind ErrorLog. Each Write gets one line of net/http's log.
 type serverLog struct {
-	refused  *refusals
+	failures *failureLog
 	fallback *log.Logger
 }
 
@@ -115,6 +116,6 @@ func (l serverLog) Write(line []byte) (int, error) {
 	// The reason serves as the check. For an expired certificate, it includes the current time. Cut that off, so that
 	// the rate limit recognizes repeated failures.
 	check, _, _ := strings.Cut(reason, ": current time ")
-	l.refused.report(peer, check, reason)
+	l.failures.report(peer, check, reason)
 	return len(line), nil
 }

@@ -5,8 +5,8 @@
 //	s, err := certs.Open(certs.Files{Cert: "n1.crt", Key: "n1.key", CA: "ca.crt", ClientCA: "ca.crt"}, certs.Options{Use: "raft"})
 //	conn, expires, err := s.Client(ctx, raw, "10.0.0.2") // or s.Server(ctx, raw)
 //
-// Inside the package, a set is one parsed version of the files. Source.current holds the set in use, and
-// Source.look returns it after reloading the files if a reload is due.
+// Inside the package, a certSet is one parsed version of the files. Source.current holds the set in use, and
+// Source.reloadIfDue returns it after reloading the files if a reload is due.
 package certs
 
 import (
@@ -60,32 +60,32 @@ type Options struct {
 type Source struct {
 	files Files
 	Options
-	refused refusals // logs failed handshakes, with a rate limit
+	failures failureLog // logs failed handshakes, with a rate limit
 
-	current  atomic.Pointer[set]       // the certificates in use
-	rejected atomic.Pointer[error]     // the last reload's error, which is nil on success; unset before the first reload
-	reading  atomic.Pointer[time.Time] // when the running reload began; nil if none is running
+	current     atomic.Pointer[certSet]   // the certificates in use
+	rejected    atomic.Pointer[error]     // the last reload's error, which is nil on success; unset before the first reload
+	reloadBegan atomic.Pointer[time.Time] // when the running reload began; nil if none is running
 
 	// reloadMu is held during a reload, and guards the fields below. Handshakes never wait for it.
-	reloadMu   sync.Mutex
-	lastReload time.Time
-	lastBad    [sha256.Size]byte // a hash that identifies the last logged problem, so that it is not logged again
-	warned     warning           // the last expiry warning that was logged
+	reloadMu    sync.Mutex
+	lastReload  time.Time
+	lastProblem [sha256.Size]byte // a hash that identifies the last logged problem, so that it is not logged again
+	lastWarning warning           // the last expiry warning that was logged
 }
 
-// set is one immutable version of the files' contents, parsed.
-type set struct {
-	raw     [4][]byte        // the contents of Cert, Key, CA and ClientCA, in that order
-	pair    *tls.Certificate // this process's certificate and private key; nil if it has none
-	begins  time.Time        // when that certificate becomes valid
-	ends    time.Time        // when it expires; with Host set, an earlier expiry of a CA in its chain counts too
-	roots   *x509.CertPool   // the CAs from Files.CA; nil means the system's
-	clients *x509.CertPool   // the CAs from Files.ClientCA; nil if clients need no certificate
+// certSet is one immutable version of the files' contents, parsed.
+type certSet struct {
+	raw          [4][]byte        // the contents of Cert, Key, CA and ClientCA, in that order
+	ownCert      *tls.Certificate // this process's certificate and private key; nil if it has none
+	validFrom    time.Time        // when that certificate becomes valid
+	validUntil   time.Time        // when it expires; with Host set, an earlier expiry of a CA in its chain counts too
+	serverCAPool *x509.CertPool   // the CAs from Files.CA; nil means the system's
+	clientCAPool *x509.CertPool   // the CAs from Files.ClientCA; nil if clients need no certificate
 
-	authorities, clientCAs []*x509.Certificate // the certificates in roots and in clients
+	serverCAs, clientCAs []*x509.Certificate // the certificates in the two pools
 
-	rootKeys, clientKeys publicKeys    // the public keys of the CAs in roots and in clients
-	replaced             chan struct{} // closed when a newer set replaces this one
+	serverCAKeys, clientCAKeys publicKeys    // the public keys of those CAs
+	replaced                   chan struct{} // closed when a newer set replaces this one
 }
 
 // Open loads the files. An error names the file that is wrong. A certificate that has expired or is not yet valid
@@ -96,7 +96,7 @@ func Open(f Files, o Options) (*Source, error) {
 		o.Now = time.Now
 	}
 	s := &Source{files: f, Options: o}
-	s.refused = refusals{Options: o, loggedAt: map[string]time.Time{}}
+	s.failures = failureLog{Options: o, loggedAt: map[string]time.Time{}}
 	raw, err := f.read()
 	if err != nil {
 		return nil, err
@@ -107,9 +107,9 @@ func Open(f Files, o Options) (*Source, error) {
 	}
 	s.current.Store(first)
 	s.lastReload = o.Now()
-	if first.pair != nil && o.Host != "" {
-		o.Logger.Info("certificate", "use", o.Use, "file", f.Cert, "valid_until", stamp(first.ends))
-		s.warn(first, s.lastReload) // logs a warning if the certificate expires soon
+	if first.ownCert != nil && o.Host != "" {
+		o.Logger.Info("certificate", "use", o.Use, "file", f.Cert, "valid_until", formatTime(first.validUntil))
+		s.warnOfExpiry(first, s.lastReload)
 	}
 	return s, nil
 }
@@ -117,7 +117,7 @@ func Open(f Files, o Options) (*Source, error) {
 // Look reloads the files, and logs any change or problem. It does nothing if the last reload was less than
 // reloadInterval ago. Each handshake does the same. A process that may go long without handshakes should call Look
 // periodically.
-func (s *Source) Look() { s.look() }
+func (s *Source) Look() { s.reloadIfDue() }
 
 // Reload reloads the files now, and waits until that is done. It returns an error if the files were rejected.
 func (s *Source) Reload() error {
@@ -125,9 +125,9 @@ func (s *Source) Reload() error {
 	defer s.reloadMu.Unlock()
 	now := s.Now()
 	s.lastReload = now
-	s.reading.Store(&now)
+	s.reloadBegan.Store(&now)
 	s.update(s.current.Load(), now)
-	s.reading.Store(nil)
+	s.reloadBegan.Store(nil)
 	return s.Rejected()
 }
 
@@ -137,7 +137,7 @@ func (s *Source) Changed() <-chan struct{} { return s.current.Load().replaced }
 // Rejected returns why the last reload rejected the files on disk, or an error if a reload hangs. It returns nil
 // if the files were accepted.
 func (s *Source) Rejected() error {
-	if began := s.reading.Load(); began != nil && s.Now().Sub(*began) > hungAfter {
+	if began := s.reloadBegan.Load(); began != nil && s.Now().Sub(*began) > hungAfter {
 		return fmt.Errorf("reading %s, its key or its CA has taken more than %s", s.files.Cert, hungAfter)
 	}
 	if err := s.rejected.Load(); err != nil {
@@ -146,9 +146,10 @@ func (s *Source) Rejected() error {
 	return nil
 }
 
-// look implements Look, and returns the set to use. If the reload takes longer than reloadWait, look returns the old
-// set, and the reload continues in the background. If another reload is already running, look doesn't wait at all.
-func (s *Source) look() *set {
+// reloadIfDue implements Look, and returns the set to use. If the reload takes longer than reloadWait, reloadIfDue
+// returns the old set, and the reload continues in the background. If another reload is already running, reloadIfDue
+// doesn't wait at all.
+func (s *Source) reloadIfDue() *certSet {
 	if !s.reloadMu.TryLock() {
 		return s.current.Load()
 	}
@@ -160,12 +161,12 @@ func (s *Source) look() *set {
 		return loaded
 	}
 	s.lastReload = now
-	s.reading.Store(&now)
+	s.reloadBegan.Store(&now)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		defer s.reloadMu.Unlock()
-		defer s.reading.Store(nil)
+		defer s.reloadBegan.Store(nil)
 		s.update(loaded, now)
 	}()
 	select {
@@ -178,7 +179,7 @@ func (s *Source) look() *set {
 
 // update performs one reload: it replaces loaded, the set in use, if the files have changed and are usable. It
 // logs the result, and any expiry warning that is due. The caller holds reloadMu.
-func (s *Source) update(loaded *set, now time.Time) {
+func (s *Source) update(loaded *certSet, now time.Time) {
 	next, err := s.readIfChanged(loaded, now)
 	switch {
 	case err != nil:
@@ -186,10 +187,10 @@ func (s *Source) update(loaded *set, now time.Time) {
 	case next != nil:
 		close(s.current.Swap(next).replaced) // use the new set, and wake those who wait on Changed
 		loaded = next
-		s.Logger.Info("certificate files were read anew", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(next.ends))
+		s.Logger.Info("certificate files were read anew", "use", s.Use, "file", s.files.Cert, "valid_until", formatTime(next.validUntil))
 	}
-	if loaded.pair != nil && s.Host != "" {
-		s.warn(loaded, now)
+	if loaded.ownCert != nil && s.Host != "" {
+		s.warnOfExpiry(loaded, now)
 	}
 }
 
@@ -199,25 +200,25 @@ func (s *Source) update(loaded *set, now time.Time) {
 //   - nil, nil if there is nothing new to log: the files equal loaded, or have the same problem as last time.
 //
 // It also updates s.rejected, which keeps the error for as long as the problem lasts.
-func (s *Source) readIfChanged(loaded *set, now time.Time) (*set, error) {
+func (s *Source) readIfChanged(loaded *certSet, now time.Time) (*certSet, error) {
 	raw, err := s.files.read()
 	defer func() { s.rejected.Store(&err) }()
-	var next *set
+	var next *certSet
 	if err == nil {
 		if slices.EqualFunc(raw[:], loaded.raw[:], bytes.Equal) {
-			s.lastBad = [sha256.Size]byte{}
+			s.lastProblem = [sha256.Size]byte{}
 			return nil, nil
 		}
 		if next, err = s.parse(raw); err == nil {
-			err = cmp.Or(cutOff(s.files.CA, raw[2]), cutOff(s.files.ClientCA, raw[3]))
+			err = cmp.Or(checkNotTruncated(s.files.CA, raw[2]), checkNotTruncated(s.files.ClientCA, raw[3]))
 		}
 	}
 	// Never replace a valid certificate with one that has expired or is not yet valid.
 	if err == nil && !next.valid(now) && loaded.valid(now) {
-		err = fmt.Errorf("%s is valid from %s to %s only, and it is %s", s.files.Cert, stamp(next.begins), stamp(next.ends), stamp(now))
+		err = fmt.Errorf("%s is valid from %s to %s only, and it is %s", s.files.Cert, formatTime(next.validFrom), formatTime(next.validUntil), formatTime(now))
 	}
 	if err == nil {
-		s.lastBad = [sha256.Size]byte{}
+		s.lastProblem = [sha256.Size]byte{}
 		return next, nil
 	}
 	// The files are unusable. Identify the problem by a hash of their contents, to return it only once.
@@ -225,16 +226,16 @@ func (s *Source) readIfChanged(loaded *set, now time.Time) (*set, error) {
 	if len(raw[0])+len(raw[1])+len(raw[2])+len(raw[3]) == 0 { // nothing was read, so identify the problem by its error
 		fingerprint = sha256.Sum256([]byte(err.Error()))
 	}
-	if fingerprint == s.lastBad {
+	if fingerprint == s.lastProblem {
 		return nil, nil
 	}
-	s.lastBad = fingerprint
+	s.lastProblem = fingerprint
 	return nil, err
 }
 
-// cutOff returns an error if a CA file ends in the middle of a certificate. Loading such a partly written file
-// would drop the CAs in its missing part.
-func cutOff(file string, text []byte) error {
+// checkNotTruncated returns an error if a CA file ends in the middle of a certificate. Loading such a partly written
+// file would drop the CAs in its missing part.
+func checkNotTruncated(file string, text []byte) error {
 	if bytes.Count(text, []byte("-----BEGIN ")) > bytes.Count(text, []byte("-----END ")) {
 		return fmt.Errorf("authority %s ends in the middle of a certificate", file)
 	}
@@ -243,11 +244,11 @@ func cutOff(file string, text []byte) error {
 
 // valid reports whether the set's certificate is valid at the given time. A set without a certificate is always
 // valid.
-func (s *set) valid(now time.Time) bool {
-	return s.pair == nil || !now.Before(s.begins) && !now.After(s.ends)
+func (s *certSet) valid(now time.Time) bool {
+	return s.ownCert == nil || !now.Before(s.validFrom) && !now.After(s.validUntil)
 }
 
-// read returns the contents of the four files, in the order of set.raw. A file without a path has nil contents.
+// read returns the contents of the four files, in the order of certSet.raw. A file without a path has nil contents.
 func (f *Files) read() (raw [4][]byte, err error) {
 	for i, name := range [...]string{f.Cert, f.Key, f.CA, f.ClientCA} {
 		if name == "" {
@@ -262,20 +263,20 @@ func (f *Files) read() (raw [4][]byte, err error) {
 
 // parse builds a set from the files' contents. If s.Host is set, it also checks that other nodes would accept the
 // certificate.
-func (s *Source) parse(raw [4][]byte) (*set, error) {
-	parsed := &set{raw: raw, rootKeys: publicKeys{}, clientKeys: publicKeys{}, replaced: make(chan struct{})}
+func (s *Source) parse(raw [4][]byte) (*certSet, error) {
+	parsed := &certSet{raw: raw, serverCAKeys: publicKeys{}, clientCAKeys: publicKeys{}, replaced: make(chan struct{})}
 	var err error
 	if s.files.CA != "" {
-		if parsed.roots, err = authorities(s.files.CA, raw[2], parsed.rootKeys); err != nil {
+		if parsed.serverCAPool, err = parseCAs(s.files.CA, raw[2], parsed.serverCAKeys); err != nil {
 			return nil, err
 		}
 	}
 	if s.files.ClientCA != "" {
-		if parsed.clients, err = authorities(s.files.ClientCA, raw[3], parsed.clientKeys); err != nil {
+		if parsed.clientCAPool, err = parseCAs(s.files.ClientCA, raw[3], parsed.clientCAKeys); err != nil {
 			return nil, err
 		}
 	}
-	parsed.authorities, parsed.clientCAs = certificatesIn(raw[2]), certificatesIn(raw[3])
+	parsed.serverCAs, parsed.clientCAs = certificatesIn(raw[2]), certificatesIn(raw[3])
 	if s.files.Cert == "" {
 		return parsed, nil
 	}
@@ -283,7 +284,7 @@ func (s *Source) parse(raw [4][]byte) (*set, error) {
 	if err != nil {
 		return nil, fmt.Errorf("certificate %s with key %s: %w", s.files.Cert, s.files.Key, keyfile.ExplainPair(raw[0], raw[1], err))
 	}
-	parsed.pair, parsed.begins, parsed.ends = &pair, pair.Leaf.NotBefore, pair.Leaf.NotAfter
+	parsed.ownCert, parsed.validFrom, parsed.validUntil = &pair, pair.Leaf.NotBefore, pair.Leaf.NotAfter
 	if s.Host == "" {
 		return parsed, nil
 	}
@@ -295,13 +296,13 @@ func (s *Source) parse(raw [4][]byte) (*set, error) {
 
 // verifyAsPeer verifies this node's certificate as the other nodes would: as a server certificate for s.Host and,
 // if there are client CAs, as a client certificate. Expiry is not an error here. Instead, verifyAsPeer lowers
-// parsed.ends if a CA in the chain expires before the certificate does.
-func (s *Source) verifyAsPeer(parsed *set) error {
-	if err := parsed.pair.Leaf.VerifyHostname(s.Host); err != nil {
+// parsed.validUntil if a CA in the chain expires before the certificate does.
+func (s *Source) verifyAsPeer(parsed *certSet) error {
+	if err := parsed.ownCert.Leaf.VerifyHostname(s.Host); err != nil {
 		return err
 	}
 	intermediates := x509.NewCertPool()
-	for _, der := range parsed.pair.Certificate[1:] {
+	for _, der := range parsed.ownCert.Certificate[1:] {
 		c, err := x509.ParseCertificate(der)
 		if err != nil {
 			return err
@@ -310,19 +311,19 @@ func (s *Source) verifyAsPeer(parsed *set) error {
 	}
 	// Verify at a time within the certificate's validity, so that its expiry doesn't hide other problems.
 	at := s.Now()
-	if at.Before(parsed.begins) {
-		at = parsed.begins
-	} else if at.After(parsed.ends) {
-		at = parsed.ends
+	if at.Before(parsed.validFrom) {
+		at = parsed.validFrom
+	} else if at.After(parsed.validUntil) {
+		at = parsed.validUntil
 	}
 	// check verifies the certificate for one use, against roots, the CAs from file. role names that use in errors.
 	check := func(role, file string, roots *x509.CertPool, use x509.ExtKeyUsage) error {
-		chains, err := parsed.pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{use}})
+		chains, err := parsed.ownCert.Leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{use}})
 		var invalid x509.CertificateInvalidError
 		switch {
 		case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-			if invalid.Cert.NotAfter.Before(parsed.ends) {
-				parsed.ends = invalid.Cert.NotAfter
+			if invalid.Cert.NotAfter.Before(parsed.validUntil) {
+				parsed.validUntil = invalid.Cert.NotAfter
 			}
 			return nil
 		case err != nil && file == "":
@@ -330,22 +331,22 @@ func (s *Source) verifyAsPeer(parsed *set) error {
 		case err != nil:
 			return fmt.Errorf("%s, by %s: %w", role, file, err)
 		}
-		if end := endOf(chains); end.Before(parsed.ends) {
-			parsed.ends = end
+		if end := chainsExpiry(chains); end.Before(parsed.validUntil) {
+			parsed.validUntil = end
 		}
 		return nil
 	}
 	// First verify it as a server's certificate, and then as a client's.
-	err := check("as of one that is dialled", s.files.CA, parsed.roots, x509.ExtKeyUsageServerAuth)
-	if parsed.clients != nil {
-		err = errors.Join(err, check("as of one that dials", s.files.ClientCA, parsed.clients, x509.ExtKeyUsageClientAuth))
+	err := check("as of one that is dialled", s.files.CA, parsed.serverCAPool, x509.ExtKeyUsageServerAuth)
+	if parsed.clientCAPool != nil {
+		err = errors.Join(err, check("as of one that dials", s.files.ClientCA, parsed.clientCAPool, x509.ExtKeyUsageClientAuth))
 	}
 	return err
 }
 
-// endOf returns the time until which at least one of the chains is valid, or the zero time if there are none. A
+// chainsExpiry returns the time until which at least one of the chains is valid, or the zero time if there are none. A
 // chain is valid until the first of its certificates expires.
-func endOf(chains [][]*x509.Certificate) (end time.Time) {
+func chainsExpiry(chains [][]*x509.Certificate) (end time.Time) {
 	for _, chain := range chains {
 		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
 		if first.After(end) {
@@ -359,13 +360,13 @@ func endOf(chains [][]*x509.Certificate) (end time.Time) {
 // certificate was renewed.
 type publicKeys map[string]bool
 
-// vouchFor reports whether the root of at least one of the chains is in the set.
-func (k publicKeys) vouchFor(chains [][]*x509.Certificate) bool {
+// hasRootOf reports whether the root of at least one of the chains is in the set.
+func (k publicKeys) hasRootOf(chains [][]*x509.Certificate) bool {
 	return slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return k[string(chain[len(chain)-1].RawSubjectPublicKeyInfo)] })
 }
 
-// authorities parses the contents of a CA file into a pool, and adds the CAs' public keys to keys.
-func authorities(file string, text []byte, keys publicKeys) (*x509.CertPool, error) {
+// parseCAs parses the contents of a CA file into a pool, and adds the CAs' public keys to keys.
+func parseCAs(file string, text []byte, keys publicKeys) (*x509.CertPool, error) {
 	pool, found := x509.NewCertPool(), false
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {

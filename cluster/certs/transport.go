@@ -13,7 +13,7 @@ func (s *Source) Following(t *http.Transport) http.RoundTripper {
 	if s == nil {
 		return t
 	}
-	return &followingTransport{source: s, current: t, files: s.current.Load()}
+	return &followingTransport{source: s, current: t, certs: s.current.Load()}
 }
 
 // followingTransport is the RoundTripper that Following returns.
@@ -22,14 +22,14 @@ type followingTransport struct {
 
 	mu      sync.Mutex      // guards what follows
 	current *http.Transport // the transport for new requests
-	files   *set            // the certificates that were in use when current was created
+	certs   *certSet        // the certificates that were in use when current was created
 }
 
 func (f *followingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	f.mu.Lock()
 	old := f.current
-	if loaded := f.source.current.Load(); loaded != f.files { // a reload has replaced the certificates
-		f.current, f.files = old.Clone(), loaded
+	if loaded := f.source.current.Load(); loaded != f.certs { // a reload has replaced the certificates
+		f.current, f.certs = old.Clone(), loaded
 	}
 	t := f.current
 	f.mu.Unlock()
