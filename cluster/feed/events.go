@@ -31,9 +31,9 @@ func (e *CompactedError) Error() string {
 	return fmt.Sprintf("events before index %d are not kept any more", e.Oldest)
 }
 
-// entriesAtOnce is the most entries that one call of Next returns. It bounds the memory that a stuck watcher
+// maxEntriesPerRead is the most entries that one call of Next returns. It bounds the memory that a stuck watcher
 // retains.
-const entriesAtOnce = 64
+const maxEntriesPerRead = 64
 
 // Feed keeps the newest events of a node for its watchers (P13). All methods may be called from any goroutine.
 //
@@ -45,32 +45,32 @@ const entriesAtOnce = 64
 //
 // The methods read two fields of a ring:
 //
-//   - oldest is the index from which the ring has all events. It is 1 as long as nothing is missing.
-//   - goneUntil is a time: the missing entries, before oldest, are from that time or earlier. It is zero if nothing
-//     is missing, or the time is unknown.
+//   - completeFrom is the index from which the ring has all events. It is 1 as long as nothing is missing.
+//   - missingUntil is a time: the missing entries, before completeFrom, are from that time or earlier. It is zero if
+//     nothing is missing, or the time is unknown.
 type Feed struct {
-	max      int           // the limit on open watchers
-	wake     chan struct{} // signalled when Announce has watchers to wake; has a buffer of one
-	watchers atomic.Int64  // the number of open watchers; incremented only under mu
+	maxWatchers int
+	wake        chan struct{} // signalled when Announce has watchers to wake; has a buffer of one
+	watchers    atomic.Int64  // the number of open watchers; incremented only under mu
 
-	mu       sync.RWMutex // guards the fields below; watchers read events under the read lock
-	history  ring         // all events but renewals
-	renewals ring         // only the renewals
-	index    uint64       // the index of the last appended entry, even if it had no events
-	few, all signal       // the waiting watchers: those that skip renewals are in few, and the others in all
-	ended    uint64       // how often End, which makes all open watchers fail, has been called
-	why      error        // the error that was passed to the last End
+	mu                            sync.RWMutex // guards the fields below; watchers read events under the read lock
+	history                       ring         // all events but renewals
+	renewals                      ring         // only the renewals
+	index                         uint64       // the index of the last appended entry, even if it had no events
+	withoutRenewals, withRenewals waitSet
+	endCount                      uint64 // how often End, which makes all open watchers fail, has been called
+	endErr                        error  // the error that was passed to the last End
 }
 
-// signal is a set of watchers that have read everything, and wait for new events.
-type signal struct {
+// waitSet is a set of watchers that have read everything, and wait for new events.
+type waitSet struct {
 	due     bool // there are new events or an error for them, so the next Announce must wake them
 	waiting map[*Watcher]struct{}
 }
 
-// wakeAtOnce returns how many watchers Announce wakes before it yields the processor. If thousands became runnable
+// wakeBatchSize returns how many watchers Announce wakes before it yields the processor. If thousands became runnable
 // together, Raft's heartbeats would have to wait behind them.
-func wakeAtOnce() int {
+func wakeBatchSize() int {
 	if runtime.GOMAXPROCS(0) == 1 {
 		return 8
 	}
@@ -81,8 +81,8 @@ func wakeAtOnce() int {
 // watchers at a time.
 func New(maxEvents, maxWatchers int) *Feed {
 	return &Feed{
-		max: maxWatchers, wake: make(chan struct{}, 1), history: newRing(maxEvents), renewals: newRing(maxEvents),
-		few: signal{waiting: map[*Watcher]struct{}{}}, all: signal{waiting: map[*Watcher]struct{}{}},
+		maxWatchers: maxWatchers, wake: make(chan struct{}, 1), history: newRing(maxEvents), renewals: newRing(maxEvents),
+		withoutRenewals: waitSet{waiting: map[*Watcher]struct{}{}}, withRenewals: waitSet{waiting: map[*Watcher]struct{}{}},
 	}
 }
 
@@ -97,19 +97,19 @@ func (f *Feed) Append(index uint64, at time.Time, events []fsm.Event) {
 	for _, r := range [...]*ring{&f.history, &f.renewals} {
 		// After a Reset, entries are missing, and their times are unknown. They came before this entry, so use its
 		// time.
-		if r.oldest > 1 && r.goneUntil.IsZero() {
-			r.goneUntil = at
+		if r.completeFrom > 1 && r.missingUntil.IsZero() {
+			r.missingUntil = at
 		}
 	}
 	if len(others.Events) > 0 {
 		f.history.push(others)
-		f.note(&f.few)
+		f.markDue(&f.withoutRenewals)
 	}
 	if len(renewed.Events) > 0 {
 		f.renewals.push(renewed)
 	}
 	if len(events) > 0 {
-		f.note(&f.all)
+		f.markDue(&f.withRenewals)
 	}
 }
 
@@ -145,14 +145,14 @@ func copyStrings(e *fsm.Event) {
 	}
 }
 
-// note records that there is news for the watchers in s, and signals the channel from Due, so that Announce gets
+// markDue records that there is news for the watchers in s, and signals the channel from Due, so that Announce gets
 // called. It does nothing if no watcher waits in s. The caller holds mu.
-func (f *Feed) note(s *signal) {
+func (f *Feed) markDue(s *waitSet) {
 	if len(s.waiting) == 0 {
 		return
 	}
 	s.due = true
-	await.Signal(f.wake) // a send that never blocks
+	await.Signal(f.wake)
 }
 
 // Reset drops all events. It is called when the node has loaded a Raft snapshot at this index, because the events
@@ -163,8 +163,8 @@ func (f *Feed) Reset(index uint64) {
 	f.index = index
 	f.history.clear(index + 1)
 	f.renewals.clear(index + 1)
-	f.note(&f.few)
-	f.note(&f.all)
+	f.markDue(&f.withoutRenewals)
+	f.markDue(&f.withRenewals)
 }
 
 // Due returns a channel that receives a value when Announce should be called.
@@ -177,12 +177,12 @@ func (f *Feed) Kept() int {
 	return f.history.events + f.renewals.events
 }
 
-// Announce wakes the waiting watchers for which there is news, in batches of wakeAtOnce. It is separate from
+// Announce wakes the waiting watchers for which there is news, in batches of wakeBatchSize. It is separate from
 // Append, so that waking thousands of watchers does not slow down the applying of entries.
 func (f *Feed) Announce() {
 	f.mu.Lock()
 	var toWake []map[*Watcher]struct{}
-	for _, s := range [...]*signal{&f.few, &f.all} {
+	for _, s := range [...]*waitSet{&f.withoutRenewals, &f.withRenewals} {
 		if s.due {
 			toWake = append(toWake, s.waiting)
 			s.waiting, s.due = map[*Watcher]struct{}{}, false
@@ -190,7 +190,7 @@ func (f *Feed) Announce() {
 	}
 	f.mu.Unlock()
 	woken := 0
-	step := wakeAtOnce()
+	step := wakeBatchSize()
 	for _, waiting := range toWake {
 		for w := range waiting {
 			await.Signal(w.wake)
@@ -205,9 +205,9 @@ func (f *Feed) Announce() {
 // End makes all open watchers fail with the error why. Watchers that are opened later are not affected.
 func (f *Feed) End(why error) {
 	f.mu.Lock()
-	f.ended++
-	f.why = why
-	f.few.due, f.all.due = true, true
+	f.endCount++
+	f.endErr = why
+	f.withoutRenewals.due, f.withRenewals.due = true, true
 	f.mu.Unlock()
 	f.Announce()
 }
@@ -226,11 +226,11 @@ func (f *Feed) Watch(from uint64, renewals bool) (*Watcher, error) {
 	if from == 0 {
 		from = f.index + 1
 	}
-	w := &Watcher{feed: f, next: from, renewals: renewals, ended: f.ended, wake: make(chan struct{}, 1)}
-	if oldest := f.oldest(renewals); from < oldest {
+	w := &Watcher{feed: f, next: from, renewals: renewals, endCount: f.endCount, wake: make(chan struct{}, 1)}
+	if oldest := f.lowestStart(renewals); from < oldest {
 		return nil, &CompactedError{oldest}
 	}
-	if f.Watchers() >= f.max {
+	if f.Watchers() >= f.maxWatchers {
 		return nil, ErrTooManyWatchers
 	}
 	f.watchers.Add(1)
@@ -249,34 +249,33 @@ func (f *Feed) Since(t time.Time, renewals bool) (from uint64, kept time.Time, c
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	shorter := &f.history // of the rings that the watch reads, the one that reaches back less far
-	// since returns the index of a ring's first entry from time t on, or its second argument if there is none.
-	from = f.history.since(t, f.index+1)
+	from = f.history.firstIndexSince(t, f.index+1)
 	if renewals {
-		from = min(from, f.renewals.since(t, from))
-		if f.renewals.oldest > f.history.oldest {
+		from = min(from, f.renewals.firstIndexSince(t, from))
+		if f.renewals.completeFrom > f.history.completeFrom {
 			shorter = &f.renewals
 		}
 	}
 	// The result is complete if nothing was ever dropped, or if all that was dropped is older than t.
-	if shorter.oldest == 1 || !shorter.goneUntil.IsZero() && shorter.goneUntil.Before(t) {
-		return max(from, shorter.oldest), time.Time{}, true
+	if shorter.completeFrom == 1 || !shorter.missingUntil.IsZero() && shorter.missingUntil.Before(t) {
+		return max(from, shorter.completeFrom), time.Time{}, true
 	}
 	// The result is incomplete, so the watch starts near the ring's oldest entry. But a full ring drops that entry
 	// with the next append, and a watch that began there would fail immediately. So if the ring is more than half
 	// full, skip the oldest sixteenth of its entries.
-	entries := shorter.from(shorter.oldest)
+	entries := shorter.entriesFrom(shorter.completeFrom)
 	if skip := len(entries) / 16; skip > 0 && 2*shorter.events > shorter.maxEvents {
 		return entries[skip].Index, entries[skip-1].Time, false
 	}
-	return shorter.oldest, shorter.goneUntil, false
+	return shorter.completeFrom, shorter.missingUntil, false
 }
 
-// oldest returns the lowest index at which a watch with or without renewals can start. The caller holds mu.
-func (f *Feed) oldest(renewals bool) uint64 {
+// lowestStart returns the lowest index at which a watch with or without renewals can start. The caller holds mu.
+func (f *Feed) lowestStart(renewals bool) uint64 {
 	if renewals {
-		return max(f.history.oldest, f.renewals.oldest)
+		return max(f.history.completeFrom, f.renewals.completeFrom)
 	}
-	return f.history.oldest
+	return f.history.completeFrom
 }
 
 // Watcher reads a feed's events in order. It is not safe for concurrent use.
@@ -284,7 +283,7 @@ type Watcher struct {
 	feed     *Feed
 	next     uint64        // the lowest index that has not been read yet
 	renewals bool          // whether the watcher also gets renewals
-	ended    uint64        // Feed.ended when the watcher was opened; a later End makes them differ
+	endCount uint64        // Feed.endCount when the watcher was opened; a later End makes them differ
 	wake     chan struct{} // signalled when there may be something to read; has a buffer of one
 	buffer   []Entry       // reused for the results of Next
 	closed   bool
@@ -336,33 +335,33 @@ func (w *Watcher) read(register bool) ([]Entry, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if entries, err = w.take(); err == nil && len(entries) == 0 { // check again: mu was unlocked in between
-		w.signal().waiting[w] = struct{}{}
+		w.waitSet().waiting[w] = struct{}{}
 	}
 	return entries, err
 }
 
-// signal returns the set in which this watcher waits.
-func (w *Watcher) signal() *signal {
+// waitSet returns the set in which this watcher waits.
+func (w *Watcher) waitSet() *waitSet {
 	if w.renewals {
-		return &w.feed.all
+		return &w.feed.withRenewals
 	}
-	return &w.feed.few
+	return &w.feed.withoutRenewals
 }
 
-// take returns up to entriesAtOnce unread entries, and advances w.next. The caller holds the feed's mu, at least
+// take returns up to maxEntriesPerRead unread entries, and advances w.next. The caller holds the feed's mu, at least
 // for reading.
 func (w *Watcher) take() ([]Entry, error) {
 	f := w.feed
-	if f.ended != w.ended { // End was called after this watcher was opened
-		return nil, f.why
+	if f.endCount != w.endCount { // End was called after this watcher was opened
+		return nil, f.endErr
 	}
-	if oldest := f.oldest(w.renewals); w.next < oldest {
+	if oldest := f.lowestStart(w.renewals); w.next < oldest {
 		return nil, &CompactedError{oldest}
 	}
 	// Get the unread entries of each ring that this watcher reads.
-	others, renewed := f.history.from(w.next), []Entry(nil)
+	others, renewed := f.history.entriesFrom(w.next), []Entry(nil)
 	if w.renewals {
-		renewed = f.renewals.from(w.next)
+		renewed = f.renewals.entriesFrom(w.next)
 	}
 	if len(others)+len(renewed) == 0 {
 		w.next = max(w.next, f.index+1)
@@ -370,7 +369,7 @@ func (w *Watcher) take() ([]Entry, error) {
 		return nil, nil
 	}
 	if w.buffer == nil {
-		w.buffer = make([]Entry, 0, entriesAtOnce)
+		w.buffer = make([]Entry, 0, maxEntriesPerRead)
 	}
 	entries := merge(w.buffer, others, renewed) // in index order, and only as many as fit into the buffer
 	w.next = entries[len(entries)-1].Index + 1
@@ -387,7 +386,7 @@ func (w *Watcher) Close() {
 	}
 	w.closed = true
 	w.feed.mu.Lock()
-	delete(w.signal().waiting, w)
+	delete(w.waitSet().waiting, w)
 	w.feed.mu.Unlock()
 	w.feed.watchers.Add(-1)
 }

@@ -67,22 +67,22 @@ func TestP13_TheRingKeepsTheNewestWhole(t *testing.T) {
 		}
 		all = append(all, e)
 		r.push(e)
-		kept := r.from(0)
+		kept := r.entriesFrom(0)
 		if r.events > 50 && len(kept) > 1 {
 			t.Fatalf("seed %d: %d events in %d entries are kept", seed, r.events, len(kept))
 		}
 		if want := all[len(all)-len(kept):]; indexes(kept) != indexes(want) {
 			t.Fatalf("seed %d: kept %s, want %s", seed, indexes(kept), indexes(want))
 		}
-		if left := len(all) - len(kept); left > 0 && r.oldest != all[left-1].Index+1 {
-			t.Fatalf("seed %d: oldest %d, want that after %d", seed, r.oldest, all[left-1].Index)
+		if left := len(all) - len(kept); left > 0 && r.completeFrom != all[left-1].Index+1 {
+			t.Fatalf("seed %d: oldest %d, want that after %d", seed, r.completeFrom, all[left-1].Index)
 		}
 		from := kept[0].Index + uint64(rnd.IntN(30))
 		at := slices.IndexFunc(kept, func(e Entry) bool { return e.Index >= from })
 		if at < 0 {
 			at = len(kept)
 		}
-		if got := r.from(from); indexes(got) != indexes(kept[at:]) {
+		if got := r.entriesFrom(from); indexes(got) != indexes(kept[at:]) {
 			t.Fatalf("seed %d: from %d: %s of %s", seed, from, indexes(got), indexes(kept))
 		}
 	}
@@ -98,8 +98,8 @@ func TestTheRingIsBoundInBytes(t *testing.T) {
 		e := fsm.Event{Index: index, Metadata: []*fsmpb.Pair{{Key: "k", Value: strings.Repeat("x", 4<<10)}}}
 		r.push(Entry{index, time.Time{}, []fsm.Event{e}})
 	}
-	if r.bytes > 100*bytesPerEvent || len(r.from(0)) < 20 || r.oldest != r.from(0)[0].Index {
-		t.Errorf("%d bytes in %d entries from %d on", r.bytes, len(r.from(0)), r.oldest)
+	if r.bytes > 100*bytesPerEvent || len(r.entriesFrom(0)) < 20 || r.completeFrom != r.entriesFrom(0)[0].Index {
+		t.Errorf("%d bytes in %d entries from %d on", r.bytes, len(r.entriesFrom(0)), r.completeFrom)
 	}
 }
 

@@ -25,26 +25,26 @@ type Entry struct {
 type ring struct {
 	maxEvents, maxBytes int
 
-	entries []Entry // entries[head:] are the kept entries, in index order
-	head    int     // how many items at the start of entries have been dropped
-	events  int     // the number of kept events
-	bytes   int     // the total length of those events' strings (see weight)
-	oldest  uint64  // the ring has all entries from this index on; 1 if none is missing
-	// goneUntil is a time such that all missing entries are from then or earlier. Normally, it is the latest time
+	entries      []Entry // entries[head:] are the kept entries, in index order
+	head         int     // how many items at the start of entries have been dropped
+	events       int     // the number of kept events
+	bytes        int     // the total length of those events' strings
+	completeFrom uint64  // the ring has all entries from this index on; 1 if none is missing
+	// missingUntil is a time such that all missing entries are from then or earlier. Normally, it is the latest time
 	// of a dropped entry. After clear, it is unknown, until Feed.Append sets it to the time of the next entry. It is
 	// zero if no entry is missing, or the time is unknown.
-	goneUntil time.Time
+	missingUntil time.Time
 }
 
 func newRing(maxEvents int) ring {
-	return ring{maxEvents: maxEvents, maxBytes: maxEvents * bytesPerEvent, oldest: 1}
+	return ring{maxEvents: maxEvents, maxBytes: maxEvents * bytesPerEvent, completeFrom: 1}
 }
 
 // push adds an entry, and drops the oldest entries until the ring is within its limits.
 func (r *ring) push(e Entry) {
 	r.entries = append(r.entries, e)
 	r.events += len(e.Events)
-	r.bytes += weight(e.Events)
+	r.bytes += stringBytes(e.Events)
 	for len(r.entries)-r.head > 1 && (r.events > r.maxEvents || r.bytes > r.maxBytes) {
 		r.drop()
 	}
@@ -54,10 +54,10 @@ func (r *ring) push(e Entry) {
 func (r *ring) drop() {
 	e := &r.entries[r.head]
 	r.events -= len(e.Events)
-	r.bytes -= weight(e.Events)
-	r.oldest = e.Index + 1
-	if e.Time.IsZero() || e.Time.After(r.goneUntil) { // a new leader's wall clock may be behind the former one's
-		r.goneUntil = e.Time
+	r.bytes -= stringBytes(e.Events)
+	r.completeFrom = e.Index + 1
+	if e.Time.IsZero() || e.Time.After(r.missingUntil) { // a new leader's wall clock may be behind the former one's
+		r.missingUntil = e.Time
 	}
 	*e = Entry{} // for the garbage collector
 	r.head++
@@ -69,21 +69,21 @@ func (r *ring) drop() {
 	}
 }
 
-// clear drops all entries. oldest is the lowest index that a later entry can have.
-func (r *ring) clear(oldest uint64) {
+// clear drops all entries. completeFrom is the lowest index that a later entry can have.
+func (r *ring) clear(completeFrom uint64) {
 	*r = newRing(r.maxEvents)
-	r.oldest = oldest
+	r.completeFrom = completeFrom
 }
 
-// from returns the kept entries whose indexes are at least index.
-func (r *ring) from(index uint64) []Entry {
+// entriesFrom returns the kept entries whose indexes are at least index.
+func (r *ring) entriesFrom(index uint64) []Entry {
 	kept := r.entries[r.head:]
 	at, _ := slices.BinarySearchFunc(kept, index, func(e Entry, index uint64) int { return cmp.Compare(e.Index, index) })
 	return kept[at:]
 }
 
-// since returns the index of the first kept entry whose time is t or later, or fallback if there is none.
-func (r *ring) since(t time.Time, fallback uint64) uint64 {
+// firstIndexSince returns the index of the first kept entry whose time is t or later, or fallback if there is none.
+func (r *ring) firstIndexSince(t time.Time, fallback uint64) uint64 {
 	for _, e := range r.entries[r.head:] { // no binary search: leaders' clocks differ, so the times are not sorted
 		if !e.Time.Before(t) {
 			return e.Index
@@ -92,8 +92,8 @@ func (r *ring) since(t time.Time, fallback uint64) uint64 {
 	return fallback
 }
 
-// weight returns the total length of the events' strings, in bytes.
-func weight(events []fsm.Event) (bytes int) {
+// stringBytes returns the total length of the events' strings, in bytes.
+func stringBytes(events []fsm.Event) (bytes int) {
 	for i := range events {
 		e := &events[i]
 		bytes += len(e.Name) + len(e.Holder) + len(e.Principal) + len(e.PreviousHolder) + len(e.Lease)
