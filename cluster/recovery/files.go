@@ -27,8 +27,7 @@ import (
 // So after a crash, the directory is in effect either the old one or the new one.
 //
 // A data directory has node.json (the node's identity), raft.db and the journal files (together the Raft log), and
-// the directory snapshots. In a Recovery, id is the node's new identity, and term is its first Raft term. log has
-// the recovered state, and the Raft index and term of the last entry in that state.
+// the directory snapshots.
 const (
 	draftDir   = "recovered.tmp"
 	reportFile = "recovery.json"
@@ -40,17 +39,17 @@ type step struct {
 	do   func() error
 }
 
-// runSteps runs the steps in order, until one fails. If after is not nil, it is called after each step, so that
+// runSteps runs the steps in order, until one fails. If afterStep is not nil, it is called after each step, so that
 // tests can simulate a crash there.
-func runSteps(steps []step, after func(string) error) error {
+func runSteps(steps []step, afterStep func(string) error) error {
 	for _, s := range steps {
 		if err := s.do(); err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)
 		}
-		if after == nil {
+		if afterStep == nil {
 			continue
 		}
-		if err := after(s.what); err != nil {
+		if err := afterStep(s.what); err != nil {
 			return err
 		}
 	}
@@ -60,23 +59,23 @@ func runSteps(steps []step, after func(string) error) error {
 // Commit replaces the directory's contents with those of the recovered node. After an error, the recovery has
 // either not happened, or is committed but unfinished. Open can continue from both states.
 func (r *Recovery) Commit() error {
-	draft, done := r.dir.File(draftDir), r.dir.File(datadir.Recovered) // done is the draft's path after the rename
+	draft, committed := r.dir.File(draftDir), r.dir.File(datadir.Recovered)
 	steps := []step{
 		{"clear what an earlier attempt left", func() error { return errors.Join(os.RemoveAll(draft), os.Mkdir(draft, 0o700)) }},
 		{"write the new snapshot", func() error { return r.writeSnapshot(draft) }},
 		{"check the new snapshot", func() error { return r.checkSnapshot(draft) }},
-		{"write the new log", func() error { return storage.CreateLog(filepath.Join(draft, "raft.db"), r.id.ID, r.term) }},
+		{"write the new log", func() error { return storage.CreateLog(filepath.Join(draft, "raft.db"), r.newIdentity.ID, r.newTerm) }},
 		{"write the report", func() error { return r.writeReport(filepath.Join(draft, reportFile)) }},
-		{"write the new identity", func() error { return (&datadir.Dir{Path: draft}).Save(r.id) }}, // Save also flushes the draft directory
+		{"write the new identity", func() error { return (&datadir.Dir{Path: draft}).Save(r.newIdentity) }}, // Save also flushes the draft directory
 		// The recovery may run as root, so give the new files the owners and modes of the old ones.
 		{"give it to the directory's owner", func() error { return keepAccess(r.dir.Path, draft) }},
 		// This rename commits the recovery.
-		{"decide", func() error { return errors.Join(os.Rename(draft, done), datadir.SyncPath(r.dir.Path)) }},
+		{"decide", func() error { return errors.Join(os.Rename(draft, committed), datadir.SyncPath(r.dir.Path)) }},
 	}
-	if err := runSteps(steps, r.after); err != nil { // r.after is nil except in tests
+	if err := runSteps(steps, r.afterStep); err != nil {
 		return err
 	}
-	return finish(r.dir.Path, r.after)
+	return finish(r.dir.Path, r.afterStep)
 }
 
 // writeSnapshot writes the recovered state into the draft, as a Raft snapshot whose only member is the new node.
@@ -85,18 +84,17 @@ func (r *Recovery) writeSnapshot(draft string) error {
 	if err != nil {
 		return err
 	}
-	// r.addr is the node's Raft address. If the state has none, use a placeholder, which the node corrects at its
-	// start.
-	addr := raft.ServerAddress(cmp.Or(r.addr, "unknown.invalid:1"))
+	// If the state has no Raft address for the node, use a placeholder, which the node corrects at its start.
+	addr := raft.ServerAddress(cmp.Or(r.raftAddr, "unknown.invalid:1"))
 	_, transport := raft.NewInmemTransport(addr) // Create needs a transport only to encode the address
 	defer transport.Close()
-	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(r.id.ID), Address: addr}}}
-	// The second r.log.Index is the index from which these members apply.
-	sink, err := snaps.Create(raft.SnapshotVersionMax, r.log.Index, r.log.Term, members, r.log.Index, transport)
+	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(r.newIdentity.ID), Address: addr}}}
+	// The second r.replayed.Index is the index from which these members apply.
+	sink, err := snaps.Create(raft.SnapshotVersionMax, r.replayed.Index, r.replayed.Term, members, r.replayed.Index, transport)
 	if err != nil {
 		return err
 	}
-	if _, err := r.log.State.Snapshot().WriteTo(sink); err != nil {
+	if _, err := r.replayed.State.Snapshot().WriteTo(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	return sink.Close()
@@ -104,7 +102,7 @@ func (r *Recovery) writeSnapshot(draft string) error {
 
 // checkSnapshot reads the new snapshot back as a starting node would, and compares it with the recovered state.
 func (r *Recovery) checkSnapshot(draft string) error {
-	stored, err := storage.NewestSnapshot(draft, r.id.ClusterID)
+	stored, err := storage.NewestSnapshot(draft, r.newIdentity.ClusterID)
 	if err != nil {
 		return err
 	}
@@ -112,13 +110,13 @@ func (r *Recovery) checkSnapshot(draft string) error {
 	if err != nil {
 		return err
 	}
-	want := r.log.State
+	want := r.replayed.State
 	// Compare the last entry, the offset of public indexes (Base), the floor, the cluster id, and a hash of the whole
 	// state (Digest).
-	if stored.Index != r.log.Index || stored.Term != r.log.Term || got.Base() != want.Base() || got.Floor() != r.report.Floor ||
-		got.ClusterID() != r.id.ClusterID || got.Digest() != want.Digest() {
+	if stored.Index != r.replayed.Index || stored.Term != r.replayed.Term || got.Base() != want.Base() || got.Floor() != r.report.Floor ||
+		got.ClusterID() != r.newIdentity.ClusterID || got.Digest() != want.Digest() {
 		return fmt.Errorf("it is at entry %d of term %d with base %d and floor %d, and not at entry %d of term %d with base %d and floor %d",
-			stored.Index, stored.Term, got.Base(), got.Floor(), r.log.Index, r.log.Term, want.Base(), r.report.Floor)
+			stored.Index, stored.Term, got.Base(), got.Floor(), r.replayed.Index, r.replayed.Term, want.Base(), r.report.Floor)
 	}
 	return nil
 }
@@ -155,11 +153,11 @@ func readReport(path string) (report Report, err error) {
 // nothing if the data directory has no such recovery.
 func Finish(path string) error { return finish(path, nil) }
 
-// finish implements Finish; after is the test hook of runSteps. Every step is safe to repeat.
+// finish implements Finish; afterStep is the test hook of runSteps. Every step is safe to repeat.
 //
 // node.json is moved last. Until then, the old id in node.json differs from the id in the new raft.db. So even an
 // older version of Fencepost refuses to start from the half-finished directory.
-func finish(path string, after func(string) error) error {
+func finish(path string, afterStep func(string) error) error {
 	if pending, err := datadir.RecoveryPending(path); err != nil || !pending {
 		return err
 	}
@@ -185,15 +183,15 @@ func finish(path string, after func(string) error) error {
 		{"flush", func() error { return errors.Join(datadir.SyncPath(from), datadir.SyncPath(to)) }},
 		{"end", func() error { return errors.Join(os.Remove(from), datadir.SyncPath(to)) }},
 	}
-	if err := runSteps(steps, after); err != nil {
+	if err := runSteps(steps, afterStep); err != nil {
 		return fmt.Errorf("finish the recovery of %s: %w", path, err)
 	}
 	return nil
 }
 
-// checkReplaceable returns an error if the snapshots directory is a separate file system. A recovery has to
+// checkSnapshotsNotMounted returns an error if the snapshots directory is a separate file system. A recovery has to
 // replace that directory, and a mount point can be neither removed nor replaced.
-func checkReplaceable(path string) error {
+func checkSnapshotsNotMounted(path string) error {
 	snapshots := filepath.Join(path, "snapshots")
 	info, err := os.Lstat(snapshots)
 	if err != nil {

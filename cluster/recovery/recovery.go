@@ -29,16 +29,16 @@ var ErrRemoved = errors.New("the node was removed from its cluster, and has noth
 // Open prepares the recovery in memory, and Commit writes it to disk. No other process can use the directory until
 // Close. A Recovery is not safe for concurrent use.
 type Recovery struct {
-	dir    *datadir.Dir
-	log    storage.Replayed // the state built from the survivor's log, and the Raft index and term of its last entry
-	report Report
-	id     datadir.Identity // the node's new identity
-	term   uint64           // the Raft term in which the new node starts
-	addr   string           // the survivor's Raft address; empty if the state has none
+	dir         *datadir.Dir
+	replayed    storage.Replayed // the state built from the survivor's log, and the Raft index and term of its last entry
+	report      Report
+	newIdentity datadir.Identity
+	newTerm     uint64 // the Raft term in which the new node starts
+	raftAddr    string // the survivor's Raft address; empty if the state has none
 
 	removed bool // the node knew that its cluster had removed it
 
-	after func(step string) error // called after each step of Commit, so that tests can interrupt it; usually nil
+	afterStep func(step string) error // called after each step of Commit, so that tests can interrupt it; usually nil
 }
 
 // Report says what a recovery did, or is about to do. Indexes are public.
@@ -103,10 +103,10 @@ func Open(path string, o Options) (*Recovery, error) {
 	case id.Removed && !o.Removed:
 		return nil, fmt.Errorf("%s: %w", path, ErrRemoved)
 	}
-	if err := checkReplaceable(path); err != nil { // fails if the snapshots directory is a mount point
+	if err := checkSnapshotsNotMounted(path); err != nil {
 		return nil, err
 	}
-	pending, err := datadir.RecoveryPending(path) // true if an earlier recovery was interrupted
+	interrupted, err := datadir.RecoveryPending(path)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func Open(path string, o Options) (*Recovery, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := Finish(path); err != nil { // moves that recovery's remaining files into place, if there are any
+	if err := Finish(path); err != nil { // does nothing unless an earlier recovery was interrupted
 		return nil, errors.Join(err, dir.Close())
 	}
 	r := &Recovery{dir: dir}
@@ -123,7 +123,7 @@ func Open(path string, o Options) (*Recovery, error) {
 	if err := giveToOwner(path, dir.File("lock")); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
-	if pending {
+	if interrupted {
 		if r.report, err = readReport(path); err != nil { // the earlier recovery's recovery.json
 			return nil, errors.Join(err, dir.Close())
 		}
@@ -153,15 +153,15 @@ func (r *Recovery) replay() error {
 		return err
 	}
 	defer log.Close()
-	if r.log, err = log.Replay(); err != nil {
+	if r.replayed, err = log.Replay(); err != nil {
 		return err
 	}
 	info := log.Info()
-	if r.log.Index == 0 {
+	if r.replayed.Index == 0 {
 		return fmt.Errorf("node %q has no log and no snapshot: there is nothing to recover from", info.Node)
 	}
-	r.term = max(info.CurrentTerm, r.log.Term)
-	r.report = Report{Node: info.Node, FormerClusterID: info.ClusterID, FormerID: info.ID, Committed: info.Committed, Ignored: r.log.Ignored, Tail: info.Tail}
+	r.newTerm = max(info.CurrentTerm, r.replayed.Term)
+	r.report = Report{Node: info.Node, FormerClusterID: info.ClusterID, FormerID: info.ID, Committed: info.Committed, Ignored: r.replayed.Ignored, Tail: info.Tail}
 	id, err := datadir.ReadIdentity(r.dir.Path)
 	r.report.Copy = id.Copy
 	r.removed = id.Removed
@@ -171,19 +171,19 @@ func (r *Recovery) replay() error {
 // refound founds the cluster again: it turns the replayed state into that of a new cluster. It chooses new ids, makes
 // the index jump, and removes all members. It also completes the report.
 func (r *Recovery) refound(o Options) error {
-	state, report := r.log.State, &r.report
-	report.RecoveredTo = state.PublicIndex(r.log.Index)
+	state, report := r.replayed.State, &r.report
+	report.RecoveredTo = state.PublicIndex(r.replayed.Index)
 	report.LongestTTLMS, report.LongestGraceMS = state.LongestTTLMS() // returns the longest TTL and grace
 	report.Held, report.Keys = state.Counts().Held, state.Counts().Keys
 	for _, m := range state.Nodes() {
 		if m.Id == report.FormerID {
-			r.addr = m.RaftAddr
+			r.raftAddr = m.RaftAddr
 		} else {
 			report.Others = append(report.Others, m.Name)
 		}
 	}
 	report.ClusterID, report.ID = datadir.RandomHex(16), report.Node+"-"+datadir.RandomHex(8)
-	r.id = datadir.Identity{Version: datadir.Version, Name: report.Node, ID: report.ID, ClusterID: report.ClusterID, HasLog: true}
+	r.newIdentity = datadir.Identity{Version: datadir.Version, Name: report.Node, ID: report.ID, ClusterID: report.ClusterID, HasLog: true}
 	// The jump's target is computed from the wall clock (SinceMS). It is also above the survivor's last index
 	// (BackupIndex), and at least the operator's bound (Above).
 	jump := fsm.Jump{
@@ -195,7 +195,7 @@ func (r *Recovery) refound(o Options) error {
 	if err := state.Jump(jump); err != nil {
 		return err
 	}
-	state.Refound(report.ClusterID) // sets the cluster id, and removes all members
+	state.Refound(report.ClusterID)
 	report.Floor = state.Floor()
 	return nil
 }

@@ -124,7 +124,7 @@ func mustRecover(t *testing.T, dir string, above uint64, after func(string) erro
 	if r.Report().Finished {
 		return r.Report(), nil
 	}
-	r.after = after
+	r.afterStep = after
 	return r.Report(), r.Commit()
 }
 
