@@ -22,7 +22,7 @@ func fill(a *api, class admission.Class, bytes int) (taken []*admission.Ticket) 
 	cancel()
 	for {
 		ticket := &admission.Ticket{Control: a.handler.admission}
-		if ticket.Enter(noWait, class, bytes, func() uint64 { return 0 }, func() {}) != nil {
+		if ticket.AwaitSlot(noWait, class, bytes, func() uint64 { return 0 }, func() {}) != nil {
 			return taken
 		}
 		taken = append(taken, ticket)
@@ -32,7 +32,7 @@ func fill(a *api, class admission.Class, bytes int) (taken []*admission.Ticket) 
 // crowd is fill, with as many others in line: so whoever comes now gets no turn in time.
 func crowd(a *api, class admission.Class) {
 	for i := range fill(a, class, 0) {
-		go (&admission.Ticket{Control: a.handler.admission, Client: fmt.Sprint(i)}).Enter(context.Background(), class, 0, nil, func() {})
+		go (&admission.Ticket{Control: a.handler.admission, Client: fmt.Sprint(i)}).AwaitSlot(context.Background(), class, 0, nil, func() {})
 	}
 	synctest.Wait()
 }
@@ -77,7 +77,7 @@ func TestP7_LongWaitsTakeNoPlace(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newAPI(t)
 		token := a.acquireToken("l")
-		const waiters = 3 * admission.CommonPlaces
+		const waiters = 3 * admission.CommonSlots
 		done := make(chan *answer, waiters)
 		for i := range waiters {
 			go func() {
@@ -176,7 +176,7 @@ func TestP15_UploadsAreBounded(t *testing.T) {
 	var last admission.Ticket
 	for range admission.Uploads {
 		last = admission.Ticket{Control: a.handler.admission}
-		last.Upload()
+		last.CountUpload()
 	}
 	a.do("POST", "/v1/snapshot/restore", "no backup").is(429, "too_many_requests")
 	last.End()

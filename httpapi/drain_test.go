@@ -20,8 +20,8 @@ func TestP15_AnOversizedBodyIsDrainedInSteps(t *testing.T) {
 			r := httptest.NewRequest(http.MethodPut, "/v1/kv/large", body)
 			r.Header.Set(wire.HeaderFencingToken, "1")
 			w := httptest.NewRecorder()
-			h.admission.Refused <- struct{}{} // another refused body has the turn
-			h.admission.Low <- struct{}{}     // the drain must never queue here, where batches of renewals do
+			h.admission.RefusedBodies <- struct{}{} // another refused body has the turn
+			h.admission.Low <- struct{}{}           // the drain must never queue here, where batches of renewals do
 
 			go h.ServeHTTP(w, r)
 			synctest.Wait()
@@ -29,7 +29,7 @@ func TestP15_AnOversizedBodyIsDrainedInSteps(t *testing.T) {
 				t.Errorf("%d bytes were read in one turn, want %d", got, admission.StepBytes)
 			}
 
-			<-h.admission.Refused
+			<-h.admission.RefusedBodies
 			synctest.Wait()
 			if w.Code != http.StatusRequestEntityTooLarge || body.Len() != wantUnread {
 				t.Errorf("got status %d with %d bytes unread, want 413 with %d", w.Code, body.Len(), wantUnread)

@@ -99,8 +99,7 @@ func (ks keys) get(x *exchange) error {
 		x.w.WriteHeader(http.StatusNotModified)
 		return nil
 	}
-	// Reserve memory for the answer before it is built.
-	if err := x.ticket.Reserve(x.r.Context(), len(key.Value)); err != nil {
+	if err := x.ticket.ReserveAnswer(x.r.Context(), len(key.Value)); err != nil {
 		return err
 	}
 	if acceptsJSON(x.r) {
@@ -176,15 +175,15 @@ func (ks keys) list(x *exchange) error {
 			answerBytes += base64.StdEncoding.EncodedLen(len(k.Value))
 		}
 	}
-	if err := x.ticket.Reserve(x.r.Context(), answerBytes); err != nil {
+	if err := x.ticket.ReserveAnswer(x.r.Context(), answerBytes); err != nil {
 		return err
 	}
 	answer := &wire.Keys{Keys: make([]wire.Key, len(page))}
 	for i, k := range page {
-		x.w.low.Item(i) // yields the processor now and then
+		x.w.low.YieldAtItem(i)
 		answer.Keys[i] = *keyDocument(k, x.query.values)
 		if x.query.values && len(k.Value) >= admission.StepBytes {
-			x.w.low.Step() // also yield after encoding a large value
+			x.w.low.Yield() // encoding a large value is a step of its own
 		}
 	}
 	if more {

@@ -43,8 +43,8 @@ func (l leases) acquire(x *exchange) error {
 			return err
 		}
 	}
-	// Queued is called when the acquire joins the lease's queue. ticket.Leave then frees its admission slot.
-	request.Options = cluster.AcquireOptions{Queued: x.ticket.Leave, Disconnected: disconnectCheck(x.r), Forwarded: x.forwarded()}
+	// Queued is called when the acquire joins the lease's queue.
+	request.Options = cluster.AcquireOptions{Queued: x.ticket.FreeSlot, Disconnected: disconnectCheck(x.r), Forwarded: x.forwarded()}
 	r, err := l.service.Acquire(x.r.Context(), &x.caller, request)
 	return respond(x, r, err)
 }
@@ -113,7 +113,7 @@ func (l leases) cancel(x *exchange) error {
 // renewOptions returns the options of a renewal. Queued frees its admission slot once it is queued for a log entry.
 // CanWait is true if the client lets it wait briefly, to share that entry with other renewals.
 func renewOptions(x *exchange) cluster.RenewOptions {
-	return cluster.RenewOptions{Queued: x.ticket.Leave, CanWait: forward.CanWait(x.r.Header)}
+	return cluster.RenewOptions{Queued: x.ticket.FreeSlot, CanWait: forward.CanWait(x.r.Header)}
 }
 
 // renew renews one lease. Like renewMany, it adds a digest of the cluster's members to the answer, by which the client
@@ -167,7 +167,7 @@ func (l leases) list(x *exchange) error {
 	page := r.Value.Items
 	answer := &wire.Leases{Leases: make([]wire.Lease, len(page))}
 	for i, lease := range page {
-		x.w.low.Item(i) // yields the processor now and then
+		x.w.low.YieldAtItem(i)
 		answer.Leases[i] = *lease.Document()
 	}
 	if r.Value.More {

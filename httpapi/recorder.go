@@ -51,9 +51,9 @@ func (w *recorder) Write(b []byte) (n int, err error) {
 		var wrote int
 		w.extendDeadline()
 		wrote, err = w.ResponseWriter.Write(b[n:min(len(b), n+pieceBytes)])
-		// Each time another 64 KiB (admission.StepBytes) have been written, and more is to come, yield the processor.
+		// Yield after each full step, if more is to come.
 		if n += wrote; n%admission.StepBytes == 0 && n < len(b) {
-			w.low.Step()
+			w.low.Yield()
 		}
 	}
 	return n, err

@@ -120,7 +120,7 @@ func TestP15_AFloodOfRefusalsDelaysNothingElse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newGuardedAPI(t, nil)
 		worker := []string{"Authorization", bearer("worker")}
-		wait := floodWith(a, 2*admission.RenewPlaces, "POST", "/v1/leases/jobs/a/renew", bearer("worker"), 400)
+		wait := floodWith(a, 2*admission.RenewSlots, "POST", "/v1/leases/jobs/a/renew", bearer("worker"), 400)
 		time.Sleep(floodTime / 2)
 		synctest.Wait()
 		began := time.Now()

@@ -46,10 +46,10 @@ func (h *Handler) openStream(x *exchange) error {
 	case !x.status.IsLeader:
 		return problem.New(wire.CodeNoLeader, "only the leader serves streams")
 	}
-	// Count the stream against the client's limit of open streams, from StayAsStream until End. That takes a second
-	// admission ticket, in addition to that of the request.
+	// The stream counts against the client's limit of open streams. That takes a second admission ticket, in addition
+	// to that of the request.
 	streamTicket := admission.Ticket{Control: h.admission, Client: x.ticket.Client}
-	if err := streamTicket.StayAsStream(h.limits.ClientOpen); err != nil {
+	if err := streamTicket.CountStream(h.limits.ClientOpen); err != nil {
 		return err
 	}
 	defer streamTicket.End()
@@ -58,7 +58,7 @@ func (h *Handler) openStream(x *exchange) error {
 	if err != nil {
 		return problem.Invalid("Upgrade", "needs HTTP/1.1")
 	}
-	x.ticket.Leave() // the stream needs no admission slot: each of its operations gets one
+	x.ticket.FreeSlot() // the stream needs no admission slot: each of its operations gets one
 	// The answer is written by hand below, so record its status and time for the metrics here.
 	x.w.code, x.w.began = http.StatusSwitchingProtocols, time.Now()
 	header := x.w.Header()

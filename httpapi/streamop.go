@@ -50,7 +50,7 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 		if needsPacing(p) {
 			ticket.PaceRefusal(ctx, &s.pause)
 		} else if status == http.StatusServiceUnavailable {
-			ticket.Pause(ctx)
+			ticket.DelayIfCrowded(ctx)
 		}
 		b = s.appendAnswer(b, o.ID, o.index, `,"problem":`, p)
 	}
@@ -63,7 +63,7 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 // fields and the permission (route.need), and waiting for an admission slot.
 func (o *streamedOperation) run(ctx context.Context, route *route, ticket *admission.Ticket) (result any, err error) {
 	h := o.stream.h
-	if err := cmp.Or(ticket.WithinRate(route.class, h.limits.ClientRate), o.checkFields(route)); err != nil {
+	if err := cmp.Or(ticket.CheckRate(route.class, h.limits.ClientRate), o.checkFields(route)); err != nil {
 		return nil, err
 	}
 	o.caller.Method, o.caller.Path = o.Op, o.Name // for the audit log
@@ -77,9 +77,9 @@ func (o *streamedOperation) run(ctx context.Context, route *route, ticket *admis
 		}
 	}
 	// Wait for an admission slot. The argument nil stands for a function that ranks waiting renewals, which streams
-	// don't carry. If the operation gets no slot, Enter delays the refusal. Before that it calls its last argument,
+	// don't carry. If the operation gets no slot, AwaitSlot delays the refusal. Before that it calls its last argument,
 	// which frees the operation's data.
-	if err := ticket.Enter(ctx, route.class, len(o.Body)+len(o.Value), nil, func() { o.Body, o.Value = nil, nil }); err != nil {
+	if err := ticket.AwaitSlot(ctx, route.class, len(o.Body)+len(o.Value), nil, func() { o.Body, o.Value = nil, nil }); err != nil {
 		return nil, err
 	}
 	return o.call(ctx, h, a)

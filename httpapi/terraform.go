@@ -46,7 +46,7 @@ func (s states) get(x *exchange) error {
 		return err
 	}
 	state, size, header := r.Value, r.Value.Size, x.w.Header()
-	reserve := func(bytes int) error { return x.ticket.Reserve(x.r.Context(), bytes) }
+	reserve := func(bytes int) error { return x.ticket.ReserveAnswer(x.r.Context(), bytes) }
 	// The state is in the cluster's memory already, so reserve only the buffers for sending (SendBytes). If the state
 	// is deleted during the download, only backend.Send keeps it in memory, and then calls reserve for it.
 	if err := reserve(min(size, terraform.SendBytes)); err != nil {
@@ -58,7 +58,7 @@ func (s states) get(x *exchange) error {
 	}
 	header["Etag"], header["Content-Type"], header["Content-Length"] = []string{entityTag(state.Version())}, []string{contentTypeJSON}, []string{strconv.Itoa(size)}
 	x.w.WriteHeader(http.StatusOK)
-	x.ticket.Leave() // frees the admission slot, so that a slow reader doesn't occupy it
+	x.ticket.FreeSlot() // so that a slow reader doesn't occupy it
 	if x.r.Method != http.MethodHead && s.backend.Send(x.r.Context(), &x.w, state, asStored, reserve) != nil {
 		panic(http.ErrAbortHandler) // so that a partial state doesn't look complete
 	}
@@ -93,7 +93,7 @@ func (h *Handler) refuseUnreadState(x *exchange, err error) {
 	if p, ok := errors.AsType[*problem.Error](err); ok && p.Code == wire.CodeTooLarge {
 		h.log.Warn("a Terraform state is too large", "name", x.name, "content_length", x.r.ContentLength, "limit", p.LimitBytes)
 	}
-	x.ticket.DropState() // frees the memory that was reserved for the state
+	x.ticket.FreeState()
 	control := http.NewResponseController(&x.w)
 	duplexErr := control.EnableFullDuplex() // allows reading the body after the answer has been written
 	h.refuse(x, closeIfRefused(x, err))     // sends the refusal, with "Connection: close"
@@ -103,7 +103,7 @@ func (h *Handler) refuseUnreadState(x *exchange, err error) {
 			if _, err := io.CopyN(io.Discard, x.r.Body, drainStep); err != nil {
 				return
 			}
-			h.admission.Refused.Step() // yields the processor
+			h.admission.RefusedBodies.Yield()
 		}
 	}
 }

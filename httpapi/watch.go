@@ -163,7 +163,7 @@ func beginWatch(x *exchange) {
 	if c, ok := x.ticket.Conn.(interface{ SetWriteBuffer(bytes int) error }); ok {
 		_ = c.SetWriteBuffer(watchSendBuffer) // the watch works even if this fails
 	}
-	x.ticket.Leave()                   // an open watch needs no admission slot
+	x.ticket.FreeSlot()                // an open watch needs no admission slot
 	x.w.pieceTimeout = watchWriteBound // the timeout of each write from now on
 }
 

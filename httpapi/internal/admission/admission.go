@@ -7,7 +7,7 @@
 //
 // The package uses these words:
 //
-//	slot      the right to run now; the code calls it a "place". Each Class of requests has its own slots (places.go)
+//	slot      the right to run now. Each Class of requests has its own slots (slots.go)
 //	client    a principal or, if the request is not authenticated, its address (clients.go)
 //	transfer  a large body or answer in flight, which counts against a memory budget (transfers.go)
 //	Control   all limits of one node
@@ -21,16 +21,16 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// The limits of a node. Each constant that ends in Places is the number of admission slots of one Class.
+// The limits of a node.
 const (
-	CommonPlaces  = 128 // mostly for acquisitions; 128 fit into one Raft append, so a renewal waits only one flush for them
-	KeyPlaces     = 256 // for reads and writes of keys, which share log entries and quorum checks
-	HeavyPlaces   = 4   // for lists, metrics and large bodies, which take milliseconds of work
-	HistoryPlaces = 4   // for queries of the history, which may wait for its files or for other nodes
-	BatchPlaces   = 2   // for renewals of very many leases
-	RenewPlaces   = 128 // for all other renewals, which mostly wait for the disk
-	EndPlaces     = 128 // for releases and cancels
-	Uploads       = 4   // concurrent uploads of backups, which share the disk with the Raft log
+	CommonSlots  = 128 // mostly for acquisitions; 128 fit into one Raft append, so a renewal waits only one flush for them
+	KeySlots     = 256 // for reads and writes of keys, which share log entries and quorum checks
+	HeavySlots   = 4   // for lists, metrics and large bodies, which take milliseconds of work
+	HistorySlots = 4   // for queries of the history, which may wait for its files or for other nodes
+	BatchSlots   = 2   // for renewals of very many leases
+	RenewSlots   = 128 // for all other renewals, which mostly wait for the disk
+	EndSlots     = 128 // for releases and cancels
+	Uploads      = 4   // concurrent uploads of backups, which share the disk with the Raft log
 
 	HeavyBytes = 64 << 10 // a body of this size or more makes most requests count as Heavy
 	SmallBytes = 4 << 10  // a renewal, release or cancel gets its priority only if its body is at most this large
@@ -38,16 +38,16 @@ const (
 	// WaitBound is the least time that a request waits for a slot before it gets 503. A random time of up to WaitBound
 	// is added, so that requests that arrived together are not refused together.
 	WaitBound = time.Second
-	// placeBound is the longest that a request keeps its slot, in case the disk or the leader is unresponsive. After
+	// maxSlotTime is the longest that a request keeps its slot, in case the disk or the leader is unresponsive. After
 	// that the slot is freed, and the request continues without it.
-	placeBound = time.Second
-	// forwardedWait is a shorter placeBound, for a forwarded acquire that may wait in a lease's queue. Such a wait
+	maxSlotTime = time.Second
+	// forwardedSlotTime replaces maxSlotTime for a forwarded acquire that may wait in a lease's queue. Such a wait
 	// costs no work, and should occupy no slot. But a follower can't see when the wait begins at the leader.
-	forwardedWait = 100 * time.Millisecond
-	// waitingBytes is the memory budget of the requests that are queued for the slots of one class.
-	waitingBytes = 64 << 20
-	// waitingCost is the memory that a queued request is charged in addition to its body.
-	waitingCost = 4 << 10
+	forwardedSlotTime = 100 * time.Millisecond
+	// queueBudgetBytes is the memory budget of the requests that are queued for the slots of one class.
+	queueBudgetBytes = 64 << 20
+	// queuedOverheadBytes is the memory that a queued request is charged in addition to its body.
+	queuedOverheadBytes = 4 << 10
 	// refusalPause delays a refusal while other requests are queued for a slot, to slow down clients that retry
 	// immediately. The request keeps its slot meanwhile.
 	refusalPause = 50 * time.Millisecond
@@ -79,18 +79,18 @@ func (c Class) renewsOrEndsLeases() bool { return c == Renewal || c == Batch || 
 // A LowTurn lets long work yield the processor between its steps. A Turnstile lets goroutines that wake together
 // continue only a few at a time (StepItems), so that they don't starve Raft's heartbeats.
 type Control struct {
-	Low     LowTurn   // runs long work at low priority
-	Refused LowTurn   // discards the bodies of refused requests; separate from Low, so as not to delay batches of renewals
-	Watches Turnstile // paces watches that wake together, because a timer fires or they are closed
+	Low           LowTurn   // runs long work at low priority
+	RefusedBodies LowTurn   // for discarding them; separate from Low, so as not to delay batches of renewals
+	Watches       Turnstile // paces watches that wake together, because a timer fires or they are closed
 
-	places          map[Class]*places // the slots and the queue of each class that has slots
-	clients         clients           // each client's request rate and long-lived requests
-	refusals        refusals          // delays the refusals of clients that get very many
-	delayed         Turnstile         // paces delayed refusals when they are due
-	delayedHolders  Turnstile         // like delayed, for renewals, releases and cancels that got no slot
-	bodies, answers *transfers        // the memory budgets of large request bodies and of large answers
-	states          *transfers        // the memory budget of uploaded Terraform states
-	uploads         chan struct{}     // a semaphore with one element for each backup that is being uploaded
+	slots             map[Class]*slotPool
+	clients           clients        // each client's request rate and long-lived requests
+	refusalLimiter    refusalLimiter // delays the refusals of clients that get very many
+	dueRefusals       Turnstile      // paces delayed refusals when they are due
+	dueHolderRefusals Turnstile      // the same for renewals, releases and cancels that got no slot
+	bodies, answers   *transfers     // the memory budgets of large request bodies and of large answers
+	states            *transfers     // the memory budget of uploaded Terraform states
+	uploads           chan struct{}  // a semaphore with one element for each backup that is being uploaded
 }
 
 // concurrencyDivisor returns the number by which the limits on concurrency are divided. They are lower with a single
@@ -106,24 +106,24 @@ func concurrencyDivisor() int {
 func New() *Control {
 	divisor := concurrencyDivisor()
 	return &Control{
-		Low:     make(LowTurn, 1),
-		Refused: make(LowTurn, 1),
-		Watches: NewTurnstile(StepItems),
-		places: map[Class]*places{
-			Common: newPlaces(CommonPlaces / divisor), Keys: newPlaces(KeyPlaces / divisor), Heavy: newPlaces(HeavyPlaces),
-			Renewal: newPlaces(RenewPlaces / divisor), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / divisor), History: newPlaces(HistoryPlaces),
+		Low:           make(LowTurn, 1),
+		RefusedBodies: make(LowTurn, 1),
+		Watches:       NewTurnstile(StepItems),
+		slots: map[Class]*slotPool{
+			Common: newSlotPool(CommonSlots / divisor), Keys: newSlotPool(KeySlots / divisor), Heavy: newSlotPool(HeavySlots),
+			Renewal: newSlotPool(RenewSlots / divisor), Batch: newSlotPool(BatchSlots), Ending: newSlotPool(EndSlots / divisor), History: newSlotPool(HistorySlots),
 		},
-		clients:        clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
-		refusals:       refusals{next: map[string]time.Time{}},
-		delayed:        NewTurnstile(StepItems),
-		delayedHolders: NewTurnstile(StepItems),
-		bodies:         newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),
+		clients:           clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
+		refusalLimiter:    refusalLimiter{backlogEnds: map[string]time.Time{}},
+		dueRefusals:       NewTurnstile(StepItems),
+		dueHolderRefusals: NewTurnstile(StepItems),
+		bodies:            newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),
 	}
 }
 
-// placesFor returns the slots that a request competes for, given its class and the size of its body. It returns nil if
+// slotsFor returns the slots that a request competes for, given its class and the size of its body. It returns nil if
 // the request needs no slot.
-func (c *Control) placesFor(class Class, bytes int) *places {
+func (c *Control) slotsFor(class Class, bytes int) *slotPool {
 	switch {
 	case class == Probe || class == Unqueued || class == Heavy: // the size doesn't matter
 	case class == Batch: // a small batch counts as an ordinary renewal
@@ -135,14 +135,14 @@ func (c *Control) placesFor(class Class, bytes int) *places {
 	case class.renewsOrEndsLeases() && bytes > SmallBytes: // too large to get priority
 		class = Common
 	}
-	return c.places[class]
+	return c.slots[class]
 }
 
 // turnstileFor returns the Turnstile that a request passes before it is refused for lack of a slot. A lease's holder
 // needs that refusal promptly in order to retry, so it doesn't wait behind the refusals of other work.
 func (c *Control) turnstileFor(class Class) Turnstile {
 	if class.renewsOrEndsLeases() {
-		return c.delayedHolders
+		return c.dueHolderRefusals
 	}
-	return c.delayed
+	return c.dueRefusals
 }

@@ -30,14 +30,14 @@ type clients struct {
 	throttledAt time.Time
 }
 
-// idleRates bounds the map of rate limiters: once it has this many, those of idle clients are deleted.
-const idleRates = 1000
+// pruneLimitersAt is the number of rate limiters from which those of idle clients are deleted.
+const pruneLimitersAt = 1000
 
-// WithinRate returns an error if the client sends more than perSecond requests a second. Zero means no limit.
+// CheckRate returns an error if the client sends more than perSecond requests a second. Zero means no limit.
 //
 // The client's token bucket holds 2*perSecond tokens. Only renewals, releases and cancels may use the last half of
 // them, so those requests are refused last.
-func (t *Ticket) WithinRate(class Class, perSecond int) error {
+func (t *Ticket) CheckRate(class Class, perSecond int) error {
 	if perSecond == 0 || class == Probe { // health checks have no rate limit
 		return nil
 	}
@@ -60,7 +60,7 @@ func (c *clients) rate(client string, perSecond int) *rate.Limiter {
 	defer c.mu.Unlock()
 	limiter := c.rates[client]
 	if limiter == nil {
-		if len(c.rates) >= idleRates {
+		if len(c.rates) >= pruneLimitersAt {
 			// A limiter with a full bucket is the same as a new one, so deleting it loses nothing.
 			maps.DeleteFunc(c.rates, func(_ string, limiter *rate.Limiter) bool { return limiter.Tokens() >= float64(limiter.Burst()) })
 		}
@@ -70,19 +70,21 @@ func (c *clients) rate(client string, perSecond int) *rate.Limiter {
 	return limiter
 }
 
-// Stay counts the request as long-lived (a watch, or a wait for a lease) until End. It returns an error if the client
+// CountLongLived counts the request as a watch or a wait for a lease until End. It returns an error if the client
 // already has limit such requests open.
-func (t *Ticket) Stay(limit int) error { return t.stay(limit, "watches and waiting requests") }
-
-// StayAsStream is like Stay, but for a stream. Streams are counted under a separate client name, so that they don't
-// use up the client's limit for watches and waits.
-func (t *Ticket) StayAsStream(limit int) error {
-	t.Client += " (streams)"
-	return t.stay(limit, "streams")
+func (t *Ticket) CountLongLived(limit int) error {
+	return t.countOpen(limit, "watches and waiting requests")
 }
 
-// stay implements Stay and StayAsStream. what names the counted requests in the refusal.
-func (t *Ticket) stay(limit int, what string) error {
+// CountStream is like CountLongLived, but for a stream. Streams are counted under a separate client name, so that they
+// don't use up the client's limit for watches and waits.
+func (t *Ticket) CountStream(limit int) error {
+	t.Client += " (streams)"
+	return t.countOpen(limit, "streams")
+}
+
+// countOpen implements CountLongLived and CountStream. what names the counted requests in the refusal.
+func (t *Ticket) countOpen(limit int, what string) error {
 	c := &t.Control.clients
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -4,17 +4,16 @@ import (
 	"io"
 )
 
-// A LowTurn runs long work at low priority. The work calls Step regularly, which moves its goroutine to the end of the
+// A LowTurn runs long work at low priority. The work calls Yield regularly, which moves its goroutine to the end of the
 // Go scheduler's global run queue, so that other runnable goroutines go first.
 //
-// The channel is a semaphore, and must have capacity 1. So only one caller of Step is in that queue at a time, and the
+// The channel is a semaphore, and must have capacity 1. So only one caller of Yield is in that queue at a time, and the
 // others block on the channel. That keeps the queue short, which matters because goroutines that return from disk I/O
 // wait in it, too.
 type LowTurn chan struct{}
 
-// Step yields the processor. Call it between two steps of long work. Turnstile.Pass puts an element into the channel,
-// calls runtime.Gosched, and takes the element out again.
-func (t LowTurn) Step() { Turnstile(t).Pass() }
+// Yield yields the processor. Call it between two steps of long work.
+func (t LowTurn) Yield() { Turnstile(t).Pass() }
 
 const (
 	// StepItems is how many items of a list or batch make one step.
@@ -23,10 +22,10 @@ const (
 	StepBytes = 64 << 10
 )
 
-// Item calls Step once in every StepItems items. Call it for each item of a long loop, with the item's index.
-func (t LowTurn) Item(i int) {
+// YieldAtItem yields once in every StepItems items. Call it for each item of a long loop, with the item's index.
+func (t LowTurn) YieldAtItem(i int) {
 	if i%StepItems == StepItems-1 {
-		t.Step()
+		t.Yield()
 	}
 }
 
@@ -36,6 +35,6 @@ func (t LowTurn) Drain(input io.Reader) {
 		if _, err := io.CopyN(io.Discard, input, StepBytes); err != nil {
 			return
 		}
-		t.Step()
+		t.Yield()
 	}
 }

@@ -24,31 +24,31 @@ const (
 	RefusalQueue = time.Second
 )
 
-// refusals is a rate limiter for refusals. Each refusal adds some time to its client's backlog, which shrinks as real
+// A refusalLimiter limits the rate of refusals. Each refusal adds some time to its client's backlog, which shrinks as real
 // time passes.
-type refusals struct {
-	mu    sync.Mutex           // guards what follows
-	next  map[string]time.Time // for each recently refused client, the time at which its backlog will be empty
-	swept time.Time            // when the clients without a backlog were last deleted from next
+type refusalLimiter struct {
+	mu          sync.Mutex           // guards what follows
+	backlogEnds map[string]time.Time // for each recently refused client, the time at which its backlog will be empty
+	swept       time.Time            // when the clients without a backlog were last deleted from backlogEnds
 }
 
 // delay records a refusal for the client, and returns how long to wait before sending it.
-func (r *refusals) delay(client string, now time.Time) time.Duration {
+func (r *refusalLimiter) delay(client string, now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now.Sub(r.swept) > refusalCredit {
 		r.swept = now
-		maps.DeleteFunc(r.next, func(_ string, next time.Time) bool { return next.Before(now) })
+		maps.DeleteFunc(r.backlogEnds, func(_ string, next time.Time) bool { return next.Before(now) })
 	}
-	backlog := max(0, r.next[client].Sub(now))
+	backlog := max(0, r.backlogEnds[client].Sub(now))
 	if backlog > refusalCredit+RefusalQueue {
 		return RefusalQueue + rand.N(RefusalQueue/2)
 	}
-	r.next[client] = now // so that len(r.next) includes this client
+	r.backlogEnds[client] = now // so that len(r.backlogEnds) includes this client
 	// With n clients, each gets 1/n of RefusalsPerSecond, so one refusal adds n/RefusalsPerSecond seconds to its
 	// backlog.
-	cost := time.Duration(len(r.next)) * time.Second / RefusalsPerSecond
-	r.next[client] = now.Add(backlog + min(cost, RefusalQueue))
+	cost := time.Duration(len(r.backlogEnds)) * time.Second / RefusalsPerSecond
+	r.backlogEnds[client] = now.Add(backlog + min(cost, RefusalQueue))
 	return max(0, backlog-refusalCredit)
 }
 
@@ -57,18 +57,17 @@ func (r *refusals) delay(client string, now time.Time) time.Duration {
 // ReadPause, which is extended to the end of the delay. Otherwise pause is nil.
 func (t *Ticket) PaceRefusal(ctx context.Context, pause *ReadPause) {
 	now := time.Now()
-	delay := t.Control.refusals.delay(t.Client, now)
+	delay := t.Control.refusalLimiter.delay(t.Client, now)
 	if delay == 0 {
 		return
 	}
 	if pause != nil {
 		pause.extend(now.Add(delay))
 	}
-	t.Leave()       // frees the slot
-	t.Transferred() // frees the memory of a large body or answer
-	t.DropState()   // frees the memory of a Terraform state
-	// Wait for the delay. Refusals that are due together then continue only a few at a time.
-	t.Control.delayed.passAfter(ctx, time.After(delay))
+	t.FreeSlot()
+	t.FreeTransfer()
+	t.FreeState()
+	t.Control.dueRefusals.passAfter(ctx, time.After(delay))
 }
 
 // A ReadPause keeps a stream from being read while refusals of its operations are being delayed. Otherwise thousands

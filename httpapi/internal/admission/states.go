@@ -35,9 +35,9 @@ func newStateTransfers() *transfers {
 	return t
 }
 
-// ReceiveState reserves memory for a whole state before it is read, and waits for that if necessary. The memory stays
-// reserved until DropState or End.
-func (t *Ticket) ReceiveState(ctx context.Context, bytes int) error {
+// ReserveState reserves memory for a whole state before it is read, and waits for that if necessary. The memory stays
+// reserved until FreeState or End.
+func (t *Ticket) ReserveState(ctx context.Context, bytes int) error {
 	t.state = &transfer{budget: t.Control.states, client: t.Client, conn: t.Conn}
 	if t.Control.states.wait(ctx, t.state, bytes) {
 		return nil
@@ -45,7 +45,7 @@ func (t *Ticket) ReceiveState(ctx context.Context, bytes int) error {
 	return problem.New(wire.CodeOverloaded, "too many large states are on their way")
 }
 
-// StateProgressed records that another MiB (StateProgress) of the state has arrived. It resets the upload's age, so
+// StateProgressed records that another StateProgress bytes of the state have arrived. It resets the upload's age, so
 // that the upload is not disconnected as stalled.
 func (t *Ticket) StateProgressed() {
 	budget := t.Control.states
@@ -66,8 +66,8 @@ func (t *Ticket) StateReceived(bytes int) {
 	t.state.complete = true
 }
 
-// DropState frees the memory that ReceiveState has reserved, if any, without waiting for End.
-func (t *Ticket) DropState() {
+// FreeState frees the memory that ReserveState has reserved, if any, without waiting for End.
+func (t *Ticket) FreeState() {
 	if t.state != nil {
 		t.Control.states.end(t.state)
 		t.state = nil

@@ -25,7 +25,7 @@ func TestOnlyAStalledStateMakesRoom(t *testing.T) {
 		receive := func() (*Ticket, chan struct{}, error) {
 			conn := notedConn{closed: make(chan struct{})}
 			ticket := &Ticket{Control: control, Conn: conn}
-			return ticket, conn.closed, ticket.ReceiveState(t.Context(), third)
+			return ticket, conn.closed, ticket.ReserveState(t.Context(), third)
 		}
 		saving, savingCut, _ := receive()
 		saving.StateReceived(third)
@@ -52,7 +52,7 @@ func TestOnlyAStalledStateMakesRoom(t *testing.T) {
 		if _, _, err := receive(); err == nil {
 			t.Error("a fourth state got room")
 		}
-		if began, small := time.Now(), (&Ticket{Control: control}); small.ReceiveState(t.Context(), SmallStateBytes/4) != nil || time.Since(began) > 0 {
+		if began, small := time.Now(), (&Ticket{Control: control}); small.ReserveState(t.Context(), SmallStateBytes/4) != nil || time.Since(began) > 0 {
 			t.Error("a small state has waited for large ones")
 		}
 		select {
@@ -70,11 +70,11 @@ func TestALargeStateSparesASlowSmallOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		control, conn := New(), notedConn{closed: make(chan struct{})}
 		small, large := &Ticket{Control: control, Conn: conn}, &Ticket{Control: control}
-		if small.ReceiveState(t.Context(), 1<<20) != nil || large.ReceiveState(t.Context(), StateBytes/2) != nil {
+		if small.ReserveState(t.Context(), 1<<20) != nil || large.ReserveState(t.Context(), StateBytes/2) != nil {
 			t.Fatal("no room")
 		}
 		large.StateReceived(StateBytes / 2)
-		if (&Ticket{Control: control}).ReceiveState(t.Context(), StateBytes/2) == nil {
+		if (&Ticket{Control: control}).ReserveState(t.Context(), StateBytes/2) == nil {
 			t.Error("a second large state got room")
 		}
 		select {

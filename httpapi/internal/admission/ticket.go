@@ -20,65 +20,60 @@ type Ticket struct {
 	Client  string   // the principal or, if the request is not authenticated, its address
 	Conn    net.Conn // is closed to abort a stalled transfer (transfers.go); nil if there is no connection to close
 
-	places      *places     // the set of slots from which the request got its slot
+	pool        *slotPool
 	slotTimer   *time.Timer // frees the slot when it fires; nil if the request has no slot
-	large       *transfer   // the memory reserved for a large body or answer, or nil
+	transfer    *transfer   // the memory reserved for a large body or answer, or nil
 	state       *transfer   // the memory reserved for a Terraform state, or nil
 	isLongLived bool        // the request counts towards its client's limit on watches, waits and streams
-	uploads     bool        // the request counts as an upload of a backup (see Upload)
+	isUpload    bool        // the request counts as an upload of a backup
 }
 
-// Enter waits for an admission slot, and returns an overloaded error if the request gets none. bytes is the size of
-// the body. Call Enter only when the whole body has arrived, so that slow senders occupy no slots.
+// AwaitSlot waits for an admission slot, and returns an overloaded error if the request gets none. bytes is the size of
+// the body. Call it only when the whole body has arrived, so that slow senders occupy no slots.
 //
-// urgency is called only for a renewal that has to queue; the lowest value is admitted first. turnedAway is called
-// before a refusal is delayed, so that the caller can drop the body.
-func (t *Ticket) Enter(ctx context.Context, class Class, bytes int, urgency func() uint64, turnedAway func()) error {
-	p := t.Control.placesFor(class, bytes)
+// urgency is called only for a renewal that has to queue; the lowest value is admitted first. dropBody is called
+// before a refusal is delayed, to free the body's memory.
+func (t *Ticket) AwaitSlot(ctx context.Context, class Class, bytes int, urgency func() uint64, dropBody func()) error {
+	p := t.Control.slotsFor(class, bytes)
 	if p == nil { // this class of requests needs no slot
 		return nil
 	}
-	if !p.tryEnter() {
+	if !p.tryTake() {
 		rank := uint64(0)
-		if p == t.Control.places[Batch] || p == t.Control.places[Renewal] {
+		if p == t.Control.slots[Batch] || p == t.Control.slots[Renewal] {
 			rank = urgency()
 		}
-		// apply queues the request, and charges its body plus a fixed overhead to the queue's memory budget. It returns
-		// nil if a slot has become free meanwhile, and the request has taken it.
-		if a := p.apply(t.Client, rank, bytes+waitingCost); a != nil {
-			// The Turnstile paces the refusals, if many requests time out together.
-			if err := p.await(ctx, a, t.Control.turnstileFor(class), turnedAway); err != nil {
+		if a := p.takeOrQueue(t.Client, rank, bytes+queuedOverheadBytes); a != nil {
+			if err := p.await(ctx, a, t.Control.turnstileFor(class), dropBody); err != nil {
 				return err
 			}
 		}
 	}
-	// The slot is freed after a second (placeBound) at the latest, even if the request is still running. So a hung disk
-	// or leader can't occupy all slots.
-	t.places, t.slotTimer = p, time.AfterFunc(placeBound, p.leave)
+	t.pool, t.slotTimer = p, time.AfterFunc(maxSlotTime, p.release)
 	return nil
 }
 
-// Leave frees the request's slot, if it still has one.
-func (t *Ticket) Leave() {
+// FreeSlot frees the request's slot, if it still has one.
+func (t *Ticket) FreeSlot() {
 	// If Stop returns false, the timer has fired, and frees the slot itself.
 	if t.slotTimer != nil && t.slotTimer.Stop() {
-		t.places.leave()
+		t.pool.release()
 	}
 	t.slotTimer = nil
 }
 
-// LeaveSoon frees the request's slot after 100 ms (forwardedWait). It is for a forwarded request that may wait long at
-// the leader, as in a lease's queue. Such a wait should occupy no slot, but this node can't see when it begins.
-func (t *Ticket) LeaveSoon() {
+// FreeSlotSoon frees the request's slot after forwardedSlotTime. Call it for a forwarded request that may wait long at
+// the leader, as in a lease's queue.
+func (t *Ticket) FreeSlotSoon() {
 	if t.slotTimer != nil && t.slotTimer.Stop() {
-		t.slotTimer.Reset(forwardedWait)
+		t.slotTimer.Reset(forwardedSlotTime)
 	}
 }
 
-// Pause briefly delays a refusal, if the request has a slot and others are queued for one. Without a leader,
+// DelayIfCrowded briefly delays a refusal, if the request has a slot and others are queued for one. Without a leader,
 // thousands of clients would otherwise be refused and retry immediately, while the election needs the processor.
-func (t *Ticket) Pause(ctx context.Context) {
-	if t.slotTimer == nil || !t.places.crowded() {
+func (t *Ticket) DelayIfCrowded(ctx context.Context) {
+	if t.slotTimer == nil || !t.pool.crowded() {
 		return
 	}
 	select {
@@ -87,11 +82,11 @@ func (t *Ticket) Pause(ctx context.Context) {
 	}
 }
 
-// Upload counts the request as an upload of a backup until End. It returns an error if too many are in progress.
-func (t *Ticket) Upload() error {
+// CountUpload counts the request as an upload of a backup until End. It returns an error if too many are in progress.
+func (t *Ticket) CountUpload() error {
 	select {
 	case t.Control.uploads <- struct{}{}:
-		t.uploads = true
+		t.isUpload = true
 		return nil
 	default:
 		return problem.New(wire.CodeTooManyRequests, "this node takes as many uploads as it may: wait until one of them has ended")
@@ -100,13 +95,13 @@ func (t *Ticket) Upload() error {
 
 // End frees everything that the request holds. Call it once.
 func (t *Ticket) End() {
-	t.Transferred() // frees t.large
-	t.DropState()   // frees t.state
-	t.Leave()
+	t.FreeTransfer()
+	t.FreeState()
+	t.FreeSlot()
 	if t.isLongLived {
 		t.Control.clients.remove(t.Client)
 	}
-	if t.uploads {
+	if t.isUpload {
 		<-t.Control.uploads
 	}
 }

@@ -14,9 +14,8 @@ import (
 // This file limits the memory of transfers: large request bodies that are being received, and large answers that are
 // being sent.
 //
-// A Ticket stands for one request, and its field large is that request's transfer, or nil. The budgets are
-// Control.bodies and Control.answers. Uploads of Terraform states have a third budget, which is the only one with a
-// reserve.
+// The budgets are Control.bodies and Control.answers. Uploads of Terraform states have a third budget, which is the
+// only one with a reserve.
 
 const (
 	// TransferBytes is a node's memory budget for large bodies. Large answers have a second budget of the same size.
@@ -53,8 +52,8 @@ type transfer struct {
 	began    time.Time     // when it first got memory, or when a Terraform state last made progress
 	bytes    int           // how much is reserved
 	element  *list.Element // its element in transfers.active; nil while it has no memory
-	isCut    bool          // it has been aborted
-	complete bool          // it has arrived completely, and can no longer be aborted
+	aborted  bool
+	complete bool // it has arrived completely, and can no longer be aborted
 }
 
 func newTransfers(room int) *transfers {
@@ -106,8 +105,8 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 			continue
 		}
 		missing -= candidate.bytes
-		if !candidate.isCut {
-			candidate.cut() // its memory is freed only when its request returns
+		if !candidate.aborted {
+			candidate.abort() // its memory is freed only when its request returns
 		}
 	}
 	if t.freed == nil {
@@ -116,9 +115,9 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 	return false, t.freed
 }
 
-// cut aborts the transfer by closing its connection. A linger time of 0 makes the kernel drop unsent data, too.
-func (f *transfer) cut() {
-	f.isCut = true
+// abort closes the transfer's connection. A linger time of 0 makes the kernel drop unsent data, too.
+func (f *transfer) abort() {
+	f.aborted = true
 	if c, ok := f.conn.(interface{ SetLinger(seconds int) error }); ok {
 		_ = c.SetLinger(0)
 	}
@@ -167,45 +166,45 @@ func (t *transfers) wait(ctx context.Context, f *transfer, bytes int) bool {
 	return ok
 }
 
-// transferring returns the transfer of the request's body or answer. If there is none, it creates one in budget.
-func (t *Ticket) transferring(budget *transfers) *transfer {
-	if t.large == nil {
-		t.large = &transfer{budget: budget, client: t.Client, conn: t.Conn}
+// transferIn returns the transfer of the request's body or answer. If there is none, it creates one in budget.
+func (t *Ticket) transferIn(budget *transfers) *transfer {
+	if t.transfer == nil {
+		t.transfer = &transfer{budget: budget, client: t.Client, conn: t.Conn}
 	}
-	return t.large
+	return t.transfer
 }
 
-// Transferred frees the memory that Receive, Reserve or TryReserve has reserved, if any.
-func (t *Ticket) Transferred() {
-	if t.large != nil {
-		t.large.budget.end(t.large)
-		t.large = nil
+// FreeTransfer frees the memory that ReserveBody, ReserveAnswer or TryReserveAnswer has reserved, if any.
+func (t *Ticket) FreeTransfer() {
+	if t.transfer != nil {
+		t.transfer.budget.end(t.transfer)
+		t.transfer = nil
 	}
 }
 
-// Receive reserves memory for a request body whose buffer has grown to bytes in total. It waits briefly for the
+// ReserveBody reserves memory for a request body whose buffer has grown to bytes in total. It waits briefly for the
 // memory, and returns an overloaded error if it gets none.
-func (t *Ticket) Receive(ctx context.Context, bytes int) error {
+func (t *Ticket) ReserveBody(ctx context.Context, bytes int) error {
 	// A small body needs no reservation.
-	if budget := t.Control.bodies; bytes < largeTransfer || budget.wait(ctx, t.transferring(budget), bytes) {
+	if budget := t.Control.bodies; bytes < largeTransfer || budget.wait(ctx, t.transferIn(budget), bytes) {
 		return nil
 	}
 	return problem.New(wire.CodeOverloaded, "too many large bodies are on their way")
 }
 
-// TryReserve is like Reserve, but does not wait. It reports whether the answer may be sent.
-func (t *Ticket) TryReserve(bytes int) bool {
+// TryReserveAnswer is like ReserveAnswer, but does not wait. It reports whether the answer may be sent.
+func (t *Ticket) TryReserveAnswer(bytes int) bool {
 	if bytes < largeTransfer {
 		return true
 	}
-	ok, _ := t.Control.answers.take(t.transferring(t.Control.answers), bytes)
+	ok, _ := t.Control.answers.take(t.transferIn(t.Control.answers), bytes)
 	return ok
 }
 
-// Reserve reserves memory for an answer before it is built. It waits briefly for the memory, and returns an overloaded
-// error if it gets none.
-func (t *Ticket) Reserve(ctx context.Context, bytes int) error {
-	if budget := t.Control.answers; bytes < largeTransfer || budget.wait(ctx, t.transferring(budget), bytes) {
+// ReserveAnswer reserves memory for an answer before it is built. It waits briefly for the memory, and returns an
+// overloaded error if it gets none.
+func (t *Ticket) ReserveAnswer(ctx context.Context, bytes int) error {
+	if budget := t.Control.answers; bytes < largeTransfer || budget.wait(ctx, t.transferIn(budget), bytes) {
 		return nil
 	}
 	return problem.New(wire.CodeOverloaded, "too many large answers are on their way")

@@ -15,7 +15,7 @@ import (
 func TestP15_TransfersAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		budget := newTransfers(100)
-		begin := func(bytes int) (f *transfer, ok bool, isCut func() bool) {
+		begin := func(bytes int) (f *transfer, ok bool, aborted func() bool) {
 			here, there := net.Pipe()
 			f = &transfer{budget: budget, conn: here}
 			ok, _ = budget.take(f, bytes)
@@ -56,9 +56,9 @@ func TestP15_TransfersAreBounded(t *testing.T) {
 func TestP15_WhoTransfersMostLosesSome(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		large := newTransfers(100)
-		var cut []*hostConn
+		var abort []*hostConn
 		begin := func(client string, bytes int) *transfer {
-			f := &transfer{budget: large, client: client, conn: &hostConn{host: client, all: &cut}}
+			f := &transfer{budget: large, client: client, conn: &hostConn{host: client, all: &abort}}
 			large.take(f, bytes)
 			return f
 		}
@@ -67,8 +67,8 @@ func TestP15_WhoTransfersMostLosesSome(t *testing.T) {
 		begin("greedy", 50)
 		time.Sleep(transferMinAge)
 		begin("other", 10)
-		if len(cut) != 1 || cut[0].host != "greedy" {
-			t.Errorf("cut off: %v", cut)
+		if len(abort) != 1 || abort[0].host != "greedy" {
+			t.Errorf("cut off: %v", abort)
 		}
 	})
 }

@@ -15,8 +15,8 @@ import (
 // queue. The channel is a semaphore: its capacity is how many goroutines can be in that queue at once.
 type Turnstile chan struct{}
 
-// NewTurnstile returns a Turnstile that lets width goroutines pass in one round of the scheduler. With a single
-// processor it lets a quarter as many pass (concurrencyDivisor is then 4, and otherwise 1).
+// NewTurnstile returns a Turnstile that lets width goroutines pass in one round of the scheduler, or fewer with a
+// single processor.
 func NewTurnstile(width int) Turnstile { return make(Turnstile, max(1, width/concurrencyDivisor())) }
 
 // Pass parks the caller until the Turnstile has room, and then yields the processor once.

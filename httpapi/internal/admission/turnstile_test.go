@@ -13,7 +13,7 @@ func TestP15_RefusalsThatAreDueTogetherRunAFewAtATime(t *testing.T) {
 	defer herd.OneProcessor()()
 	for name, wait := range map[string]func(context.Context, *Ticket) bool{
 		"no place": func(ctx context.Context, ticket *Ticket) bool {
-			return ticket.Enter(ctx, Common, 0, nil, func() {}) != nil
+			return ticket.AwaitSlot(ctx, Common, 0, nil, func() {}) != nil
 		},
 		"paced": func(ctx context.Context, ticket *Ticket) bool {
 			ticket.PaceRefusal(ctx, nil)
@@ -24,8 +24,8 @@ func TestP15_RefusalsThatAreDueTogetherRunAFewAtATime(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const requests = 2000
 				c := New()
-				c.places[Common] = newPlaces(0)
-				c.refusals.next["flood"] = time.Now().Add(time.Hour)
+				c.slots[Common] = newSlotPool(0)
+				c.refusalLimiter.backlogEnds["flood"] = time.Now().Add(time.Hour)
 				ctx, disconnect := context.WithCancel(t.Context())
 				refused := herd.New(requests)
 				for range requests {
@@ -87,12 +87,12 @@ func TestP15_TransfersThatWaitForMemoryWakeAFewAtATime(t *testing.T) {
 func TestP15_ATimedOutRequestWithdrawsInItsTurnAndKeepsNoPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const requests = 10
-		p := newPlaces(0)
+		p := newSlotPool(0)
 		refusals := NewTurnstile(1)
 		refusals <- struct{}{} // another refusal has the turn
 		results := make(chan error, requests)
 		for range requests {
-			a := p.apply("flood", 0, waitingCost)
+			a := p.takeOrQueue("flood", 0, queuedOverheadBytes)
 			go func() { results <- p.await(t.Context(), a, refusals, func() {}) }()
 		}
 
@@ -102,10 +102,10 @@ func TestP15_ATimedOutRequestWithdrawsInItsTurnAndKeepsNoPlace(t *testing.T) {
 			t.Errorf("%d requests withdrew before their turn", requests-got)
 		}
 
-		p.leave()
+		p.release()
 		synctest.Wait()
-		if p.free != 1 || p.room != waitingBytes {
-			t.Errorf("%d places and %d bytes are free, want 1 and %d", p.free, p.room, waitingBytes)
+		if p.free != 1 || p.room != queueBudgetBytes {
+			t.Errorf("%d places and %d bytes are free, want 1 and %d", p.free, p.room, queueBudgetBytes)
 		}
 
 		<-refusals
@@ -119,12 +119,12 @@ func TestP15_ATimedOutRequestWithdrawsInItsTurnAndKeepsNoPlace(t *testing.T) {
 
 // blockRefusals takes every turn of the delayed refusals, as a flood does, until unblock is called.
 func blockRefusals(c *Control) (unblock func()) {
-	for range cap(c.delayed) {
-		c.delayed <- struct{}{}
+	for range cap(c.dueRefusals) {
+		c.dueRefusals <- struct{}{}
 	}
 	return func() {
-		for range cap(c.delayed) {
-			<-c.delayed
+		for range cap(c.dueRefusals) {
+			<-c.dueRefusals
 		}
 	}
 }
@@ -134,13 +134,13 @@ func TestP15_ARequestDropsItsBodyBeforeItWaitsToBeRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := New()
-				c.places[Common] = newPlaces(0)
+				c.slots[Common] = newSlotPool(0)
 				defer blockRefusals(c)()
 				ctx, cancel := context.WithTimeout(t.Context(), patience)
 				defer cancel()
 				dropped := false
 				ticket := &Ticket{Control: c, Client: "flood"}
-				go ticket.Enter(ctx, Common, SmallBytes, nil, func() { dropped = true })
+				go ticket.AwaitSlot(ctx, Common, SmallBytes, nil, func() { dropped = true })
 
 				time.Sleep(2 * WaitBound)
 				synctest.Wait()
@@ -161,12 +161,12 @@ func TestP7_ATimedOutRenewalOrReleaseDoesNotWaitBehindOtherRefusals(t *testing.T
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := New()
-				c.places[request.class] = newPlaces(0)
+				c.slots[request.class] = newSlotPool(0)
 				defer blockRefusals(c)()
 				refusal := make(chan error, 1)
 				go func() {
 					ticket := &Ticket{Control: c, Client: "holder"}
-					refusal <- ticket.Enter(t.Context(), request.class, request.bytes, func() uint64 { return 0 }, func() {})
+					refusal <- ticket.AwaitSlot(t.Context(), request.class, request.bytes, func() uint64 { return 0 }, func() {})
 				}()
 
 				time.Sleep(2 * WaitBound)

@@ -74,11 +74,11 @@ const MaxDepth = 10_000
 
 // BoundArrays returns decoding options that allow at most ops operations in a transaction, and at most renewals
 // elements in a batch of renewals. The limits apply during decoding, because a body of permitted size could otherwise
-// take many times its size in memory. low.Item lets other goroutines run after every few renewals.
+// take many times its size in memory. low.YieldAtItem lets other goroutines run after every few renewals.
 func BoundArrays(ops, renewals int, low admission.LowTurn) json.Options {
 	return json.WithUnmarshalers(json.JoinUnmarshalers(
 		atMost("ops", ops, func(int, *TxnOp) {}),
-		atMost("leases", renewals, func(i int, _ *renewal) { low.Item(i) }),
+		atMost("leases", renewals, func(i int, _ *renewal) { low.YieldAtItem(i) }),
 	))
 }
 

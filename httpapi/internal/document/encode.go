@@ -43,7 +43,7 @@ type steppedBuffer struct {
 
 func (w *steppedBuffer) Write(part []byte) (int, error) {
 	if len(w.bytes)-w.yieldedAt >= admission.StepBytes {
-		w.low.Step()
+		w.low.Yield()
 		w.yieldedAt = len(w.bytes)
 	}
 	w.bytes = append(w.bytes, part...)

@@ -90,17 +90,16 @@ func listQuotas(p *markdown.Page, l service.Limits, c cluster.Config) {
 }
 
 func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
-	// Each constant that ends in Places is the number of admission slots for one class of requests.
 	p.Text("## Admission control\n\nA node works on this many requests at once, and on fewer with a single core. Others wait for " +
 		showTime(admission.WaitBound) + " to " + showTime(2*admission.WaitBound) + ", and then get `overloaded`. Waiting for a lease doesn't count.")
 	p.Table("requests", "at once")
-	p.Row("reads and writes of keys", showCount(admission.KeyPlaces))
-	p.Row("renewals", showCount(admission.RenewPlaces))
-	p.Row("releases and cancels", showCount(admission.EndPlaces))
-	p.Row("lists, metrics, bodies from "+showBytes(admission.HeavyBytes), showCount(admission.HeavyPlaces))
-	p.Row("queries of the history", showCount(admission.HistoryPlaces))
-	p.Row("large batches of renewals", showCount(admission.BatchPlaces))
-	p.Row("others", showCount(admission.CommonPlaces))
+	p.Row("reads and writes of keys", showCount(admission.KeySlots))
+	p.Row("renewals", showCount(admission.RenewSlots))
+	p.Row("releases and cancels", showCount(admission.EndSlots))
+	p.Row("lists, metrics, bodies from "+showBytes(admission.HeavyBytes), showCount(admission.HeavySlots))
+	p.Row("queries of the history", showCount(admission.HistorySlots))
+	p.Row("large batches of renewals", showCount(admission.BatchSlots))
+	p.Row("others", showCount(admission.CommonSlots))
 	p.Row("lines of all [streams](stream.md) that have been read, and have not begun", showCount(multiplex.MaxStarting))
 	// The longest delay of a refusal is RefusalQueue, plus a random time of up to half of that.
 	p.Text("A node sends " + showCount(admission.RefusalsPerSecond) + " refusals a second without delay, shared evenly among its clients. A client's further refusals wait for up to " +

@@ -15,14 +15,14 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// places is a semaphore with a fair queue. It has a fixed number of admission slots ("places"), and a request needs one
-// to run. It is safe for concurrent use.
+// A slotPool is a semaphore with a fair queue. It has a fixed number of admission slots, and a request needs one to
+// run. It is safe for concurrent use.
 //
 // The queue is ordered by urgency, and then by turn. A renewal's urgency is the time that its lease has left, and other
 // requests all have the same. A turn is the number of a round in which each client is served once. A client's first
 // queued request gets the current turn, and each further one the next higher number. So if client A queues three
 // requests and then B queues one, the order is A, B, A, A.
-type places struct {
+type slotPool struct {
 	mu      sync.Mutex        // guards what follows
 	free    int               // the number of free slots; 0 while any request is queued
 	room    int               // the bytes that are left of the memory budget for queued requests
@@ -47,13 +47,12 @@ type applicant struct {
 	decided chan bool // receives true if the request is admitted, and false if it is refused; has a buffer of one
 }
 
-// newPlaces returns places with that many free slots. waitingBytes is the memory budget of the queue.
-func newPlaces(free int) *places {
-	return &places{free: free, room: waitingBytes, turns: map[string]uint64{}}
+func newSlotPool(free int) *slotPool {
+	return &slotPool{free: free, room: queueBudgetBytes, turns: map[string]uint64{}}
 }
 
-// tryEnter takes a slot if one is free, and reports whether it did.
-func (p *places) tryEnter() bool {
+// tryTake takes a slot if one is free, and reports whether it did.
+func (p *slotPool) tryTake() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.free == 0 {
@@ -63,9 +62,9 @@ func (p *places) tryEnter() bool {
 	return true
 }
 
-// apply takes a free slot and returns nil, or else queues the request and returns its applicant. If the queue then
-// exceeds its memory budget, requests are refused from its end, which may include this one.
-func (p *places) apply(client string, urgency uint64, bytes int) *applicant {
+// takeOrQueue takes a free slot and returns nil, or else queues the request and returns its applicant. If the queue
+// then exceeds its memory budget, requests are refused from its end, which may include this one.
+func (p *slotPool) takeOrQueue(client string, urgency uint64, bytes int) *applicant {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.free > 0 {
@@ -87,33 +86,33 @@ func (p *places) apply(client string, urgency uint64, bytes int) *applicant {
 }
 
 // withdraw takes an applicant out of the queue. If it has just been admitted, its slot goes to the next request.
-func (p *places) withdraw(a *applicant) {
+func (p *slotPool) withdraw(a *applicant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := slices.IndexFunc(p.waiting, func(w position) bool { return w.applicant == a })
 	if i >= 0 {
 		p.decide(i, false) // still queued: remove it as refused
 	} else if <-a.decided { // no longer queued, so the decision has been sent
-		p.handOn()
+		p.passSlotOn()
 	}
 }
 
-// leave frees a slot.
-func (p *places) leave() {
+// release frees a slot.
+func (p *slotPool) release() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.handOn()
+	p.passSlotOn()
 }
 
 // crowded reports whether any request is queued.
-func (p *places) crowded() bool {
+func (p *slotPool) crowded() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.waiting) > 0
 }
 
-// handOn gives a freed slot to the first queued request, or counts it as free. The caller holds the lock.
-func (p *places) handOn() {
+// passSlotOn gives a freed slot to the first queued request, or counts it as free. The caller holds the lock.
+func (p *slotPool) passSlotOn() {
 	if len(p.waiting) == 0 {
 		p.free++
 		return
@@ -123,7 +122,7 @@ func (p *places) handOn() {
 
 // decide removes the request at index i from the queue, and tells it whether it was admitted. The caller holds the
 // lock.
-func (p *places) decide(i int, admitted bool) {
+func (p *slotPool) decide(i int, admitted bool) {
 	a := p.waiting[i].applicant
 	if admitted {
 		p.turn = max(p.turn, p.waiting[i].turn)
@@ -139,9 +138,9 @@ func (p *places) decide(i int, admitted bool) {
 	p.room += a.bytes
 	if len(p.waiting) == 0 {
 		clear(p.turns)
-	} else if len(p.turns) > 2*len(p.waiting)+CommonPlaces {
-		// The map has far more clients than the queue has requests (CommonPlaces is only some slack). Delete the
-		// entries at or below the current turn, which have no effect in apply.
+	} else if len(p.turns) > 2*len(p.waiting)+CommonSlots {
+		// The map has far more clients than the queue has requests (CommonSlots is only some slack). Delete the
+		// entries at or below the current turn, which have no effect in takeOrQueue.
 		maps.DeleteFunc(p.turns, func(_ string, next uint64) bool { return next <= p.turn })
 	}
 	a.decided <- admitted
@@ -150,7 +149,7 @@ func (p *places) decide(i int, admitted bool) {
 // moveUp fills the position at index vacant, whose request is leaving the queue: each later request of the same client
 // and urgency moves into the position of the one before it. It returns the index of the position that is vacant
 // afterwards. The caller holds the lock.
-func (p *places) moveUp(vacant int) int {
+func (p *slotPool) moveUp(vacant int) int {
 	waiting := p.waiting
 	left := waiting[vacant] // the position of the request that is leaving
 	for i := vacant + 1; i < len(waiting) && waiting[i].urgency == left.urgency; i++ {
@@ -163,10 +162,9 @@ func (p *places) moveUp(vacant int) int {
 }
 
 // await waits until the applicant has a slot, and returns nil. It returns an overloaded error if the applicant is
-// pushed out of the queue, the wait times out, or ctx is done. In those cases it first calls turnedAway, so that the
-// caller can drop the request's body. It then passes through refusals, a Turnstile, which lets goroutines that wake
-// together continue only a few at a time.
-func (p *places) await(ctx context.Context, a *applicant, refusals Turnstile, turnedAway func()) error {
+// pushed out of the queue, the wait times out, or ctx is done. In those cases it first calls dropBody, and then passes
+// the turnstile, so that requests that are refused together continue only a few at a time.
+func (p *slotPool) await(ctx context.Context, a *applicant, turnstile Turnstile, dropBody func()) error {
 	bound := WaitBound + rand.N(WaitBound) // random, so that requests that arrived together are not refused together
 	timeout := time.After(bound)
 	select {
@@ -174,15 +172,15 @@ func (p *places) await(ctx context.Context, a *applicant, refusals Turnstile, tu
 		if admitted {
 			return nil
 		}
-		turnedAway()
+		dropBody()
 		// Delay the refusal until the timeout, because the client would retry immediately.
-		refusals.passAfter(ctx, timeout)
+		turnstile.passAfter(ctx, timeout)
 	case <-timeout:
-		turnedAway()
-		p.withdrawInTurn(a, refusals)
+		dropBody()
+		p.withdrawInTurn(a, turnstile)
 	case <-ctx.Done():
-		turnedAway()
-		p.withdrawInTurn(a, refusals)
+		dropBody()
+		p.withdrawInTurn(a, turnstile)
 	}
 	return problem.New(wire.CodeOverloaded, "this node has too much to do: no turn within "+bound.Round(time.Millisecond).String())
 }
@@ -190,16 +188,16 @@ func (p *places) await(ctx context.Context, a *applicant, refusals Turnstile, tu
 // withdrawInTurn passes the Turnstile, and then withdraws the applicant. That paces the withdrawals: each scans the
 // whole queue, and thousands can time out together. If the applicant is admitted while it waits at the Turnstile, it
 // frees that slot immediately.
-func (p *places) withdrawInTurn(a *applicant, refusals Turnstile) {
+func (p *slotPool) withdrawInTurn(a *applicant, turnstile Turnstile) {
 	select {
-	case refusals <- struct{}{}: // Turnstile.Pass, written out so that it can be part of the select
+	case turnstile <- struct{}{}: // Turnstile.Pass, written out so that it can be part of the select
 		runtime.Gosched()
-		<-refusals
+		<-turnstile
 		p.withdraw(a)
 	case admitted := <-a.decided:
 		if admitted {
-			p.leave()
+			p.release()
 		}
-		refusals.Pass()
+		turnstile.Pass()
 	}
 }
