@@ -15,6 +15,6 @@ func Digest(cert, ca []byte) string {
 
 // Digest returns the Digest of the loaded Files.Cert and Files.CA, which may differ from the files now on disk.
 func (s *Source) Digest() string {
-	raw := s.current.Load().raw // the loaded files' contents: Cert at position 0, and CA at 2
-	return Digest(raw[0], raw[2])
+	raw := s.current.Load().raw
+	return Digest(raw[certFile], raw[caFile])
 }

@@ -30,10 +30,11 @@ func (s *Source) warnOfExpiry(loaded *certSet, now time.Time) {
 		s.lastWarning = warning{expiry: loaded.validUntil}
 	}
 	left, stage := loaded.validUntil.Sub(now), 0
+	lifetime, expired := loaded.validUntil.Sub(loaded.validFrom), left < 0
 	for i, threshold := range warningThresholds() {
-		// A threshold is reached if less time than that is left. But a threshold counts only if it is shorter than
-		// the certificate's whole lifetime. An expired certificate has reached all thresholds.
-		if left < threshold && threshold < loaded.validUntil.Sub(loaded.validFrom) || left < 0 {
+		// A threshold counts only if it is shorter than the certificate's whole lifetime.
+		reached := left < threshold && threshold < lifetime
+		if reached || expired {
 			stage = i + 1
 		}
 	}
@@ -41,7 +42,7 @@ func (s *Source) warnOfExpiry(loaded *certSet, now time.Time) {
 		return
 	}
 	s.lastWarning.stage = stage
-	if left < 0 {
+	if expired {
 		s.Logger.Error("the certificate has run out: others refuse this node; replace the files, no restart is needed (expired certificate)",
 			"use", s.Use, "file", s.files.Cert, "valid_until", formatTime(loaded.validUntil))
 		return
@@ -57,7 +58,8 @@ func (s *Source) Left() time.Duration { return s.current.Load().validUntil.Sub(s
 // about to expire. A node with such a certificate should not be the leader.
 func (s *Source) CheckValidity() error {
 	now, loaded := s.Now(), s.current.Load()
-	margin := min(handOverMargin, max(0, loaded.validUntil.Sub(loaded.validFrom)/10)) // at most a tenth of the lifetime
+	lifetime := loaded.validUntil.Sub(loaded.validFrom)
+	margin := min(handOverMargin, max(0, lifetime/10))
 	switch {
 	case now.Before(loaded.validFrom):
 		return fmt.Errorf("the %s certificate is not yet valid: it is from %s on, and the clock here says %s", s.Use, formatTime(loaded.validFrom), formatTime(now))

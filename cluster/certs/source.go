@@ -73,9 +73,17 @@ type Source struct {
 	lastWarning warning           // the last expiry warning that was logged
 }
 
+// The positions of the files' contents in certSet.raw.
+const (
+	certFile = iota
+	keyFile
+	caFile
+	clientCAFile
+)
+
 // certSet is one immutable version of the files' contents, parsed.
 type certSet struct {
-	raw          [4][]byte        // the contents of Cert, Key, CA and ClientCA, in that order
+	raw          [4][]byte        // the files' contents
 	ownCert      *tls.Certificate // this process's certificate and private key; nil if it has none
 	validFrom    time.Time        // when that certificate becomes valid
 	validUntil   time.Time        // when it expires; with Host set, an earlier expiry of a CA in its chain counts too
@@ -185,7 +193,8 @@ func (s *Source) update(loaded *certSet, now time.Time) {
 	case err != nil:
 		s.Logger.Error("certificate files were changed and cannot be used: what was read before stays", "use", s.Use, "error", err)
 	case next != nil:
-		close(s.current.Swap(next).replaced) // use the new set, and wake those who wait on Changed
+		previous := s.current.Swap(next)
+		close(previous.replaced)
 		loaded = next
 		s.Logger.Info("certificate files were read anew", "use", s.Use, "file", s.files.Cert, "valid_until", formatTime(next.validUntil))
 	}
@@ -210,7 +219,7 @@ func (s *Source) readIfChanged(loaded *certSet, now time.Time) (*certSet, error)
 			return nil, nil
 		}
 		if next, err = s.parse(raw); err == nil {
-			err = cmp.Or(checkNotTruncated(s.files.CA, raw[2]), checkNotTruncated(s.files.ClientCA, raw[3]))
+			err = cmp.Or(checkNotTruncated(s.files.CA, raw[caFile]), checkNotTruncated(s.files.ClientCA, raw[clientCAFile]))
 		}
 	}
 	// Never replace a valid certificate with one that has expired or is not yet valid.
@@ -221,9 +230,10 @@ func (s *Source) readIfChanged(loaded *certSet, now time.Time) (*certSet, error)
 		s.lastProblem = [sha256.Size]byte{}
 		return next, nil
 	}
-	// The files are unusable. Identify the problem by a hash of their contents, to return it only once.
+	// The files are unusable. Identify the problem by a hash of their contents or its error, to return it only once.
 	fingerprint := sha256.Sum256(bytes.Join(raw[:], []byte{0}))
-	if len(raw[0])+len(raw[1])+len(raw[2])+len(raw[3]) == 0 { // nothing was read, so identify the problem by its error
+	nothingRead := len(raw[certFile])+len(raw[keyFile])+len(raw[caFile])+len(raw[clientCAFile]) == 0
+	if nothingRead {
 		fingerprint = sha256.Sum256([]byte(err.Error()))
 	}
 	if fingerprint == s.lastProblem {
@@ -267,22 +277,22 @@ func (s *Source) parse(raw [4][]byte) (*certSet, error) {
 	parsed := &certSet{raw: raw, serverCAKeys: publicKeys{}, clientCAKeys: publicKeys{}, replaced: make(chan struct{})}
 	var err error
 	if s.files.CA != "" {
-		if parsed.serverCAPool, err = parseCAs(s.files.CA, raw[2], parsed.serverCAKeys); err != nil {
+		if parsed.serverCAPool, err = parseCAs(s.files.CA, raw[caFile], parsed.serverCAKeys); err != nil {
 			return nil, err
 		}
 	}
 	if s.files.ClientCA != "" {
-		if parsed.clientCAPool, err = parseCAs(s.files.ClientCA, raw[3], parsed.clientCAKeys); err != nil {
+		if parsed.clientCAPool, err = parseCAs(s.files.ClientCA, raw[clientCAFile], parsed.clientCAKeys); err != nil {
 			return nil, err
 		}
 	}
-	parsed.serverCAs, parsed.clientCAs = certificatesIn(raw[2]), certificatesIn(raw[3])
+	parsed.serverCAs, parsed.clientCAs = certificatesIn(raw[caFile]), certificatesIn(raw[clientCAFile])
 	if s.files.Cert == "" {
 		return parsed, nil
 	}
-	pair, err := tls.X509KeyPair(raw[0], raw[1])
+	pair, err := tls.X509KeyPair(raw[certFile], raw[keyFile])
 	if err != nil {
-		return nil, fmt.Errorf("certificate %s with key %s: %w", s.files.Cert, s.files.Key, keyfile.ExplainPair(raw[0], raw[1], err))
+		return nil, fmt.Errorf("certificate %s with key %s: %w", s.files.Cert, s.files.Key, keyfile.ExplainPair(raw[certFile], raw[keyFile], err))
 	}
 	parsed.ownCert, parsed.validFrom, parsed.validUntil = &pair, pair.Leaf.NotBefore, pair.Leaf.NotAfter
 	if s.Host == "" {
