@@ -256,8 +256,9 @@ func (f *Feed) Since(t time.Time, renewals bool) (from uint64, kept time.Time, c
 			shorter = &f.renewals
 		}
 	}
-	// The result is complete if nothing was ever dropped, or if all that was dropped is older than t.
-	if shorter.completeFrom == 1 || !shorter.missingUntil.IsZero() && shorter.missingUntil.Before(t) {
+	nothingMissing := shorter.completeFrom == 1
+	onlyOlderMissing := !shorter.missingUntil.IsZero() && shorter.missingUntil.Before(t)
+	if nothingMissing || onlyOlderMissing {
 		return max(from, shorter.completeFrom), time.Time{}, true
 	}
 	// The result is incomplete, so the watch starts near the ring's oldest entry. But a full ring drops that entry
@@ -303,7 +304,7 @@ func (w *Watcher) Reached() uint64 { return w.next - 1 }
 func (w *Watcher) Next(ctx context.Context, quiet time.Duration) ([]Entry, error) {
 	var timeout <-chan time.Time
 	for {
-		entries, err := w.read(true) // true: if there is nothing to read, ask to be woken
+		entries, err := w.read(wakeIfEmpty)
 		if err != nil || len(entries) > 0 {
 			return entries, err
 		}
@@ -313,14 +314,19 @@ func (w *Watcher) Next(ctx context.Context, quiet time.Duration) ([]Entry, error
 		select {
 		case <-w.wake:
 		case <-timeout:
-			// Read once more, without asking to be woken. Log entries without events wake no watcher, so only this
-			// read advances Reached past them.
-			return w.read(false)
+			// Log entries without events wake no watcher, so only this read advances Reached past them.
+			return w.read(noWake)
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
 }
+
+// The values of read's parameter register.
+const (
+	wakeIfEmpty = true
+	noWake      = false
+)
 
 // read returns the available entries without blocking. If there are none and register is true, it registers the
 // watcher to be woken by Announce.
@@ -334,7 +340,8 @@ func (w *Watcher) read(register bool) ([]Entry, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if entries, err = w.take(); err == nil && len(entries) == 0 { // check again: mu was unlocked in between
+	entries, err = w.take() // again, because mu was unlocked in between
+	if err == nil && len(entries) == 0 {
 		w.waitSet().waiting[w] = struct{}{}
 	}
 	return entries, err
