@@ -80,7 +80,8 @@ func (r *Recovery) Commit() error {
 
 // writeSnapshot writes the recovered state into the draft, as a Raft snapshot whose only member is the new node.
 func (r *Recovery) writeSnapshot(draft string) error {
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(draft, 1, hclog.NewNullLogger()) // retains 1 snapshot
+	const retain = 1
+	snaps, err := raft.NewFileSnapshotStoreWithLogger(draft, retain, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}
@@ -89,8 +90,8 @@ func (r *Recovery) writeSnapshot(draft string) error {
 	_, transport := raft.NewInmemTransport(addr) // Create needs a transport only to encode the address
 	defer transport.Close()
 	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(r.newIdentity.ID), Address: addr}}}
-	// The second r.replayed.Index is the index from which these members apply.
-	sink, err := snaps.Create(raft.SnapshotVersionMax, r.replayed.Index, r.replayed.Term, members, r.replayed.Index, transport)
+	membersSince := r.replayed.Index
+	sink, err := snaps.Create(raft.SnapshotVersionMax, r.replayed.Index, r.replayed.Term, members, membersSince, transport)
 	if err != nil {
 		return err
 	}

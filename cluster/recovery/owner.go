@@ -12,6 +12,8 @@ import (
 // An operator may run a recovery as root, while the node runs as another user. This file sets the owners and
 // permissions of the new files, so that the node can still open them.
 
+const rootUID = 0
+
 // nodeUser returns the user and group that the node in dir runs as, in the fields UID and GID.
 //
 // Normally, that is the owner of node.json, the file with the node's identity. The directory's owner is less
@@ -26,7 +28,7 @@ func nodeUser(dir string) (datadir.Stat, error) {
 	if err != nil {
 		return datadir.Stat{}, err
 	}
-	if datadir.StatOf(file).UID == 0 && datadir.StatOf(parent).UID != 0 {
+	if datadir.StatOf(file).UID == rootUID && datadir.StatOf(parent).UID != rootUID {
 		return datadir.StatOf(parent), nil
 	}
 	return datadir.StatOf(file), nil
@@ -36,16 +38,22 @@ func nodeUser(dir string) (datadir.Stat, error) {
 // directory tree that this process has created. Only the files in it that belong to root are changed.
 func giveToOwner(dir, created string) error {
 	user, err := nodeUser(dir)
-	// There is nothing to do if this process is not root, or if the node runs as root too.
-	if err != nil || os.Geteuid() != 0 || user.UID == 0 {
+	if err != nil {
 		return err
+	}
+	if os.Geteuid() != rootUID || user.UID == rootUID {
+		return nil
 	}
 	return filepath.WalkDir(created, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if info, err := d.Info(); err != nil || datadir.StatOf(info).UID != 0 { // skip a file that is not root's
+		info, err := d.Info()
+		if err != nil {
 			return err
+		}
+		if datadir.StatOf(info).UID != rootUID {
+			return nil
 		}
 		return os.Lchown(path, user.UID, user.GID)
 	})

@@ -127,7 +127,8 @@ func Open(path string, o Options) (*Recovery, error) {
 		if r.report, err = readReport(path); err != nil { // the earlier recovery's recovery.json
 			return nil, errors.Join(err, dir.Close())
 		}
-		if r.report.Finished = r.report.Floor >= o.Above; r.report.Finished {
+		r.report.Finished = r.report.Floor >= o.Above
+		if r.report.Finished {
 			return r, nil
 		}
 	}
@@ -173,7 +174,7 @@ func (r *Recovery) replay() error {
 func (r *Recovery) refound(o Options) error {
 	state, report := r.replayed.State, &r.report
 	report.RecoveredTo = state.PublicIndex(r.replayed.Index)
-	report.LongestTTLMS, report.LongestGraceMS = state.LongestTTLMS() // returns the longest TTL and grace
+	report.LongestTTLMS, report.LongestGraceMS = state.LongestTTLMS()
 	report.Held, report.Keys = state.Counts().Held, state.Counts().Keys
 	for _, m := range state.Nodes() {
 		if m.Id == report.FormerID {
