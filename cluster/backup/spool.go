@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -77,7 +76,7 @@ func NewSpool(dir string, limit int64, upload io.Reader, free FreeSpace) (*Spool
 	}
 	f, err := os.CreateTemp(dir, spoolPattern)
 	if err != nil {
-		return nil, fmt.Errorf("spool the backup: %w", noroom.Explain(err)) // Explain may add a hint about inodes
+		return nil, fmt.Errorf("spool the backup: %w", noroom.Explain(err))
 	}
 	s := &Spool{file: f}
 	// hasRoom reports whether this many more bytes would leave the reserve free. If the free space is unknown, it
@@ -98,8 +97,12 @@ func NewSpool(dir string, limit int64, upload io.Reader, free FreeSpace) (*Spool
 	}
 	// Refuse the upload unless the disk has space for a second copy, which the restore writes to the Raft log. The
 	// next Raft snapshot needs no extra space, because the spool is removed by then.
-	if size, err := f.Seek(0, io.SeekEnd); err != nil || !hasRoom(max(size, spoolStep)) {
-		return nil, errors.Join(cmp.Or(err, ErrDiskFull), s.Close())
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	if !hasRoom(max(size, spoolStep)) {
+		return nil, errors.Join(ErrDiskFull, s.Close())
 	}
 	return s, nil
 }
@@ -113,7 +116,8 @@ func (s *Spool) fill(upload io.Reader, limit int64, hasRoom func(bytes int64) bo
 			return ErrDiskFull
 		}
 		n, err := io.CopyN(s.file, upload, spoolStep)
-		if size += n; size > limit {
+		size += n
+		if size > limit {
 			// Read the backup's header, so that the error can say how much quota the backup needs. If the upload is
 			// not a backup, header is nil, and GetDataBytes returns 0.
 			header, _ := fsm.PeekBackup(io.NewSectionReader(s.file, 0, size))
