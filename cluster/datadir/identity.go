@@ -79,9 +79,9 @@ func Open(path string) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the lock of the data directory: %w", err)
 	}
-	if err := Lock(lock, TryExclusive); err != nil { // fails immediately if the file is locked
+	if err := Lock(lock, TryExclusive); err != nil {
 		lock.Close()
-		if errors.Is(err, errors.ErrUnsupported) { // this system has no such locks
+		if errors.Is(err, errors.ErrUnsupported) {
 			return nil, fmt.Errorf("lock data directory %s: %w", path, err)
 		}
 		return nil, fmt.Errorf("data directory %s is in use by another process", path)

@@ -75,12 +75,13 @@ func (r *Replacement) Commit() error {
 	if err := os.Rename(r.Name(), r.target); err != nil {
 		return err
 	}
-	// Flush the directory. Two errors are ignored, because they mean that a flush is impossible here: the directory
-	// may be written but not read (ErrPermission), or its file system can't flush directories (EINVAL).
-	if err := SyncPath(filepath.Dir(r.target)); !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EINVAL) {
-		return err
+	err := SyncPath(filepath.Dir(r.target))
+	// A flush is impossible if the directory may be written but not read (ErrPermission), or if its file system can't
+	// flush directories (EINVAL).
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // Discard removes the temporary file. After Commit it does nothing.
@@ -99,9 +100,10 @@ func CopyAccess(f *os.File, from string) error {
 	}
 	old := StatOf(info)
 	if err := f.Chown(old.UID, old.GID); err != nil {
-		// The failure is an error if the old file belongs to another user, or gives any access to its group or to
-		// others. Otherwise only the group could not be kept, and the group makes no difference for such a file.
-		if old.UID != os.Geteuid() || info.Mode().Perm()&0o077 != 0 {
+		// For a private file of this user, only the group could not be kept, and that makes no difference.
+		ownFile := old.UID == os.Geteuid()
+		private := info.Mode().Perm()&0o077 == 0
+		if !ownFile || !private {
 			return fmt.Errorf("can't keep owner %d and group %d of %s: %w", old.UID, old.GID, from, errors.Unwrap(err))
 		}
 	}
