@@ -14,8 +14,7 @@ import (
 
 // This file acquires a lease and hands it to the keeper, the part of the client that renews leases (keep.go).
 //
-// An acquisition (acq) has the options and the state of one call of Acquire. ownIdempotencyKey returns the idempotency
-// key that the application has put into a context, or "". WithIdempotencyKey(ctx, "") hides that key from other calls.
+// An acquisition (acq) has the options and the state of one call of Acquire.
 // A lease's deadline here is the client's own, which is earlier than the cluster's by the margin.
 
 // Acquire acquires a lease, and renews it in the background until it is released or lost, or the client is closed.
@@ -44,38 +43,38 @@ func (c *Client) Acquire(ctx context.Context, name string, opts ...AcquireOption
 	}
 	acq.began = time.Now()
 	var l *Lease
-	err = acq.untilGranted(ctx, func() (err error) {
+	err = acq.requeueUntilGranted(ctx, func() (err error) {
 		l, err = c.acquire(ctx, name, &acq)
 		return err
 	})
 	return l, err
 }
 
-// untilGranted calls acquire. If that fails because the waiter lost its place in the queue, or because the lease
+// requeueUntilGranted calls acquire. If that fails because the waiter lost its place in the queue, or because the lease
 // expired before the grant arrived, it calls acquire again with the rest of the wait. It does not do so if the
 // application chose the idempotency key, because the application may have cancelled the acquire on purpose.
-func (a *acquisition) untilGranted(ctx context.Context, acquire func() error) (err error) {
+func (a *acquisition) requeueUntilGranted(ctx context.Context, acquire func() error) (err error) {
 	wait := a.wait
 	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
-	loop.Until(ctx, func() bool {
+	loop.RepeatUntil(ctx, func() bool {
 		if loop.Attempts > 1 {
-			a.waitFor(max(wait-loop.Elapsed(), 0)) // sets a.wait to the rest of the wait
+			a.waitFor(max(wait-loop.Elapsed(), 0))
 		}
 		err = acquire()
 		// Stop after a success, if the margin is at least the TTL, if the application chose the idempotency key,
 		// if the wait has passed, or if the error means neither a lost place in the queue nor a lost grant.
-		return err == nil || a.marginTooLong || ownIdempotencyKey(ctx) != "" || loop.Elapsed() >= wait || !lostPlace(err, wait)
+		return err == nil || a.marginTooLong || appIdempotencyKey(ctx) != "" || loop.Elapsed() >= wait || !lostPlaceOrGrant(err, wait)
 	})
 	return err
 }
 
-// lostPlace reports whether err means that an acquire lost its place in the queue, or its grant, so that a new
+// lostPlaceOrGrant reports whether err means that an acquire lost its place in the queue, or its grant, so that a new
 // acquire may succeed. wait is the whole wait that the application asked for.
-func lostPlace(err error, wait time.Duration) bool {
+func lostPlaceOrGrant(err error, wait time.Duration) bool {
 	switch {
 	case errors.Is(err, ErrHeld):
-		// One request can wait for at most five minutes (LongestWait), so a longer wait depends on retries. If none
-		// reaches the cluster for minutes, it times the waiter out, although the application wants to wait longer.
+		// One request can wait for at most LongestWait, so a longer wait depends on retries. If none reaches the
+		// cluster for minutes, it times the waiter out, although the application wants to wait longer.
 		return wait > call.LongestWait
 	case errors.Is(err, ErrClosed):
 		return false
@@ -87,7 +86,7 @@ func lostPlace(err error, wait time.Duration) bool {
 // call, unless the application chose the idempotency key. If the keeper can't take the lease, it releases the lease.
 func (c *Client) acquire(ctx context.Context, name string, acq *acquisition) (*Lease, error) {
 	g, answer, err := c.grant(ctx, name, acq)
-	if o, ok := errors.AsType[*OutcomeError](err); ok && o.Unknown && ownIdempotencyKey(ctx) == "" {
+	if o, ok := errors.AsType[*OutcomeError](err); ok && o.Unknown && appIdempotencyKey(ctx) == "" {
 		c.cleanUp("cancel "+name, func(ctx context.Context) error {
 			_, err := c.Cancel(ctx, name, o.Key)
 			return err
@@ -117,8 +116,8 @@ func (c *Client) acquire(ctx context.Context, name string, acq *acquisition) (*L
 // lease's deadline is set to now, so that keeper.add treats the lease as lost.
 func (c *Client) renewIfNearlyOver(ctx context.Context, l *Lease) {
 	left := c.caller.Now().Until(l.deadline)
-	// Do nothing if the lease is already lost, or if more than a third (1/renewParts) of its usable time is left.
-	if left <= 0 || left > (l.ttl-l.margin)/renewParts {
+	// The lease is already lost, or has enough time left.
+	if left <= 0 || left > (l.ttl-l.margin)/renewDivisor {
 		return
 	}
 	bounded, cancel := context.WithTimeout(WithIdempotencyKey(ctx, ""), left)
@@ -128,7 +127,7 @@ func (c *Client) renewIfNearlyOver(ctx context.Context, l *Lease) {
 	answer, err := c.post(bounded, "renew "+l.Name(), &req, wire.RenewRequest{Token: l.Token()}, &renewed)
 	switch {
 	case err == nil:
-		l.granted(answer.Sent, duration(renewed.ExpiresInMS)) // moves the deadline
+		l.extendDeadline(answer.Sent, duration(renewed.ExpiresInMS))
 	case ctx.Err() == nil: // the renewal has failed, and not because the caller gave up
 		l.deadline = c.caller.Now()
 		l.renewal.lastErr = err
@@ -137,15 +136,13 @@ func (c *Client) renewIfNearlyOver(ctx context.Context, l *Lease) {
 
 // newLease returns the Lease for a grant, without starting its renewals. sent is when the granted request was sent.
 // The first deadline counts from sent, so the time that the request waited in the queue (WaitedMS) is added.
-// l.writes.life is a context whose cancellation stops the writes that are in flight under the lease.
 func newLease(ctx context.Context, c *Client, g *Grant, sent clock.Instant) *Lease {
 	l := &Lease{c: c, grant: g.Acquired, ttl: duration(g.TTLMS), lost: make(chan struct{})}
-	// Use the margin from WithMargin, or else a tenth of the TTL, but at least 10 ms (minMargin).
 	l.margin = cmp.Or(c.config.margin, max(l.ttl/10, minMargin))
 	// The lease's context keeps the values of ctx, except the idempotency key, which belongs to the acquire alone.
 	l.ctx, l.cancel = context.WithCancelCause(WithIdempotencyKey(context.WithoutCancel(ctx), ""))
-	l.writes.life, l.writes.stop = context.WithCancelCause(context.Background())
-	l.granted(sent, duration(g.ExpiresInMS+g.WaitedMS))
+	l.writes.ctx, l.writes.cancel = context.WithCancelCause(context.Background())
+	l.extendDeadline(sent, duration(g.ExpiresInMS+g.WaitedMS))
 	return l
 }
 
@@ -178,9 +175,9 @@ func (c *Client) workContext(ctx context.Context, leases ...*Lease) (context.Con
 	c.keeper.mu.Lock()
 	defer c.keeper.mu.Unlock()
 	for _, l := range leases {
-		l.stopWork = cancel // the keeper calls it when the lease ends
-		if l.ended != nil { // it has ended already, and l.ended says why
-			cancel(l.ended)
+		l.cancelWork = cancel // the keeper calls it when the lease ends
+		if l.endCause != nil {
+			cancel(l.endCause)
 		}
 	}
 	return work, cancel
@@ -189,7 +186,7 @@ func (c *Client) workContext(ctx context.Context, leases ...*Lease) (context.Con
 // releaseAfterWork releases a lease after the work under it has returned, even if ctx is done.
 // It returns a *LostError if the lease was lost during the work. A failed release is only logged.
 func (l *Lease) releaseAfterWork(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound) // five seconds
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	held := l.Err() == nil
 	endedEarly, err := l.release(ctx)
@@ -211,7 +208,7 @@ func (l *Lease) releaseAfterWork(ctx context.Context) error {
 // If the client is closed, cleanUp runs undo before it returns, because nothing would wait for a new goroutine.
 func (c *Client) cleanUp(what string, undo func(context.Context) error) {
 	run := func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, releaseBound)
+		ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 		defer cancel()
 		err := undo(ctx)
 		if err != nil {

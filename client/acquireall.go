@@ -30,14 +30,11 @@ type LeaseSet struct {
 //
 // It returns all leases or none. If one is refused, if ctx ends, or if an earlier one is lost
 // during the wait, it releases those that it has acquired before it returns the error. That takes at most
-// five seconds; a lease that it can't release ends by its TTL. If an earlier lease has merely expired, as in an
-// outage or while the process was frozen, AcquireAll starts again for the rest of the wait.
-// It makes several requests, so it refuses a context with [WithIdempotencyKey].
 func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*LeaseSet, error) {
 	if len(names) == 0 {
 		return nil, fmt.Errorf("acquire all: %w", invalid("names", "the list of names must not be empty"))
 	}
-	if ownIdempotencyKey(ctx) != "" {
+	if appIdempotencyKey(ctx) != "" {
 		return nil, fmt.Errorf("acquire all: %w", invalid("Idempotency-Key", "one Idempotency-Key can't acquire several leases"))
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
@@ -47,7 +44,7 @@ func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...Acquire
 	}
 	var s *LeaseSet
 	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
-	loop.Until(ctx, func() bool {
+	loop.RepeatUntil(ctx, func() bool {
 		s, err = c.acquireSet(ctx, names, max(acq.wait-loop.Elapsed(), 0), opts)
 		// Start again only if the try failed, a lease of the set had expired, and some of the wait is left.
 		return err == nil || !lostByExpiry(s.Err()) || loop.Elapsed() >= acq.wait
@@ -71,7 +68,7 @@ func (c *Client) acquireSet(ctx context.Context, names []string, wait time.Durat
 	s := new(LeaseSet)
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	if err := s.acquire(ctx, c, names, wait, opts); err != nil {
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound) // five seconds
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 		if failed := s.Release(bounded); failed != nil {
 			c.config.log.Warn("releasing after a failed AcquireAll failed, so the leases end by their TTL", "error", failed)
@@ -93,7 +90,7 @@ func (s *LeaseSet) acquire(ctx context.Context, c *Client, names []string, wait 
 		l, err := c.Acquire(ctx, name, append(slices.Clip(opts), left)...)
 		if err != nil {
 			if lost := s.Err(); lost != nil {
-				return fmt.Errorf("acquire %s: %w", brief(name), lost) // brief shortens a long name
+				return fmt.Errorf("acquire %s: %w", abbreviate(name), lost)
 			}
 			return err
 		}
@@ -117,7 +114,7 @@ func (c *Client) DoAll(ctx context.Context, names []string, f func(context.Conte
 			err = errors.Join(err, lost)
 		}
 	}()
-	work, cancel := c.workContext(ctx, s.leases...) // a child of ctx that is cancelled when any of the leases ends
+	work, cancel := c.workContext(ctx, s.leases...)
 	defer cancel(nil)
 	return f(leaseSetContext{work, s}, s)
 }
@@ -165,7 +162,7 @@ func (s *LeaseSet) Release(ctx context.Context) error {
 		// ctx is derived from the context of this set or of one of its leases, which the release cancels.
 		// Detach ctx, so that the release does not cancel its own requests.
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 	}
 	if s.Err() == nil {

@@ -21,9 +21,9 @@ type acquisition struct {
 	wait          time.Duration // how long to wait for the lease; may be longer than one request can ask for in WaitMS
 	marginTooLong bool          // the client's margin is at least the TTL, so every grant is lost on arrival
 
-	// stretch lengthens the attempts' timeouts after slow answers. It is kept when the call queues again.
+	// multiplier lengthens the attempts' timeouts after slow answers. It is kept when the call queues again.
 	// Otherwise a waiter that lost its place to a timeout would lose each new place in the same way.
-	stretch retry.Stretch
+	multiplier retry.TimeoutMultiplier
 
 	began time.Time  // when Acquire was called
 	hooks *hookQueue // queues the calls of the application's Hooks for this lease; nil unless Hooks.Waiting may be called
@@ -140,7 +140,7 @@ func newAcquisition(name, defaultHolder string, opts []AcquireOption) (acquisiti
 // WaitBody encodes a new body for each attempt, which asks only for the rest of the wait.
 func (a *acquisition) request(name string) call.Request {
 	// Short names the operation and its lease. The HTTP method and path are derived from it.
-	req := call.Request{Short: call.Short{Op: wire.StreamOpAcquire, Name: name}, Wait: a.wait, Stretch: a.stretch}
+	req := call.Request{Short: call.Short{Op: wire.StreamOpAcquire, Name: name}, Wait: a.wait, TimeoutMultiplier: a.multiplier}
 	if a.wait > 0 {
 		body := a.AcquireRequest
 		req.WaitBody = func(left time.Duration) ([]byte, error) {

@@ -66,7 +66,7 @@ func TestSuspendedMachine(t *testing.T) {
 			"txn":     func(c *Client, l *Lease) error { _, err := l.Txn(context.Background(), Held); return err },
 			"error":   func(_ *Client, l *Lease) error { return l.Err() },
 			"context": func(_ *Client, l *Lease) error { l.Context().Err(); return context.Cause(l.Context()) },
-			"nothing": func(_ *Client, l *Lease) error { sleep(ttl / clockCheckParts); return context.Cause(l.Context()) },
+			"nothing": func(_ *Client, l *Lease) error { sleep(ttl / clockCheckDivisor); return context.Cause(l.Context()) },
 		} {
 			t.Run(clock+" clock, "+use, func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {

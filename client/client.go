@@ -22,8 +22,8 @@ import (
 	"fencepost/internal/endpointlist"
 )
 
-// closeGrace is how long Close waits for releases that are running in the background.
-const closeGrace = time.Second
+// closeTimeout is how long Close waits for releases that are running in the background.
+const closeTimeout = time.Second
 
 // A Client calls a cluster through any of its nodes, and renews the leases that it has acquired.
 // It is safe for concurrent use. Close it when you no longer need it.
@@ -132,7 +132,7 @@ func (c config) schemeSettings() endpointlist.Settings {
 // It always returns nil, and may be called more than once.
 func (c *Client) Close() error {
 	c.keeper.close()
-	c.caller.Tasks.Wait(closeGrace)
+	c.caller.Tasks.Wait(closeTimeout)
 	c.caller.Nodes.CloseIdle()
 	return nil
 }

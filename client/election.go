@@ -52,8 +52,8 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Lease, error) {
 	if err := e.beginCampaign(); err != nil {
 		return nil, fmt.Errorf("campaign for %s: %w", e.name, err)
 	}
-	// Acquire again if the candidate lost its place in the queue or its grant (lostPlace), or the cluster was down.
-	l, err := e.campaign(ctx, value, func(err error) bool { return lostPlace(err, Forever) || e.retriesOutage(err) })
+	// Acquire again if the candidate lost its place in the queue or its grant, or the cluster was down.
+	l, err := e.campaign(ctx, value, func(err error) bool { return lostPlaceOrGrant(err, Forever) || e.retriesOutage(err) })
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.campaigning = false
@@ -82,7 +82,7 @@ func (e *Election) beginCampaign() error {
 func (e *Election) campaign(ctx context.Context, value string, shouldRetry func(error) bool) (l *Lease, err error) {
 	opts := append(slices.Clone(e.opts), Wait(Forever), Metadata(map[string]string{valueKey: value}))
 	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
-	loop.Until(ctx, func() bool {
+	loop.RepeatUntil(ctx, func() bool {
 		l, err = e.c.Acquire(ctx, e.name, opts...)
 		return !shouldRetry(err)
 	})
@@ -128,7 +128,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 		o := &observer{e: e, yield: yield}
 		var err error
 		loop := retry.Loop{Backoff: retry.DefaultBackoff()}
-		loop.Until(ctx, func() bool {
+		loop.RepeatUntil(ctx, func() bool {
 			err = o.followAcrossGaps(ctx)
 			// If the cluster gave no answer, and ctx is not done, log the error of the last attempt.
 			if failure, ok := errors.AsType[*OutcomeError](err); ok && failure.Last != nil && ctx.Err() == nil {
@@ -221,7 +221,7 @@ func (o *observer) read(ctx context.Context) (index uint64, cluster string, err 
 	var l wire.Lease
 	what := "get lease " + o.e.name
 	req := call.Get(call.LeasePath(o.e.name), nil)
-	answer, err := o.e.c.do(ctx, what, &req, &l) // decodes the answer into l
+	answer, err := o.e.c.do(ctx, what, &req, &l)
 	var refusal *Error
 	switch {
 	// The lease does not exist, so nobody leads. The refusal has the index from which to watch.

@@ -62,7 +62,7 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 	ctx = WithIdempotencyKey(ctx, "") // an idempotency key is for one call, and Run makes many
 	var result error
 	loop := retry.Loop{Backoff: retry.Backoff{First: termPause, Max: termPause}}
-	loop.Until(ctx, func() bool {
+	loop.RepeatUntil(ctx, func() bool {
 		again, err := e.term(ctx, value, lead)
 		if !again {
 			result = err
@@ -78,9 +78,9 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 // If it is false, err is the result of Run.
 func (e *Election) term(ctx context.Context, value string, lead func(context.Context, *Lease) error) (again bool, err error) {
 	l, err := e.campaign(ctx, value, func(err error) bool {
-		// Acquire again if the candidate lost its place in the queue or its grant (lostPlace), or the cluster was
-		// down, unless the margin makes every grant useless.
-		return !marginTooLong(err) && (lostPlace(err, Forever) || e.retriesOutage(err))
+		// Acquire again if the candidate lost its place in the queue or its grant, or the cluster was down, unless the
+		// margin makes every grant useless.
+		return !marginTooLong(err) && (lostPlaceOrGrant(err, Forever) || e.retriesOutage(err))
 	})
 	if err != nil && ctx.Err() != nil {
 		return false, nil
@@ -127,9 +127,9 @@ func (e *Election) isTemporaryRefusal(err error) bool {
 	if !ok || e.c.config.calls.NoRetry {
 		return false
 	}
-	// LostRoute recognizes the proxy's 404, but takes the internal form of a refusal.
+	// IsLostRoute recognizes the proxy's 404, but takes the internal form of a refusal.
 	answer := &call.Refusal{Problem: wire.Problem{Status: refusal.Status, Code: refusal.Code}, Node: refusal.Node}
-	return refusal.Code == CodeTooManyRequests || e.c.caller.LostRoute(answer)
+	return refusal.Code == CodeTooManyRequests || e.c.caller.IsLostRoute(answer)
 }
 
 // wasInterrupted reports whether err, which lead returned, means only that lead's context was cancelled, and not that

@@ -207,7 +207,7 @@ func callError(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	what = brief(what)
+	what = abbreviate(what)
 	switch e := err.(type) {
 	case *call.Failure: // a call got no answer that decides it
 		return newOutcomeError(what, e.Reason, e.Key)
@@ -249,17 +249,17 @@ func newError(r *call.Refusal) *Error {
 		Title:       r.Title,
 		Detail:      r.Detail,
 		Field:       r.Field,
-		Holder:      value(r.Holder),
+		Holder:      valueOrZero(r.Holder),
 		Token:       cmp.Or(r.HolderToken, r.Token),
-		LastToken:   value(r.LastToken),
-		Watermark:   value(r.Watermark),
-		Version:     value(r.Version),
+		LastToken:   valueOrZero(r.LastToken),
+		Watermark:   valueOrZero(r.Watermark),
+		Version:     valueOrZero(r.Version),
 		Key:         r.Key,
 		Lease:       r.Lease,
 		OpIndex:     r.OpIndex,
-		ExpiresIn:   duration(value(r.ExpiresInMS)),
-		Grace:       duration(value(r.GraceMS)),
-		QueueLength: value(r.QueueLength),
+		ExpiresIn:   duration(valueOrZero(r.ExpiresInMS)),
+		Grace:       duration(valueOrZero(r.GraceMS)),
+		QueueLength: valueOrZero(r.QueueLength),
 		Leader:      r.Leader,
 		Node:        r.Node,
 		Oldest:      r.Oldest,
@@ -276,11 +276,10 @@ func invalid(field, format string, args ...any) error {
 	return &Error{Status: status, Code: wire.CodeInvalidRequest, Title: title, Field: field, Detail: fmt.Sprintf(format, args...)}
 }
 
-// brief shortens a name that is too long for an error message.
-func brief(s string) string { return transport.Abbreviate(s) }
+// abbreviate shortens a name that is too long for an error message.
+func abbreviate(s string) string { return transport.Abbreviate(s) }
 
-// value returns what p points to, or zero.
-func value[T any](p *T) (v T) {
+func valueOrZero[T any](p *T) (v T) {
 	if p != nil {
 		v = *p
 	}

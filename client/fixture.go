@@ -19,9 +19,8 @@ func (f fixtureKeeper) Revoke(name string, token uint64) {
 }
 
 // Extend moves the lease's deadline, as a renewal for d would.
-// Lease.granted sets the deadline to d from now, less the margin.
 func (f fixtureKeeper) Extend(name string, token uint64, d time.Duration) {
-	f.withHeldLease(name, token, func(l *Lease) { l.granted(f.keeper.caller.Now(), d) })
+	f.withHeldLease(name, token, func(l *Lease) { l.extendDeadline(f.keeper.caller.Now(), d) })
 }
 
 // withHeldLease calls change for the lease with this name and token, with the keeper's mutex locked.
@@ -34,8 +33,8 @@ func (f fixtureKeeper) withHeldLease(name string, token uint64, change func(*Lea
 		if l.Name() != name || l.Token() != token {
 			continue
 		}
-		k.expire(l, k.caller.Now()) // marks the lease as lost if its deadline has passed
-		if l.ended == nil {         // it is still held
+		k.loseIfExpired(l, k.caller.Now())
+		if l.endCause == nil {
 			change(l)
 		}
 	}

@@ -34,7 +34,7 @@ func changingMembers(t *testing.T) (net *network, setMembers func(...string)) {
 		})
 	}
 	setMembers = func(names ...string) {
-		c := &wire.Cluster{ClusterID: "c", Index: value(told.Load()).Index + 1}
+		c := &wire.Cluster{ClusterID: "c", Index: valueOrZero(told.Load()).Index + 1}
 		for _, name := range names {
 			c.Nodes = append(c.Nodes, wire.Node{HTTPAddr: name})
 		}

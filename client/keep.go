@@ -17,7 +17,7 @@ import (
 //
 // These fields of a Lease are used here:
 //
-//   - ended is why the lease has ended, or nil while it is held. lost is the channel of Lease.Lost.
+//   - endCause is why the lease has ended, or nil while it is held. lost is the channel of Lease.Lost.
 //   - endConfirmed is true once the cluster has answered that the token no longer holds the lease.
 //   - renewal.due is when the next renewal should start.
 //   - renewal.batch is the group of leases with which it is being renewed right now, or nil.
@@ -26,14 +26,14 @@ import (
 const (
 	// minMargin is the lower bound of the default margin, and of the interval between checks of the clocks.
 	minMargin = 10 * time.Millisecond
-	// A lease is due for renewal TTL/renewParts after its last renewal.
-	renewParts = 3
+	// A lease is due for renewal TTL/renewDivisor after its last renewal.
+	renewDivisor = 3
 	// When one lease is due, others with similar TTLs are renewed early, in the same request, if they would be due
-	// within TTL/earlyRenewParts anyway. So the leases of a client come to share their renewal requests.
-	earlyRenewParts = 6
+	// within TTL/earlyRenewDivisor anyway. So the leases of a client come to share their renewal requests.
+	earlyRenewDivisor = 6
 	// Timers don't follow the wall clock, so they miss the time that a machine sleeps. The keeper therefore checks
-	// the clocks every TTL/clockCheckParts, and at least every maxClockCheckInterval.
-	clockCheckParts       = 20
+	// the clocks every TTL/clockCheckDivisor, and at least every maxClockCheckInterval.
+	clockCheckDivisor     = 20
 	maxClockCheckInterval = time.Second
 )
 
@@ -94,9 +94,9 @@ func (k *keeper) add(l *Lease) error {
 		reason = LostDeadline
 	}
 	if reason != "" {
-		k.drop(l, l.lostError(reason))
+		k.endLease(l, l.lostError(reason))
 		close(l.lost)
-		return l.ended
+		return l.endCause
 	}
 	k.leases[l] = struct{}{}
 	k.queueLeaseHook(l, k.hooks.Acquired, false) // false: this hook is never skipped
@@ -106,7 +106,7 @@ func (k *keeper) add(l *Lease) error {
 	}
 	// Wake the run goroutine only if this lease needs it sooner than planned. Each time that it wakes, it visits
 	// all leases, so waking it for every new lease would take quadratic time.
-	if now := k.caller.Now(); now.Mono.Add(l.idleFor(now)).Before(k.wakesAt) {
+	if now := k.caller.Now(); now.Mono.Add(l.untilNextCheck(now)).Before(k.wakesAt) {
 		k.wakeUp()
 	}
 	return nil
@@ -126,17 +126,17 @@ func (k *keeper) check(l *Lease) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.caller.Now()
-	k.expire(l, now)
+	k.loseIfExpired(l, now)
 	// The lease is held, and is not being renewed, although its renewal is due.
-	if l.ended == nil && l.renewal.batch == nil && now.Reached(l.renewal.due) {
+	if l.endCause == nil && l.renewal.batch == nil && now.Reached(l.renewal.due) {
 		k.wakeUp() // the keeper's timer may have stood still while the machine slept
 	}
-	return l.ended
+	return l.endCause
 }
 
-// expire marks the lease as lost if its deadline has passed. The caller must hold the mutex.
-func (k *keeper) expire(l *Lease, now clock.Instant) {
-	if l.ended == nil && now.Reached(l.deadline) {
+// loseIfExpired marks the lease as lost if its deadline has passed. The caller must hold the mutex.
+func (k *keeper) loseIfExpired(l *Lease, now clock.Instant) {
+	if l.endCause == nil && now.Reached(l.deadline) {
 		k.lose(l, l.lostError(LostDeadline))
 	}
 }
@@ -147,10 +147,10 @@ func (k *keeper) expire(l *Lease, now clock.Instant) {
 // The caller must hold the mutex, so that other goroutines see all effects of the loss together. It is safe to cancel
 // the contexts under the mutex, because that only wakes goroutines, and runs none of the application's code.
 func (k *keeper) lose(l *Lease, cause error) {
-	if l.ended != nil {
+	if l.endCause != nil {
 		return
 	}
-	k.drop(l, cause)
+	k.endLease(l, cause)
 	k.logLoss(l, cause)
 	close(l.lost)
 	if f := k.hooks.Lost; f != nil {
@@ -158,21 +158,21 @@ func (k *keeper) lose(l *Lease, cause error) {
 	}
 }
 
-// drop ends a lease, whether it was lost or released: it stops the renewals, and cancels the lease's contexts with
+// endLease ends a lease, whether it was lost or released: it stops the renewals, and cancels the lease's contexts with
 // cause. The caller must hold the mutex.
-func (k *keeper) drop(l *Lease, cause error) {
-	l.ended = cause
+func (k *keeper) endLease(l *Lease, cause error) {
+	l.endCause = cause
 	delete(k.leases, l)
 	l.renewal.batch = nil
 	// Detach the lease from all its unanswered renewal requests, and cancel those that no other lease needs.
 	l.renewal.closeRounds(0, len(l.renewal.open), (*round).endNow)
-	if l.stopWork != nil { // it cancels the work of Do, DoAll or Election.Run
-		l.stopWork(cause)
+	if l.cancelWork != nil { // it cancels the work of Do, DoAll or Election.Run
+		l.cancelWork(cause)
 	}
 	l.cancel(cause)
 	// A loss cancels the writes in flight under the lease. A release first gives them time to finish.
 	if cause != ErrReleased {
-		l.writes.stop(cause)
+		l.writes.cancel(cause)
 	}
 	if len(k.leases) == 0 {
 		k.wakeUp() // so that the run goroutine returns
@@ -189,9 +189,9 @@ func (l *Lease) lostError(reason string) *LostError {
 func (k *keeper) release(l *Lease) (endConfirmed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.expire(l, k.caller.Now())
-	if l.ended == nil {
-		k.drop(l, ErrReleased)
+	k.loseIfExpired(l, k.caller.Now())
+	if l.endCause == nil {
+		k.endLease(l, ErrReleased)
 		k.queueLeaseHook(l, k.hooks.Released, false) // false: this hook is never skipped
 	}
 	return l.endConfirmed
@@ -250,25 +250,25 @@ func (k *keeper) step() (next time.Duration, more bool) {
 	defer k.mu.Unlock()
 	now := k.caller.Now()
 	for l := range k.leases {
-		k.expire(l, now)
+		k.loseIfExpired(l, now)
 	}
 	if len(k.leases) == 0 {
 		k.running = false
 		return 0, false
 	}
-	k.startBatches(now) // groups the leases that are due, and renews each group in a goroutine
+	k.startBatches(now)
 	next = maxClockCheckInterval
 	for l := range k.leases {
-		next = min(next, l.idleFor(now))
+		next = min(next, l.untilNextCheck(now))
 	}
 	k.wakesAt = now.Mono.Add(next)
 	return max(next, 0), true
 }
 
-// idleFor returns the time until the keeper must next attend to this lease: for its deadline, its renewal,
+// untilNextCheck returns the time until the keeper must next attend to this lease: for its deadline, its renewal,
 // or a check of the clocks. The caller must hold the keeper's mutex.
-func (l *Lease) idleFor(now clock.Instant) time.Duration {
-	idle := min(now.Until(l.deadline), max(l.ttl/clockCheckParts, minMargin))
+func (l *Lease) untilNextCheck(now clock.Instant) time.Duration {
+	idle := min(now.Until(l.deadline), max(l.ttl/clockCheckDivisor, minMargin))
 	if l.renewal.batch == nil {
 		idle = min(idle, now.Until(l.renewal.due))
 	}

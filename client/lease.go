@@ -30,10 +30,10 @@ type Lease struct {
 	lossWarning *lossWarning // the queued log message about the loss; set before lost is closed; nil if none is logged
 
 	// The mutex of the keeper, which renews the client's leases (keep.go), guards the fields below.
-	ended        error                   // why the lease ended: a *LostError or ErrReleased; nil while it is held
+	endCause     error                   // why the lease ended: a *LostError or ErrReleased; nil while it is held
 	deadline     clock.Instant           // when the lease is lost, unless it is renewed first
 	renewal      renewalState            // when the next renewal is due, and the state of the current one
-	stopWork     context.CancelCauseFunc // cancels the work of Do, DoAll or Election.Run; nil if there is none
+	cancelWork   context.CancelCauseFunc // cancels the work of Do, DoAll or Election.Run; nil if there is none
 	hooks        *hookQueue              // the hooks still to be called; nil before the first hook
 	endConfirmed bool                    // the cluster has answered that the token no longer holds the lease
 }
@@ -87,7 +87,7 @@ func (l *Lease) Deadline() time.Time {
 	// reaches the deadline first. The monotonic clock stops while the machine sleeps, so after a sleep that is the wall
 	// clock, and slept is the difference. The result must allow for it, since timers use the monotonic clock.
 	slept := l.deadline.Mono.Sub(now.Mono) - now.Until(l.deadline)
-	if slept < minMargin { // under 10 ms counts as no sleep
+	if slept < minMargin {
 		return l.deadline.Mono
 	}
 	// Build the result from now. A time.Time has both readings, too, and l.deadline.Mono.Add(-slept) would correct its
@@ -107,9 +107,9 @@ func (l *Lease) Txn(ctx context.Context, level Guard, ops ...TxnOp) (*TxnDone, e
 	return l.c.txn(ctx, TxnRequest{Token: l.Token(), Lease: l.Name(), Guard: string(level), Ops: ops}, l)
 }
 
-// releaseBound is the timeout of a release or cancel that is detached from the caller's context, as when Release is
-// called with the lease's own context. It is five seconds.
-const releaseBound = call.CleanupTimeout
+// cleanupTimeout is the timeout of a release or cancel that is detached from the caller's context, as when Release is
+// called with the lease's own context.
+const cleanupTimeout = call.CleanupTimeout
 
 // Release releases the lease. Stop the work under it first. The client stops renewing, ends the lease's Context,
 // and sends no new write under it. It waits up to five seconds for writes that are in flight, because the cluster
@@ -137,10 +137,10 @@ func (l *Lease) release(ctx context.Context) (endedEarly bool, err error) {
 	if l.c.keeper.release(l) {
 		return false, nil
 	}
-	l.finishWrites(ctx) // waits for the writes in flight, and cancels those that take too long
+	l.finishWrites(ctx)
 	if isLeaseContext {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, releaseBound)
+		ctx, cancel = context.WithTimeout(ctx, cleanupTimeout)
 		defer cancel()
 	}
 	// The empty idempotency key hides one that the application has put into ctx for another call.
@@ -148,7 +148,7 @@ func (l *Lease) release(ctx context.Context) (endedEarly bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	expired := l.c.keeper.confirmRelease(l) // sets endConfirmed; expired says whether the client's deadline has passed
+	expired := l.c.keeper.confirmRelease(l)
 	return !released && !expired, nil
 }
 

@@ -45,8 +45,7 @@ func (c *Client) Grant(ctx context.Context, name string, opts ...AcquireOption) 
 		c.warnIfNested(ctx, name, &acq) // warns if the calling work already holds this lease
 	}
 	var g *Grant
-	// untilGranted repeats the function if the waiter loses its place in the queue, or its grant arrives too late.
-	err = acq.untilGranted(ctx, func() (err error) {
+	err = acq.requeueUntilGranted(ctx, func() (err error) {
 		g, _, err = c.grant(ctx, name, &acq)
 		return err
 	})
@@ -65,14 +64,14 @@ func (c *Client) grant(ctx context.Context, name string, acq *acquisition) (*Gra
 	needsWaitingHook := hooks != nil && !hooks.waitingReported && acq.wait > 0
 	// With OnQueue, the call first asks without waiting, and calls OnQueue if the lease is held. That extra request
 	// is not possible if the application has set its own idempotency key.
-	if needsWaitingHook && ownIdempotencyKey(ctx) == "" {
+	if needsWaitingHook && appIdempotencyKey(ctx) == "" {
 		req.OnQueue = func() { c.keeper.queueWaitingHook(name, hooks) }
 	}
 	g := new(Grant)
 	answer, err := c.post(ctx, "acquire "+name, &req, acq.AcquireRequest, &g.Acquired)
-	acq.stretch = req.Stretch // keep the timeouts that slow answers have lengthened, in case the acquire queues again
+	acq.multiplier = req.TimeoutMultiplier // keep the timeouts that slow answers have lengthened, in case the acquire queues again
 	// With the application's own idempotency key, only the result shows that the acquire has waited.
-	if needsWaitingHook && ownIdempotencyKey(ctx) != "" && (g.WaitedMS > 0 || errors.Is(err, ErrHeld)) {
+	if needsWaitingHook && appIdempotencyKey(ctx) != "" && (g.WaitedMS > 0 || errors.Is(err, ErrHeld)) {
 		c.keeper.queueWaitingHook(name, hooks)
 	}
 	if err != nil {
@@ -92,7 +91,7 @@ func (c *Client) Renew(ctx context.Context, name string, token uint64, ttl time.
 		return nil, callError("renew "+name, invalid("ttl_ms", "a TTL must not be negative, as %s is", ttl))
 	}
 	req := call.Post(call.LeasePath(name) + "/renew")
-	req.NoLateAnswer = true
+	req.NoHedging = true
 	r := new(Renewed)
 	answer, err := c.post(ctx, "renew "+name, &req, wire.RenewRequest{Token: token, TTLMS: milliseconds(ttl)}, &r.Renewed)
 	if err != nil {

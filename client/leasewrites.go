@@ -13,17 +13,17 @@ import (
 
 // This file ties the writes of Lease.Guard and Lease.Txn to their lease. No write starts after the lease has ended.
 // A loss cancels the writes in flight immediately, whereas a release first gives them time to finish.
-// The keeper is the part of the client that renews leases. Its mutex guards l.ended, which is nil while the lease l is
-// held, and then says why it ended.
+// The keeper is the part of the client that renews leases. Its mutex guards l.endCause, which is nil while the lease l
+// is held, and then says why it ended.
 
-// writesBound is how long Release waits at most for the writes in flight under its lease.
-const writesBound = 5 * time.Second
+// finishWritesTimeout is how long Release waits at most for the writes in flight under its lease.
+const finishWritesTimeout = 5 * time.Second
 
 // writes tracks the writes that are in flight under one lease.
 type writes struct {
-	inFlight sync.WaitGroup          // is incremented only under the keeper's mutex, and only while the lease is held
-	life     context.Context         // is cancelled when the writes must stop: at a loss, or when Release stops waiting
-	stop     context.CancelCauseFunc // cancels life
+	inFlight sync.WaitGroup  // is incremented only under the keeper's mutex, and only while the lease is held
+	ctx      context.Context // is cancelled when the writes must stop: at a loss, or when Release stops waiting
+	cancel   context.CancelCauseFunc
 }
 
 // unsentWrite is the error of a write that was not sent, because its lease had already ended.
@@ -66,13 +66,13 @@ func (l *Lease) beginWrite(ctx context.Context) (writeCtx context.Context, done 
 	k := l.c.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.expire(l, k.caller.Now()) // marks the lease as lost if its deadline has passed
-	if l.ended != nil {
-		return nil, nil, l.ended
+	k.loseIfExpired(l, k.caller.Now())
+	if l.endCause != nil {
+		return nil, nil, l.endCause
 	}
 	l.writes.inFlight.Add(1)
 	writeCtx, cancel := context.WithCancelCause(ctx)
-	unbind := context.AfterFunc(l.writes.life, func() { cancel(context.Cause(l.writes.life)) })
+	unbind := context.AfterFunc(l.writes.ctx, func() { cancel(context.Cause(l.writes.ctx)) })
 	return writeCtx, func() { unbind(); cancel(nil); l.writes.inFlight.Done() }, nil
 }
 
@@ -82,7 +82,7 @@ func (l *Lease) mayWrite() error {
 	if err := l.Err(); !errors.Is(err, ErrReleased) { // the lease is held (nil) or lost
 		return err
 	}
-	return context.Cause(l.writes.life) // released: nil until Release stops waiting
+	return context.Cause(l.writes.ctx) // released: nil until Release stops waiting
 }
 
 // loseIfStale takes the error of a write under this lease. If the cluster refused the token because the lease has
@@ -97,13 +97,13 @@ func (l *Lease) loseIfStale(err error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.lose(l, l.lostError(cmp.Or(refusal.Reason, ReasonEnded)))
-	if !isLost(l.ended) { // the application had already released the lease
+	if !isLost(l.endCause) { // the application had already released the lease
 		return err
 	}
-	return fmt.Errorf("%w; %w", err, l.ended)
+	return fmt.Errorf("%w; %w", err, l.endCause)
 }
 
-// finishWrites waits for the writes in flight, until writesBound has passed, the lease's deadline is reached,
+// finishWrites waits for the writes in flight, until finishWritesTimeout has passed, the lease's deadline is reached,
 // or ctx is done. Then it cancels the remaining writes, and waits for them to return.
 func (l *Lease) finishWrites(ctx context.Context) {
 	finished := make(chan struct{})
@@ -111,13 +111,13 @@ func (l *Lease) finishWrites(ctx context.Context) {
 		l.writes.inFlight.Wait()
 		close(finished)
 	}()
-	timer := time.NewTimer(min(writesBound, time.Until(l.Deadline())))
+	timer := time.NewTimer(min(finishWritesTimeout, time.Until(l.Deadline())))
 	defer timer.Stop()
 	select {
 	case <-finished:
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	l.writes.stop(ErrReleased)
+	l.writes.cancel(ErrReleased)
 	<-finished
 }

@@ -53,7 +53,7 @@ func TestP16_ReleaseWaitsForWritesUnderWay(t *testing.T) {
 	})
 }
 
-// A write that gets no answer holds up the release for writesBound, and ends as unknown.
+// A write that gets no answer holds up the release for finishWritesTimeout, and ends as unknown.
 func TestP16_ReleaseGivesUpAWriteThatHangs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		cluster, nodes := newCluster(t)
@@ -70,8 +70,8 @@ func TestP16_ReleaseGivesUpAWriteThatHangs(t *testing.T) {
 		if err := l.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took != writesBound {
-			t.Errorf("the release took %v, want %v", took, writesBound)
+		if took := time.Since(began); took != finishWritesTimeout {
+			t.Errorf("the release took %v, want %v", took, finishWritesTimeout)
 		}
 		if err := <-written; !errors.Is(err, ErrUnknown) || !errors.Is(err, ErrReleased) {
 			t.Errorf("the write: got %v, want ErrUnknown and ErrReleased", err)

@@ -141,9 +141,9 @@ type OnceTurn struct {
 // NewOnceTurn starts this machine's attempt at a run of the job. It reads the clock now, so the period does not
 // depend on how long you wait for the lease.
 func (c *Client) NewOnceTurn(name string, once Once) (*OnceTurn, error) {
-	key, badName := onceKey(name, once.Name) // badName is the error if once.Name is invalid
-	if err := cmp.Or(once.check(), badName); err != nil {
-		return nil, fmt.Errorf("run %s once: %w", brief(name), err)
+	key, nameErr := onceKey(name, once.Name)
+	if err := cmp.Or(once.check(), nameErr); err != nil {
+		return nil, fmt.Errorf("run %s once: %w", abbreviate(name), err)
 	}
 	if once.Now == nil {
 		once.Now = time.Now

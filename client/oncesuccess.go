@@ -46,7 +46,7 @@ func (t *OnceTurn) recordSuccess(ctx, retryCtx context.Context) (OnceRun, error)
 	decided := s.send(ctx)
 	if !decided && retryCtx.Err() == nil {
 		loop := retry.Loop{Backoff: retry.DefaultBackoff()}
-		loop.Until(retryCtx, func() bool { return s.send(retryCtx) })
+		loop.RepeatUntil(retryCtx, func() bool { return s.send(retryCtx) })
 	}
 	if s.err != nil {
 		return t.run, fmt.Errorf("%w: %w", ErrNotRecorded, s.err)

@@ -44,7 +44,7 @@ func TestASuccessIsRetriedWhileItsLeaseLasts(t *testing.T) {
 					return nil
 				}, TTL(tt.ttl))
 				took := time.Since(began)
-				if !errors.Is(err, tt.want) || took < tt.takes || took > tt.takes+releaseBound+2*s {
+				if !errors.Is(err, tt.want) || took < tt.takes || took > tt.takes+cleanupTimeout+2*s {
 					t.Errorf("got %v after %s, want %v after %s", err, took, tt.want, tt.takes)
 				}
 			})

@@ -23,9 +23,9 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 	return context.WithValue(ctx, idempotencyKeyInContext{}, key)
 }
 
-// ownIdempotencyKey returns the idempotency key that was set with WithIdempotencyKey, or "" if there is none.
+// appIdempotencyKey returns the idempotency key that was set with WithIdempotencyKey, or "" if there is none.
 // So WithIdempotencyKey(ctx, "") hides the application's key, which the client does for its own extra calls.
-func ownIdempotencyKey(ctx context.Context) string {
+func appIdempotencyKey(ctx context.Context) string {
 	key, _ := ctx.Value(idempotencyKeyInContext{}).(string)
 	return key
 }
@@ -34,7 +34,7 @@ func ownIdempotencyKey(ctx context.Context) string {
 // "acquire jobs/nightly". If the call gets no answer, do adds the state of ctx to the *OutcomeError.
 func (c *Client) do(ctx context.Context, what string, req *call.Request, document any) (call.Answer, error) {
 	if !req.ReadOnly {
-		req.Key = ownIdempotencyKey(ctx) // if it is empty, the call creates a random one
+		req.Key = appIdempotencyKey(ctx) // if it is empty, the call creates a random one
 	}
 	began := time.Now()
 	answer, err := c.caller.Do(ctx, req, document)

@@ -59,6 +59,6 @@ type RestoreOptions struct {
 func (c *Client) Restore(ctx context.Context, size int64, open func() (io.ReadCloser, error), o RestoreOptions) (*Restored, error) {
 	path := fmt.Sprintf("/v1/snapshot/restore?force=%t&above=%d&confirm_jump=%t", o.Force, o.Above, o.ConfirmJump)
 	// Key is the idempotency key from WithIdempotencyKey. If it is empty, the call creates one.
-	restored, err := c.caller.Restore(ctx, call.Upload{Path: path, Key: ownIdempotencyKey(ctx), Size: size, Open: open})
+	restored, err := c.caller.Restore(ctx, call.Upload{Path: path, Key: appIdempotencyKey(ctx), Size: size, Open: open})
 	return restored, callError("restore a backup", err)
 }

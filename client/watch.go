@@ -78,7 +78,7 @@ func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[*Event, error] {
 	return func(yield func(*Event, error) bool) {
 		watcher := &watcher{caller: c.caller, watch: w, yield: yield, lastAlive: time.Now()}
 		// Elections and package presence use ctx to bind a watch to one cluster. An application's watch is not bound.
-		watcher.cluster, watcher.keepsToCluster = events.ClusterOf(ctx)
+		watcher.cluster, watcher.boundToCluster = events.ClusterOf(ctx)
 		if w.From > 0 {
 			watcher.cursor = events.After(w.From - 1)
 		}
@@ -95,16 +95,16 @@ type watcher struct {
 	watch  Watch
 	yield  func(*Event, error) bool
 
-	keepsToCluster bool   // fail if a cluster with another id answers, as after a restart without data
+	boundToCluster bool   // fail if a cluster with another id answers, as after a restart without data
 	cluster        string // the id of the watched cluster; empty until it is known
 
-	cursor    events.Cursor // the position from which the next connection resumes
-	loop      retry.Loop
-	stretch   retry.Stretch // lengthens the timeout for opening a connection after a slow answer
-	lastAlive time.Time     // when the watch was last known to be connected; Patience counts from here
-	compacted int           // how many nodes in a row have answered that they no longer keep the next events
-	begun     bool          // a node has accepted the watch at least once
-	lastErr   error         // why the last connection failed
+	cursor         events.Cursor // the position from which the next connection resumes
+	loop           retry.Loop
+	multiplier     retry.TimeoutMultiplier // lengthens the timeout for opening a connection after a slow answer
+	lastAlive      time.Time               // when the watch was last known to be connected; Patience counts from here
+	compactedNodes int                     // how many nodes in a row have answered that they no longer keep the next events
+	begun          bool                    // a node has accepted the watch at least once
+	lastErr        error                   // why the last connection failed
 }
 
 // run connects, and reconnects after each failure, until the watch ends. It returns nil if the application has left
@@ -112,7 +112,7 @@ type watcher struct {
 func (w *watcher) run(ctx context.Context) error {
 	w.loop = w.caller.NewLoop(Forever) // the call may block for ever, so the client's patience does not limit it
 	w.loop.ReadOnly = true
-	w.loop.Check = w.checkPatience // called before each attempt
+	w.loop.Check = w.checkPatience
 	err := w.caller.Retry(ctx, &w.loop, func(node *endpoints.Endpoint) retry.Result { return w.attempt(ctx, node) })
 	if gaveUp, ok := err.(*retry.Error); ok {
 		// The loop reports the last attempt that reached a node, which may be long ago. Report the latest failure.
@@ -136,7 +136,7 @@ func (w *watcher) checkPatience() error {
 func (w *watcher) attempt(ctx context.Context, node *endpoints.Endpoint) retry.Result {
 	began := time.Now()
 	result := w.follow(ctx, node)
-	w.stretch.After(result.Err)   // if the attempt timed out, the next one gets longer
+	w.multiplier.DoubleIfTimedOut(result.Err)
 	if w.lastAlive.After(began) { // this connection has delivered a message
 		w.madeProgress(began)
 	}
@@ -145,10 +145,9 @@ func (w *watcher) attempt(ctx context.Context, node *endpoints.Endpoint) retry.R
 	}
 	if errors.Is(attemptError(result.Err), ErrCompacted) {
 		// Another node may still keep the events, so the watch fails only after it has tried each endpoint.
-		w.compacted++
+		w.compactedNodes++
 		result.Verdict = retry.Unavailable
-		// Spare is the number of configured endpoints minus one.
-		if w.compacted > w.caller.Nodes.Spare() || w.caller.Config.NoRetry {
+		if w.compactedNodes > w.caller.Nodes.OtherNodeCount() || w.caller.Config.NoRetry {
 			result.Verdict = retry.Rejected
 		}
 	}
@@ -158,9 +157,9 @@ func (w *watcher) attempt(ctx context.Context, node *endpoints.Endpoint) retry.R
 // madeProgress resets the watch's failure counts after a connection that delivered messages.
 // began is when that connection was opened.
 func (w *watcher) madeProgress(began time.Time) {
-	w.compacted = 0
-	w.stretch = retry.Stretch{}
-	// Reset the backoff only if the connection worked for longer than the longest pause, half a second.
+	w.compactedNodes = 0
+	w.multiplier = retry.TimeoutMultiplier{}
+	// Reset the backoff only if the connection worked for longer than the longest pause.
 	// So the watch keeps backing off if connections break right after they open.
 	if w.lastAlive.Sub(began) > retry.MaxPause {
 		w.loop.ResetBackoff()
@@ -178,18 +177,17 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	tlsAtConnect := w.caller.Credentials.Current(ctx).TLS
 	path, header := w.request()
 	// Send the GET, and expect an event stream. Only the start of the response must arrive within the timeout.
-	resp, result := w.caller.Open(connection, node, path, header, call.Events(), w.stretch.Of(w.caller.Config.AttemptTimeout))
+	resp, result := w.caller.Open(connection, node, path, header, call.Events(), w.multiplier.Apply(w.caller.Config.AttemptTimeout))
 	if resp == nil {
 		if w.begun {
 			// The watch has worked before, so a proxy's 404 is probably temporary.
-			// If result is such a 404, AwaitRoute marks it for a retry.
-			w.caller.AwaitRoute(&result)
+			w.caller.RetryIfLostRoute(&result)
 		}
 		return result
 	}
 	defer resp.Body.Close()
 	cluster := resp.Header.Get(wire.HeaderCluster)
-	if w.keepsToCluster && differentClusters(w.cluster, cluster) {
+	if w.boundToCluster && differentClusters(w.cluster, cluster) {
 		// Sent says that the request has reached a node.
 		return retry.Result{Verdict: retry.Rejected, Sent: true, Err: events.ErrOtherCluster}
 	}
@@ -199,7 +197,7 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	}
 	w.begun = true
 
-	silence := time.AfterFunc(maxWatchSilence, func() { disconnect(call.Overdue(node, maxWatchSilence)) })
+	silence := time.AfterFunc(maxWatchSilence, func() { disconnect(call.OverdueError(node, maxWatchSilence)) })
 	defer silence.Stop()
 	connected := false
 	// Read calls Line for each line, Message for each complete message, and Event for each event that is new.

@@ -15,8 +15,6 @@ import (
 // This file makes a worker a member of its group. The worker acquires a slot of the members' lease, watches that lease,
 // and computes its share of the partitions again whenever the members change.
 // A task is the goroutine that acquires one partition, and runs the application's function for it.
-// permanent(err) reports whether no retry can fix err. requestLoop returns a retry loop with backoff, whose Until
-// repeats a function until it returns true.
 
 const (
 	// After a change, a worker reads the members once they have been unchanged for quietTime, but after maxChurn at the
@@ -42,7 +40,7 @@ type membership struct {
 func (w *worker) participate(ctx context.Context) error {
 	// Check the layout before joining. A worker with the wrong layout would otherwise move partitions by joining,
 	// only to leave again.
-	if err := w.group.checkLayout(ctx); permanent(err) {
+	if err := w.group.checkLayout(ctx); isPermanent(err) {
 		return err
 	} else if err != nil && !errors.Is(err, client.ErrNotFound) {
 		w.warn(ctx, "reading the group's layout failed", err)
@@ -85,11 +83,11 @@ func (w *worker) watchMembers(ctx context.Context, changed chan<- struct{}) (fat
 	}
 	name := w.group.membersLease()
 	loop := requestLoop()
-	loop.Until(ctx, func() bool {
+	loop.RepeatUntil(ctx, func() bool {
 		// Begun signals when the watch is connected, because changes before that have no event.
 		for e, err := range w.group.client.Watch(ctx, client.Watch{Prefix: name, Kinds: []string{wire.WatchLease}, Begun: signal}) {
 			switch {
-			case permanent(err):
+			case isPermanent(err):
 				fatal = err
 				return true
 			case err != nil:
@@ -114,7 +112,7 @@ func (w *worker) followMembers(m *membership, changed <-chan struct{}) error {
 		members, err := w.readMembers(ctx)
 		wait = rereadEvery
 		switch {
-		case permanent(err):
+		case isPermanent(err):
 			return err
 		case err != nil: // keep the current share, and read again soon
 			w.warn(ctx, "reading the members failed", err)

@@ -31,8 +31,8 @@ func (w *worker) awaitNewMembers(ctx context.Context) {
 	// unproven has the new members that have not renewed since the first read: for each token, its count of renewals.
 	// It is nil before the first read.
 	var unproven map[uint64]uint64
-	loop := requestLoop() // Until repeats the function, with backoff, until it returns true
-	loop.Until(ctx, func() bool {
+	loop := requestLoop()
+	loop.RepeatUntil(ctx, func() bool {
 		members, err := w.group.client.GetLease(ctx, w.group.membersLease())
 		if errors.Is(err, client.ErrUnavailable) {
 			w.warn(ctx, "reading the members failed", err)

@@ -9,10 +9,10 @@ import (
 	"fencepost/client/internal/retry"
 )
 
-// permanent reports whether no retry can fix err. That is so if the cluster has refused the request as invalid, too
+// isPermanent reports whether no retry can fix err. That is so if the cluster has refused the request as invalid, too
 // large or not permitted, if the worker's layout differs from its group's, or if the client is closed.
 // A refusal without a code comes from a proxy, and may be temporary.
-func permanent(err error) bool {
+func isPermanent(err error) bool {
 	var refusal *client.Error
 	if errors.As(err, &refusal) && refusal.Code != "" {
 		switch refusal.Status {

@@ -14,7 +14,7 @@ import (
 const (
 	// When a partition moves, its old owner waits for headStart before it asks the Func to finish. By then the new owner
 	// has probably queued for the lease, so the log entry that releases the lease also grants it to the new owner.
-	// quietTime, 100 ms, is how long workers wait after a change of the members before they compute their new shares.
+	// quietTime is how long workers wait after a change of the members before they compute their new shares.
 	headStart = 2 * quietTime
 	// callAgainAfter is the pause before a Func is called again, if it returned nil without being asked to finish.
 	callAgainAfter = time.Second
@@ -36,7 +36,7 @@ type task struct {
 // It returns once wanted is done, the Func has returned, and the lease is released.
 func (t task) run(wanted context.Context) {
 	loop := retry.Loop{Backoff: retry.Backoff{First: time.Second, Max: maxFailurePause}}
-	loop.Until(wanted, func() bool {
+	loop.RepeatUntil(wanted, func() bool {
 		l := t.acquire(wanted)
 		if l == nil {
 			return true
@@ -52,8 +52,8 @@ func (t task) run(wanted context.Context) {
 
 // acquire returns the partition's lease, and retries after errors. It returns nil if wanted is done first.
 func (t task) acquire(wanted context.Context) (l *client.Lease) {
-	loop := requestLoop() // Until repeats the function, with backoff, until it returns true
-	loop.Until(wanted, func() bool {
+	loop := requestLoop()
+	loop.RepeatUntil(wanted, func() bool {
 		var err error
 		l, err = t.waitForLease(wanted)
 		if err != nil {
@@ -79,7 +79,7 @@ func (t task) waitForLease(wanted context.Context) (*client.Lease, error) {
 			<-wanted.Done() // the end of the membership cancels wanted, too
 		case err == nil:
 			return l, nil
-		case permanent(err): // no retry can fix it
+		case isPermanent(err):
 			t.membership.end(err) // stops the worker, and cancels wanted
 		case !errors.Is(err, client.ErrHeld): // ErrHeld only means that this short wait has timed out
 			return nil, err
@@ -104,7 +104,7 @@ func (t task) hold(wanted context.Context, l *client.Lease) {
 	select {
 	case <-ctx.Done(): // the lease is lost, or the Func has failed
 	case <-wanted.Done():
-		// closedWithin waits up to the given time for a channel to be closed. If ctx is done by then, skip the finishing.
+		// If ctx is done during the head start, skip the finishing.
 		if closedWithin(ctx.Done(), headStart) {
 			break
 		}

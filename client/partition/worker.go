@@ -61,13 +61,13 @@ func newWorker(g group, s settings, work Func) *worker {
 func (w *worker) run(ctx context.Context) (fatal error) {
 	defer w.running.Wait()
 	w.awaitNewMembers(ctx) // waits until recent joiners prove to be alive, since one may be this worker before a crash
-	loop := requestLoop()  // Until repeats the function, with backoff, until it returns true
-	loop.Until(ctx, func() bool {
+	loop := requestLoop()
+	loop.RepeatUntil(ctx, func() bool {
 		if ctx.Err() != nil {
 			return true
 		}
 		err := w.participate(ctx) // joins, and keeps the share up to date until the membership ends
-		if permanent(err) && ctx.Err() == nil {
+		if isPermanent(err) && ctx.Err() == nil {
 			fatal = err
 			return true
 		}

@@ -80,8 +80,8 @@ func (m *member) run(ctx context.Context) error {
 
 // acquire tries to acquire a slot until it succeeds, ctx is done, or it gets an error that no retry can fix.
 func (m *member) acquire(ctx context.Context) (l *client.Lease, err error) {
-	loop := requestLoop() // Until repeats the function, with backoff, until it returns true
-	loop.Until(ctx, func() bool {
+	loop := requestLoop()
+	loop.RepeatUntil(ctx, func() bool {
 		// First try without waiting. A waiting acquire needs a connection of its own, so after an outage every member
 		// of the group would make an extra TLS handshake.
 		l, err = m.client.Acquire(ctx, m.name, m.opts...)
@@ -97,8 +97,7 @@ func (m *member) acquire(ctx context.Context) (l *client.Lease, err error) {
 			err = fmt.Errorf("the client's margin must be shorter than the TTL: %w", err)
 			return true
 		}
-		// Stop after a success, or after an error that no retry can fix.
-		if err == nil || permanent(err) || errors.Is(err, client.ErrClosed) {
+		if err == nil || isPermanent(err) || errors.Is(err, client.ErrClosed) {
 			return true
 		}
 		m.failures.warn(ctx, "joining the group failed, trying again", m.name, err)
@@ -120,7 +119,7 @@ func (m *member) stay(ctx context.Context) {
 
 // leave releases the member's leases, even if ctx is done.
 func (m *member) leave(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.CleanupTimeout) // five seconds
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.CleanupTimeout)
 	defer cancel()
 	for _, l := range []*client.Lease{m.former, m.latest} {
 		if l != nil {

@@ -58,9 +58,9 @@ func validate(c *client.Client, group string) error {
 	return nil
 }
 
-// permanent reports whether no retry can fix err, because the cluster has refused the request itself or its
+// isPermanent reports whether no retry can fix err, because the cluster has refused the request itself or its
 // credentials. A refusal without a code comes from a proxy, and may be temporary.
-func permanent(err error) bool {
+func isPermanent(err error) bool {
 	refusal, ok := errors.AsType[*client.Error](err)
 	if !ok || refusal.Code == "" {
 		return false

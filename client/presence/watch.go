@@ -101,10 +101,10 @@ func (o *observer) yieldViews(ctx context.Context, yield func(View, error) bool)
 // run repeats follow until ctx is done, or it gets an error that no retry can fix.
 func (o *observer) run(ctx context.Context) (err error) {
 	var failures failureLog // logs at most one warning a minute
-	loop := requestLoop()   // Until repeats the function, with backoff, until it returns true
-	loop.Until(ctx, func() bool {
+	loop := requestLoop()
+	loop.RepeatUntil(ctx, func() bool {
 		err = o.follow(ctx)
-		if permanent(err) {
+		if isPermanent(err) {
 			return true
 		}
 		if !errors.Is(err, errReadAgain) {
@@ -121,9 +121,8 @@ func (o *observer) run(ctx context.Context) (err error) {
 // follow opens a watch, reads the members once the watch is connected, and then applies the events to the roster.
 // It always returns an error.
 //
-// If the watch is disconnected for reconnectTime (four seconds), follow returns errReadAgain, so that run starts
-// again with a new read. A watch that resumed after so long would replay old events, and outdated lists would
-// be yielded as current.
+// If the watch is disconnected for reconnectTime, follow returns errReadAgain, so that run starts again with a new
+// read. A watch that resumed after so long would replay old events, and outdated lists would be yielded as current.
 func (o *observer) follow(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -177,7 +176,7 @@ func (o *observer) follow(ctx context.Context) error {
 func (o *observer) read(ctx context.Context) (err error) {
 	var l *client.LeaseStatus
 	loop := requestLoop()
-	loop.Until(ctx, func() bool {
+	loop.RepeatUntil(ctx, func() bool {
 		l, err = o.client.GetLease(ctx, o.name)
 		return err != nil || !l.Blocked
 	})

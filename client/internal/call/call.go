@@ -102,9 +102,8 @@ type call struct {
 func (c *Caller) Do(ctx context.Context, req *Request, document any) (Answer, error) {
 	call := &call{Caller: c, req: *req, loop: c.NewLoop(req.Wait)}
 	call.req.document = document
-	// runOrCleanUp calls run. It substitutes a short context if the call is a release or cancel, and ctx is done.
 	answer, err := call.runOrCleanUp(ctx)
-	req.Stretch = call.req.Stretch // a later call with req keeps the timeouts that this call has lengthened
+	req.TimeoutMultiplier = call.req.TimeoutMultiplier // a later call with req keeps the timeouts that this call has lengthened
 	if err == nil {
 		answer.copyTo(document)
 	}
@@ -119,7 +118,7 @@ func (c *Caller) Do(ctx context.Context, req *Request, document any) (Answer, er
 // run chooses the idempotency key, and runs the retry loop.
 func (c *call) run(ctx context.Context) (Answer, error) {
 	c.loop.ReadOnly = c.req.ReadOnly
-	c.loop.Check = c.req.Check // an optional callback that runs before each attempt; its error ends the call
+	c.loop.Check = c.req.Check
 	c.tryWithoutWait = c.req.OnQueue != nil
 	switch {
 	case c.req.ReadOnly: // a read needs no idempotency key
@@ -136,7 +135,7 @@ func (c *call) run(ctx context.Context) (Answer, error) {
 		last = c.attempt(ctx, node)
 		reviewed := c.review(ctx, last.Result)
 		if c.isLastAttempt(reviewed) { // only ever true with sendOnce
-			reviewed.Next = retry.Never // don't retry
+			reviewed.Next = retry.Never
 		}
 		return reviewed
 	})
@@ -164,12 +163,12 @@ func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
 		return c.longPoll(ctx, node)
 	}
 	a := c.newAttempt(node)
-	// Three kinds of call are not hedged: an acquire, a request that has switched hedging off (NoLateAnswer), and any
+	// Three kinds of call are not hedged: an acquire, a request that has switched hedging off (NoHedging), and any
 	// call of a client without retries.
 	//
 	// Hedging abandons the attempts that lose. For an acquire, a node of an older version may then cancel a grant that
-	// it has already delivered. So an acquire's timeouts are stretched instead.
-	if c.req.isAcquire() || c.req.NoLateAnswer || c.Config.NoRetry {
+	// it has already delivered. So an acquire's timeouts are doubled instead.
+	if c.req.isAcquire() || c.req.NoHedging || c.Config.NoRetry {
 		return c.sendPlain(ctx, a)
 	}
 	return c.sendHedged(ctx, a)
@@ -178,11 +177,10 @@ func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
 // review adjusts the result of an attempt by what is known about the whole call, before the retry loop sees the result.
 // It also prepares the next attempt, with longer timeouts or a new idempotency key where needed.
 func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
-	// If the client timed out on an acquire, give the next attempt more time: Stretch.After doubles the timeouts if
-	// r.Err is a timeout. The planned end of one request of a long wait doesn't count. It has Next set to AtOnce, which
-	// means "retry without a pause".
+	// If the client timed out on an acquire, give the next attempt more time. The planned end of one request of a long
+	// wait, which is retried at once, doesn't count.
 	if r.Verdict == retry.Unknown && r.Next != retry.AtOnce && c.req.isAcquire() {
-		c.req.Stretch.After(r.Err)
+		c.req.TimeoutMultiplier.DoubleIfTimedOut(r.Err)
 	}
 	refusal, isRefusal := r.Err.(*Refusal)
 	// The try without waiting found the lease taken. Notify the application, and ask again, now with the wait.
@@ -197,16 +195,16 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 		return r
 	}
 	if c.req.Wait > Forever/2 { // an endless wait
-		c.AwaitRoute(&r) // retry after a proxy's 404, which an ingress sends while it is being reconfigured
+		c.RetryIfLostRoute(&r)
 	}
 	switch {
-	// A 429 (busy) must not end the wait: the waiter's own previous request may still count against the node's limit.
-	case c.queued && refusal.busy():
+	// A 429 must not end the wait: the waiter's own previous request may still count against the node's limit.
+	case c.queued && refusal.tooManyRequests():
 		r.Verdict = retry.Unavailable
 	// The idempotency key has expired, but no attempt was applied. So it is safe to start again in a new lane.
 	case refusal.Code == wire.CodeKeyExpired && c.loop.Outcome == retry.NotApplied:
 		// A new lane helps unless the refused idempotency key had no expiry, and was the first of its lane.
-		newLaneHelps := c.Keys.Expired(c.lane, c.key)
+		newLaneHelps := c.Keys.NoteExpired(c.lane, c.key)
 		if newLaneHelps {
 			c.useLane(ctx, wire.Lane{})
 			r.Next = retry.AtOnce

@@ -8,8 +8,8 @@
 //     its verdict.
 //   - A document is the JSON body of a request or answer, or the struct of package wire that holds it.
 //   - A plain request is an ordinary HTTP request, as opposed to a line on a stream.
-//   - An attempt is overdue when its timeout has passed. To hedge is to keep it open while the retry runs. To stretch
-//     is to close it, and double the timeout of the retry: see [retry.Stretch].
+//   - An attempt is overdue when its timeout has passed. To hedge is to keep it open while the retry runs. A call that
+//     does not hedge closes it, and may double the timeout of the retry: see [retry.TimeoutMultiplier].
 //   - A probe is a GET of /livez, which checks that a node is alive while a long request is open.
 //
 // These files have the kinds of attempt:
@@ -92,7 +92,7 @@ func (c *Caller) NewLoop(wait time.Duration) retry.Loop {
 		Wait:           wait,
 		Patience:       c.Config.Patience,
 		ConnectTimeout: c.Config.ConnectTimeout,
-		KeyLifetime:    idempotency.Lifetime, // how long a call may be retried under one idempotency key
+		KeyLifetime:    idempotency.Lifetime,
 	}
 	if wait > Forever/2 { // an endless wait
 		limits.ConnectTimeout = c.Config.EndlessConnectTimeout
@@ -103,7 +103,7 @@ func (c *Caller) NewLoop(wait time.Duration) retry.Loop {
 // Retry runs a loop from NewLoop, and picks a node for each attempt. While the auth token is being rotated, it also
 // retries after a 401. If a wait or a watch keeps failing, it logs the cause.
 func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endpoints.Endpoint) retry.Result) error {
-	var streak failureStreak // tracks how long the attempts have kept failing
+	var streak failureStreak
 	return loop.Run(ctx, func() retry.Result {
 		node := c.Pick()
 		var began time.Time
@@ -116,10 +116,9 @@ func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endp
 			streak = failureStreak{}
 			return result
 		}
-		// Spare is the number of other configured endpoints. The loop skips that many pauses after failures to connect.
-		loop.Spare = c.Nodes.Spare()
+		loop.OtherNodes = c.Nodes.OtherNodeCount()
 		// Temporary makes the loop retry a refusal, which would otherwise end the call.
-		result.Temporary = result.Temporary || c.awaitsToken(result.Err)
+		result.Temporary = result.Temporary || c.mayEndWithRotation(result.Err)
 		retryable := result.Verdict == retry.Unavailable || result.Verdict == retry.Unknown || result.Temporary
 		// A wait or a watch may keep retrying without returning an error, so log why it is failing.
 		if loop.Limits.Wait > 0 && retryable && ctx.Err() == nil {
@@ -129,33 +128,32 @@ func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endp
 			}
 		}
 		// With NoRetry, stop once an attempt was sent, or once all addresses of the node's DNS name have been tried.
-		// Siblings is the number of that name's other addresses.
-		if c.Config.NoRetry && (result.Sent || loop.Attempts > c.Nodes.Siblings(node)) {
+		if c.Config.NoRetry && (result.Sent || loop.Attempts > c.Nodes.OtherAddressCount(node)) {
 			result.Next = retry.Never
 		}
 		return result
 	})
 }
 
-// awaitsToken reports whether err is a 401 that may stop once the rotation of the auth token is complete.
-func (c *Caller) awaitsToken(err error) bool {
+// mayEndWithRotation reports whether err is a 401 that may stop once the rotation of the auth token is complete.
+func (c *Caller) mayEndWithRotation(err error) bool {
 	refusal, ok := errors.AsType[*Refusal](err)
 	return ok && refusal.Status == http.StatusUnauthorized && c.Credentials.Rotating(c.Config.Patience)
 }
 
-// LostRoute reports whether err is a 404 from a proxy, although the client has reached the cluster before. An ingress
+// IsLostRoute reports whether err is a 404 from a proxy, although the client has reached the cluster before. An ingress
 // answers 404 while it is being reconfigured.
-func (c *Caller) LostRoute(err error) bool {
+func (c *Caller) IsLostRoute(err error) bool {
 	refusal, ok := errors.AsType[*Refusal](err)
 	// A node's 404 would have an error code or the node's name.
 	fromProxy := ok && refusal.Status == http.StatusNotFound && refusal.Code == "" && refusal.Node == ""
-	return fromProxy && c.Nodes.HasWorked() // HasWorked: some node has answered before
+	return fromProxy && c.Nodes.EverAnswered()
 }
 
-// AwaitRoute marks r as temporary and logs a warning, if its error is a proxy's 404 (see LostRoute). The retry loop
-// then retries the call. With NoRetry, AwaitRoute does nothing.
-func (c *Caller) AwaitRoute(r *retry.Result) {
-	if !c.Config.NoRetry && c.LostRoute(r.Err) {
+// RetryIfLostRoute marks r as temporary and logs a warning, if its error is a proxy's 404 (see IsLostRoute). The retry
+// loop then retries the call. With NoRetry, RetryIfLostRoute does nothing.
+func (c *Caller) RetryIfLostRoute(r *retry.Result) {
+	if !c.Config.NoRetry && c.IsLostRoute(r.Err) {
 		r.Temporary = true
 		c.WarnOfLostRoute(r.Err)
 	}

@@ -68,11 +68,11 @@ func (c *call) startHedged(ctx context.Context, a *attempt) context.CancelFunc {
 // If a is overdue and was sent, sendHedged returns the verdict Unknown (it may have been applied), so that the retry
 // loop starts the next attempt. The request stays open meanwhile.
 func (c *call) sendHedged(ctx context.Context, a *attempt) result {
-	// The attempt's timeout now only says when it is overdue. The request is closed later, after MaxStretch (4) times
-	// as long.
+	// The attempt's timeout now only says when it is overdue. The request is closed later, after a multiple of that
+	// time.
 	overdueAfter := a.timeout
 	a.overdueAfter = overdueAfter
-	a.timeout *= retry.MaxStretch
+	a.timeout *= retry.MaxMultiplier
 	cancel := c.startHedged(ctx, a)
 	timer := clock.NewTimer(overdueAfter)
 	defer timer.Stop()
@@ -92,13 +92,12 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 			}
 		case <-timer.C:
 			// If this process itself was stalled, the answer may be waiting to be read, so allow a little more time.
-			extended := timer.Extend() // restarts the timer once, and only if it has fired late
+			extended := timer.ExtendIfLate()
 			if extended {
 				continue
 			}
 			c.markSilent(a) // the next attempt goes to another node
-			// Overdue builds the timeout error, and explainTimeout adds whether the TLS handshake was unfinished.
-			overdue = a.explainTimeout(Overdue(a.node, overdueAfter))
+			overdue = a.explainTimeout(OverdueError(a.node, overdueAfter))
 			if c.wasSent(a) {
 				return failed(retry.Unknown, true, overdue) // true: the request was sent
 			}

@@ -35,7 +35,7 @@ func (c *call) runOrCleanUp(ctx context.Context) (Answer, error) {
 	shortCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastAttemptTimeout)
 	defer cancel()
 	c.sendOnce = true
-	c.req.NoLateAnswer = true // don't hedge
+	c.req.NoHedging = true
 	answer, err := c.run(shortCtx)
 	// If no answer has decided the call, name the original context's error as the cause, and not that of shortCtx.
 	if failure, ok := err.(*Failure); ok {
@@ -52,7 +52,7 @@ func isDone(ctx context.Context) bool {
 
 // isLastAttempt reports whether a call with sendOnce must stop after the attempt with result r. It must stop if the
 // retry loop would otherwise pause and retry (AfterBackoff), and either the request was sent, or no node is left to
-// try. Spare is the number of configured endpoints minus one.
+// try.
 func (c *call) isLastAttempt(r retry.Result) bool {
-	return c.sendOnce && r.Next == retry.AfterBackoff && (r.Sent || c.loop.Attempts > c.Nodes.Spare())
+	return c.sendOnce && r.Next == retry.AfterBackoff && (r.Sent || c.loop.Attempts > c.Nodes.OtherNodeCount())
 }

@@ -35,9 +35,9 @@ func (c *call) newWaitAttempt(node *endpoints.Endpoint) (*attempt, error) {
 		left = 0
 	}
 	a := c.newAttempt(node)
-	a.waits = true // use the connection pool for long requests
-	// Have the node probed while the request is open. Stretch.Of lengthens the timeout if earlier attempts timed out.
-	a.probeTimeout = c.req.Stretch.Of(minProbeTimeout)
+	a.longLived = true
+	// Have the node probed while the request is open.
+	a.probeTimeout = c.req.TimeoutMultiplier.Apply(minProbeTimeout)
 	a.partOfWait = left > PollTime
 	if a.partOfWait {
 		a.timeout = PollTime
@@ -70,7 +70,7 @@ func (c *call) longPoll(ctx context.Context, node *endpoints.Endpoint) result {
 	polls.start(ctx, a)
 	var checkToken <-chan time.Time
 	if tokenMayChange {
-		checkToken = time.Tick(credentials.RereadEvery) // as often as the token file is reread
+		checkToken = time.Tick(credentials.RereadEvery)
 	}
 	// A case that neither returns nor continues goes on to send the next poll, below the select.
 	for {

@@ -29,9 +29,8 @@ type failureStreak struct {
 
 // add records an attempt that has just failed, and reports whether the streak has lasted long enough for a warning.
 func (s *failureStreak) add(attemptBegan time.Time) bool {
-	// A request of a wait normally stays open for PollTime (25 seconds). At a hung node, failed probes would end it
-	// much sooner. So if the attempt stayed open for over half of PollTime, the node was working, and this failure
-	// begins a new streak.
+	// A request of a wait normally stays open for PollTime. At a hung node, failed probes would end it much sooner. So
+	// if the attempt stayed open for over half of PollTime, the node was working, and this failure begins a new streak.
 	nodeWorked := time.Since(attemptBegan) > PollTime/2
 	if s.began.IsZero() || nodeWorked {
 		s.began = time.Now()

@@ -109,8 +109,8 @@ func (c *Caller) probeUntilSilent(ctx context.Context, target probeTarget) {
 		case err == nil:
 			missed = 0
 			// Allow the next probe twice the time that this one took, but at least minProbeTimeout, and at most
-			// MaxStretch (4) times minProbeTimeout.
-			timeout = max(minProbeTimeout, min(2*time.Since(began), retry.MaxStretch*minProbeTimeout))
+			// a multiple of it.
+			timeout = max(minProbeTimeout, min(2*time.Since(began), retry.MaxMultiplier*minProbeTimeout))
 		case !transport.OutOfDescriptors(err): // a lack of file descriptors here is not the node's fault
 			missed++
 			// Ping another node, to learn whether this node or the network is at fault. The second argument is how long

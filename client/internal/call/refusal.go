@@ -72,12 +72,12 @@ func (r *Refusal) withdrawn() bool {
 	return denied && r.Reason == wire.ReasonCancelled
 }
 
-func (r *Refusal) busy() bool { return r.Status == http.StatusTooManyRequests }
+func (r *Refusal) tooManyRequests() bool { return r.Status == http.StatusTooManyRequests }
 
-// judge turns a refusal, from a stream or from a plain response, into the result of an attempt. Unless the refusal is
-// the cluster's decision (verdict Refused), it marks the node as failed, so that the next attempt goes to another node.
-// leader is the URL of the node to prefer next, or "".
-func (c *Caller) judge(node *endpoints.Endpoint, req *Request, refusal *Refusal, leader string) result {
+// judgeRefusal turns a refusal, from a stream or from a plain response, into the result of an attempt. Unless the
+// refusal is the cluster's decision (verdict Refused), it marks the node as failed, so that the next attempt goes to
+// another node. leader is the URL of the node to prefer next, or "".
+func (c *Caller) judgeRefusal(node *endpoints.Endpoint, req *Request, refusal *Refusal, leader string) result {
 	verdict := refusal.verdict()
 	// For some requests, a 404 does not prove that no earlier attempt was applied. For example, that attempt may itself
 	// have removed the thing that is now not found.
@@ -122,8 +122,8 @@ func otherSender(node *endpoints.Endpoint, resp *http.Response) string {
 	if resp.Request == nil { // the application's transport need not set it
 		return fmt.Sprintf("a proxy or other server at %s, not from fencepost", node.URL)
 	}
-	proxy := node.HTTP.Proxy(resp.Request) // describes the proxy from http_proxy or https_proxy; "" if none is used
-	if proxy != "" && resp.TLS == nil {    // a response that came over TLS can't be from the https_proxy, which only tunnels
+	proxy := node.HTTP.DescribeProxy(resp.Request)
+	if proxy != "" && resp.TLS == nil { // a response that came over TLS can't be from the https_proxy, which only tunnels
 		return fmt.Sprintf("%s, not from fencepost; to bypass the proxy, add %s to no_proxy", proxy, resp.Request.URL.Hostname())
 	}
 	return fmt.Sprintf("a proxy or other server at %s, not from fencepost", resp.Request.URL.Host)

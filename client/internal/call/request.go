@@ -37,8 +37,8 @@ type Request struct {
 	Check func() error
 	// Cleanup is true for a release or a cancel. Such a call gets one short attempt even if its context is done.
 	Cleanup bool
-	// NoLateAnswer switches hedging off: an overdue attempt is closed before the next one starts.
-	NoLateAnswer bool
+	// NoHedging switches hedging off: an overdue attempt is closed before the next one starts.
+	NoHedging bool
 	// Ambiguous404 is true if the call may have been applied even though its last attempt got a 404. For example, an
 	// earlier attempt may itself have removed the thing that is now not found, or the last attempt may have reached a
 	// node of an older version that lacks the route.
@@ -51,8 +51,8 @@ type Request struct {
 	WaitBody func(left time.Duration) ([]byte, error) // builds the body for the remaining wait; replaces Body if Wait is set
 	// OnQueue, if set, is called before the acquire joins the queue. To learn whether it must queue, the call first
 	// asks without waiting, under a separate idempotency key. So OnQueue requires Wait, and can't be combined with Key.
-	OnQueue func()
-	Stretch retry.Stretch // lengthens the acquire's timeouts; Do updates it, so that a later call can reuse it
+	OnQueue           func()
+	TimeoutMultiplier retry.TimeoutMultiplier // lengthens the acquire's timeouts; Do updates it, so that a later call can reuse it
 
 	document any // points to a value of the answer's type; attempts only use its type
 }

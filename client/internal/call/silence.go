@@ -8,15 +8,15 @@ import (
 // This file handles an attempt that gets no response. Either the node is slow or hangs, or a NAT has silently dropped
 // the client's connections. In the second case, the other idle connections are probably dead too, and must be closed.
 //
-// An attempt's flag connSuspect is set if a NAT may have dropped its connection: the connection was reused or idle, or
-// carries a wait. For such an attempt, this file calls two methods of the client's set of endpoints:
+// A NAT may have dropped an attempt's connection if that was reused or idle, or carries a wait. For such an attempt,
+// this file calls two methods of the client's set of endpoints:
 //
 //   - CheckNetwork pings another node on an existing connection. An answer shows that the network works.
 //   - CloseSuspects closes the idle connections to the silent node. Unless the network is known to work, it closes
 //     those to all other nodes too.
 
-// answerTime returns how long the node may be unresponsive before the client turns to another node.
-func (a *attempt) answerTime() time.Duration {
+// maxSilence returns how long the node may be unresponsive before the client turns to another node.
+func (a *attempt) maxSilence() time.Duration {
 	// A waiting acquire expects no early response. It leaves the node after maxMissedProbes unanswered probes in a row.
 	if a.probeTimeout > 0 {
 		return maxMissedProbes * a.probeTimeout
@@ -25,13 +25,13 @@ func (a *attempt) answerTime() time.Duration {
 	return cmp.Or(a.overdueAfter, a.timeout)
 }
 
-// checkNetworkIfSilent starts a timer for half of the attempt's answerTime. When it fires, it checks the network, if
+// checkNetworkIfSilent starts a timer for half of the attempt's maxSilence. When it fires, it checks the network, if
 // the attempt's connection may have been dropped. The result tells a later CloseSuspects which connections to keep. The
 // caller stops the timer when the attempt has ended.
 func (c *Caller) checkNetworkIfSilent(a *attempt) *time.Timer {
-	return time.AfterFunc(a.answerTime()/2, func() {
-		if a.connSuspect.Load() {
-			c.Nodes.CheckNetwork(a.node, a.answerTime())
+	return time.AfterFunc(a.maxSilence()/2, func() {
+		if a.connMayBeDropped.Load() {
+			c.Nodes.CheckNetwork(a.node, a.maxSilence())
 		}
 	})
 }
@@ -44,7 +44,7 @@ func (c *Caller) checkNetworkIfSilent(a *attempt) *time.Timer {
 func (c *Caller) markSilent(a *attempt) {
 	c.Nodes.MarkSilent(a.node)
 	// Clearing the flag keeps a second markSilent for the same attempt from closing connections again.
-	if a.connSuspect.Swap(false) || c.Config.CustomTransport {
-		c.Nodes.CloseSuspects(a.node, a.answerTime())
+	if a.connMayBeDropped.Swap(false) || c.Config.CustomTransport {
+		c.Nodes.CloseSuspects(a.node, a.maxSilence())
 	}
 }

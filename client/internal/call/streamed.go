@@ -50,11 +50,11 @@ func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r re
 	case errors.Is(err, stream.ErrNotTaken): // the node has definitely not processed the operation
 		return result{}, false
 	case err != nil:
-		return c.noAnswerOnStream(node, err), true
+		return c.judgeStreamFailure(node, err), true
 	case answer.Problem == nil: // a success
 		document, err := decode(answer.Result, c.req.document)
 		if err != nil {
-			return c.noAnswerOnStream(node, fmt.Errorf("answer is not the API's: %w", err)), true
+			return c.judgeStreamFailure(node, fmt.Errorf("answer is not the API's: %w", err)), true
 		}
 		c.Nodes.MarkAnswered(node, "")
 		// conn.Header is from the response that opened the stream.
@@ -65,7 +65,7 @@ func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r re
 		conn.Retire() // it takes no new operations, and closes when the pending ones are answered
 		return result{}, false
 	case answer.Problem.Code == wire.CodeTooLarge && c.req.ReadOnly: // a plain request can carry the value
-		node.Stream.ReadTooLarge() // makes SkipRead return true for a while
+		node.Stream.ReadTooLarge()
 		return result{}, false
 	}
 	refusal := &Refusal{
@@ -74,20 +74,19 @@ func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r re
 		Leader:  conn.Header.Get(wire.HeaderLeader),
 		Index:   answer.Index,
 	}
-	// judge chooses the refusal's verdict. It gets no hint at the leader (""): only a leader accepts a stream, so the
-	// header names this same node.
-	return c.judge(node, &c.req, refusal, ""), true
+	// Give no hint at the leader: only a leader accepts a stream, so the header names this same node.
+	return c.judgeRefusal(node, &c.req, refusal, ""), true
 }
 
-// noAnswerOnStream judges an attempt on a stream that got no usable answer. The verdict is always Unknown: the attempt
-// may have been applied.
-func (c *Caller) noAnswerOnStream(node *endpoints.Endpoint, err error) result {
+// judgeStreamFailure judges an attempt on a stream that got no usable answer. The verdict is always Unknown: the
+// attempt may have been applied.
+func (c *Caller) judgeStreamFailure(node *endpoints.Endpoint, err error) result {
 	switch {
 	case errors.Is(err, context.Canceled): // the application cancelled the call, so the node is not to blame
 	// The attempt timed out, or the application's deadline passed. Even the latter counts against the node. Otherwise
 	// calls with short deadlines would never leave an unresponsive node.
 	case errors.Is(err, context.DeadlineExceeded):
-		c.Nodes.MarkSilent(node)                             // avoid the node for a while
+		c.Nodes.MarkSilent(node)
 		c.Nodes.CloseSuspects(node, c.Config.AttemptTimeout) // close idle connections that a NAT may have dropped
 	default:
 		c.Nodes.MarkFailed(node, "")

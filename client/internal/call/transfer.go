@@ -23,11 +23,11 @@ import (
 // receive a watch's events or a backup, and Restore uploads a backup.
 //
 // An attempt's verdict is Answered (a success), Refused (no attempt was applied), Rejected (this attempt was not
-// applied; don't retry), Unavailable (it was not applied; retry) or Unknown (it may have been applied; retry). Three
-// methods from other files choose the verdict of a failure, and tell c.Nodes whether the node has worked: judge for an
-// error response, foreignAnswer for a 200 that is not from a node, and noResponse if there is no response.
+// applied; don't retry), Unavailable (it was not applied; retry) or Unknown (it may have been applied; retry). The
+// methods whose names begin with "judge" choose the verdict of a failure, and tell c.Nodes whether the node has worked.
 //
-// The last argument of judge, MarkAnswered and MarkFailed is the leader's URL, as a hint for the next attempt, or "".
+// The last argument of judgeRefusal, MarkAnswered and MarkFailed is the leader's URL, as a hint for the next attempt,
+// or "".
 
 // maxDocumentBytes limits what is read of a transfer's refusal, or of the answer to a restore.
 const maxDocumentBytes = 1 << 20
@@ -66,8 +66,8 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	reqCtx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(timeout, cancel)
 	defer timer.Stop()
-	// The attempt records, through a.trace, whether the request was sent. waits selects the pool for long requests.
-	a := &attempt{node: node, timeout: timeout, waits: true}
+	// The attempt records, through a.trace, whether the request was sent.
+	a := &attempt{node: node, timeout: timeout, longLived: true}
 	req, err := node.HTTP.NewRequest(a.trace(reqCtx), http.MethodGet, node.URL+path, nil)
 	if err != nil {
 		cancel()
@@ -100,10 +100,10 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	defer cancel()
 	if refusal != nil {
 		// Any node serves watches and backups, so ignore the leader hint. Nodes differ in their limits and in the
-		// events that they still have, so try the next node even after a 429 (busy). The empty Request has no options
+		// events that they still have, so try the next node even after a 429. The empty Request has no options
 		// that affect the verdict.
-		r := c.judge(node, &Request{}, refusal, "")
-		if refusal.busy() {
+		r := c.judgeRefusal(node, &Request{}, refusal, "")
+		if refusal.tooManyRequests() {
 			r.Verdict = retry.Unavailable
 		}
 		return nil, r.Result
@@ -111,16 +111,16 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	if err == nil {
 		resp.Body.Close()
 		if !fromNode {
-			return nil, c.foreignAnswer(node, resp, errors.New("it is not "+format.name)).Result
+			return nil, c.judgeForeignAnswer(node, resp, errors.New("it is not "+format.name)).Result
 		}
 	}
 	if !inTime {
-		err = Overdue(node, timeout)
-		if proxy := node.HTTP.Proxy(req); proxy != "" {
+		err = OverdueError(node, timeout)
+		if proxy := node.HTTP.DescribeProxy(req); proxy != "" {
 			err = fmt.Errorf("through %s: %w", proxy, err)
 		}
 	}
-	return nil, c.noResponse(ctx, a, reqCtx.Err(), err).Result
+	return nil, c.judgeNoResponse(ctx, a, reqCtx.Err(), err).Result
 }
 
 // cancelOnClose is a response body that cancels its request's context when it is closed.
@@ -148,11 +148,11 @@ func readTransferRefusal(node *endpoints.Endpoint, resp *http.Response) (*Refusa
 func (c *Caller) Download(ctx context.Context, path string) (*http.Response, error) {
 	loop := c.NewLoop(0) // 0: the call does not wait in a queue
 	loop.ReadOnly = true
-	var stretch retry.Stretch // doubles the timeout after an attempt that has timed out
+	var multiplier retry.TimeoutMultiplier
 	var resp *http.Response
 	err := c.Retry(ctx, &loop, func(node *endpoints.Endpoint) (r retry.Result) {
-		resp, r = c.Open(ctx, node, path, nil, backup(), stretch.Of(c.Config.AttemptTimeout))
-		stretch.After(r.Err)
+		resp, r = c.Open(ctx, node, path, nil, backup(), multiplier.Apply(c.Config.AttemptTimeout))
+		multiplier.DoubleIfTimedOut(r.Err)
 		return r
 	})
 	return resp, err
@@ -217,16 +217,16 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 		var refusal *Refusal
 		refusal, err = readTransferRefusal(node, resp)
 		if err == nil {
-			r := c.judge(node, &Request{}, refusal, refusal.Leader).Result
-			// If the request may have been sent twice (ambiguous), an earlier sending may have been applied. Only the
+			r := c.judgeRefusal(node, &Request{}, refusal, refusal.Leader).Result
+			// If the request may have been sent twice, an earlier sending may have been applied. Only the
 			// verdict Refused proves that none was.
-			if r.Verdict != retry.Refused && a.ambiguous() {
+			if r.Verdict != retry.Refused && a.resultInDoubt() {
 				r.Verdict = retry.Unknown
 			}
 			return nil, r
 		}
 	}
-	r := c.noResponse(ctx, a, reqCtx.Err(), err).Result
+	r := c.judgeNoResponse(ctx, a, reqCtx.Err(), err).Result
 	cancel(nil)
 	// A node never restores an incomplete backup. So if only a part was sent, nothing was applied. That is not certain
 	// if the application's middleware has interfered with the request, as by resending it.
@@ -241,7 +241,7 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 // serves the upload. The caller must call stop when the upload has ended.
 func (c *Caller) watchUpload(ctx context.Context, node *endpoints.Endpoint, body *countingReader, cancelUpload func()) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	// Even with a very short patience, allow the time that it takes to miss maxMissedProbes (2) probes.
+	// Even with a very short patience, allow the time that it takes to miss maxMissedProbes probes.
 	limit := max(c.Config.Patience, maxMissedProbes*minProbeTimeout)
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -280,7 +280,7 @@ func (c *Caller) readRestored(node *endpoints.Endpoint, resp *http.Response) (*w
 	}
 	restored, err := decode(body, new(wire.Restored))
 	if err != nil {
-		return nil, c.foreignAnswer(node, resp, err).Result
+		return nil, c.judgeForeignAnswer(node, resp, err).Result
 	}
 	c.Nodes.MarkAnswered(node, resp.Header.Get(wire.HeaderLeader))
 	return restored.(*wire.Restored), retry.Result{Verdict: retry.Answered}

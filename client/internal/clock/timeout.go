@@ -7,45 +7,45 @@ import (
 
 // This file has timeouts that don't blame a node for a stall of this process. If the process was frozen or had no CPU,
 // a timeout can fire although the answer arrived long ago, and only needs to be read. So a timeout that fires late is
-// extended once. This file calls that extension a grace; it has nothing to do with a lease's grace.
+// extended once.
 
 const (
 	// A timer that fires at least minLateness after it was due shows that the process was stalled.
-	minLateness = 20 * time.Millisecond
-	maxGrace    = time.Second // the longest extension
+	minLateness  = 20 * time.Millisecond
+	maxExtension = time.Second // the longest extension
 )
 
-// Grace returns how much longer to wait for an answer whose timeout should have fired at due. It returns 0 if the
-// timeout fired on time, and otherwise a quarter of timeout, up to maxGrace. Extend each timeout only once, so that a
-// process that is always late still leaves a node that hangs.
-func Grace(due time.Time, timeout time.Duration) time.Duration {
+// StallExtension returns how much longer to wait for an answer whose timeout should have fired at due. It returns 0 if
+// the timeout fired on time, and otherwise a quarter of timeout, up to maxExtension. Extend each timeout only once, so
+// that a process that is always late still leaves a node that hangs.
+func StallExtension(due time.Time, timeout time.Duration) time.Duration {
 	if time.Since(due) < minLateness {
 		return 0
 	}
-	return min(timeout/4, maxGrace)
+	return min(timeout/4, maxExtension)
 }
 
-// A Timer is a time.Timer for the timeout of one answer, which can be extended once by a [Grace].
+// A Timer is a time.Timer for the timeout of one answer, which can be extended once, by [StallExtension].
 type Timer struct {
 	*time.Timer
 	due     time.Time
-	timeout time.Duration // set to 0 by the extension, so that Grace returns 0 from then on
+	timeout time.Duration // set to 0 by the extension, so that StallExtension returns 0 from then on
 }
 
-// NewTimer starts a timer. Call Extend when it fires.
+// NewTimer starts a timer. Call ExtendIfLate when it fires.
 func NewTimer(timeout time.Duration) Timer {
 	return Timer{time.NewTimer(timeout), time.Now().Add(timeout), timeout}
 }
 
-// Extend restarts the timer for a grace, if it has fired late and was not extended before. It reports whether it has
-// restarted the timer. If not, the timeout is final.
-func (t *Timer) Extend() bool {
-	grace := Grace(t.due, t.timeout)
-	if grace == 0 {
+// ExtendIfLate restarts the timer for an extension, if it has fired late and was not extended before. It reports
+// whether it has restarted the timer. If not, the timeout is final.
+func (t *Timer) ExtendIfLate() bool {
+	extension := StallExtension(t.due, t.timeout)
+	if extension == 0 {
 		return false
 	}
 	t.timeout = 0
-	t.Reset(grace)
+	t.Reset(extension)
 	return true
 }
 
@@ -55,16 +55,16 @@ type Timeout struct {
 	cancel context.CancelCauseFunc
 }
 
-// WithTimeout is like context.WithTimeout, but extends the timeout by a [Grace] if it fires late. After the timeout,
-// the context's Err is context.Canceled, and only context.Cause returns context.DeadlineExceeded. The caller must call
-// Cancel.
+// WithTimeout is like context.WithTimeout, but extends the timeout by [StallExtension] if it fires late. After the
+// timeout, the context's Err is context.Canceled, and only context.Cause returns context.DeadlineExceeded. The caller
+// must call Cancel.
 func WithTimeout(parent context.Context, timeout time.Duration) (context.Context, Timeout) {
 	ctx, cancel := context.WithCancelCause(parent)
 	due := time.Now().Add(timeout)
 	timer := time.AfterFunc(timeout, func() {
-		if grace := Grace(due, timeout); grace > 0 {
+		if extension := StallExtension(due, timeout); extension > 0 {
 			select {
-			case <-time.After(grace):
+			case <-time.After(extension):
 			case <-ctx.Done():
 			}
 		}

@@ -10,17 +10,13 @@ import (
 
 // This file handles URLs whose host is a DNS name. Such a URL gets one Endpoint for each IP address of the name, so
 // that the client can fail over between the addresses as it does between nodes.
-//
-// In an Endpoint, name is the DNS name, addr its one IP address, and HTTP its connection pool. In the Set, all lists
-// the endpoints, with the configured ones first, current is the one in use, and names is the DNS cache.
 
-// newEndpoint returns an endpoint for a base URL, with its own connection pool. If the URL has a DNS name that the
-// client resolves itself, the pool connects only to the endpoint's one address.
-func (s *Set) newEndpoint(base string) *Endpoint {
-	// This calls the plain function of the same name, which only fills the struct.
-	e := newEndpoint(base, transport.New(s.config, s.names.addresses))
-	e.name = e.HTTP.NameToResolve(base)
-	if e.name == "" { // the host is an IP address or a non-ASCII name, or a proxy or a custom transport resolves it
+// newPooledEndpoint returns an endpoint for a base URL, with its own connection pool. If the URL has a DNS name that
+// the client resolves itself, the pool connects only to the endpoint's one address.
+func (s *Set) newPooledEndpoint(base string) *Endpoint {
+	e := newEndpoint(base, transport.New(s.config, s.dnsCache.addresses))
+	e.dnsName = e.HTTP.NameToResolve(base)
+	if e.dnsName == "" { // the host is an IP address or a non-ASCII name, or a proxy or a custom transport resolves it
 		return e
 	}
 	// Replace the pool with one that asks this function which address to dial.
@@ -29,11 +25,11 @@ func (s *Set) newEndpoint(base string) *Endpoint {
 			return []string{addr}, nil
 		}
 		// The endpoint has no address yet, so wait for DNS. setAddresses then assigns one to it.
-		addrs, err := s.names.addresses(ctx, e.name)
+		addrs, err := s.dnsCache.addresses(ctx, e.dnsName)
 		if err != nil {
 			return nil, err
 		}
-		s.setAddresses(e.name, addrs)
+		s.setAddresses(e.dnsName, addrs)
 		return []string{cmp.Or(s.Address(e), addrs[0])}, nil
 	})
 	return e
@@ -46,8 +42,8 @@ func (s *Set) Address(e *Endpoint) string {
 	return e.addr
 }
 
-// Siblings returns how many other endpoints have e's URL: one for each further address of its DNS name.
-func (s *Set) Siblings(e *Endpoint) (count int) {
+// OtherAddressCount returns how many other endpoints have e's URL: one for each further address of its DNS name.
+func (s *Set) OtherAddressCount(e *Endpoint) (count int) {
 	for _, other := range s.List() {
 		if other != e && other.URL == e.URL {
 			count++
@@ -60,15 +56,14 @@ func (s *Set) Siblings(e *Endpoint) (count int) {
 // immediately, if the name was resolved before.
 func (s *Set) refreshNames() {
 	for _, e := range s.List() {
-		if e.name == "" {
+		if e.dnsName == "" {
 			continue
 		}
-		// cached has the addresses from the last successful lookup, or is nil.
-		cached := s.names.state(e.name).addrs
+		cached := s.dnsCache.state(e.dnsName).addrs
 		if cached != nil && s.Address(e) == "" {
-			s.setAddresses(e.name, cached)
+			s.setAddresses(e.dnsName, cached)
 		}
-		s.names.refresh(e.name)
+		s.dnsCache.refresh(e.dnsName)
 	}
 }
 
@@ -77,21 +72,21 @@ func (s *Set) refreshNames() {
 func (s *Set) setAddresses(name string, addrs []string) {
 	s.mu.Lock()
 	var all []*Endpoint
-	configured := 0 // how many endpoints at the start of all are configured ones
+	configuredCount := 0
 	// Rebuild the list in its order. Endpoints of other names stay as they are. The endpoints of each URL with this
 	// name are replaced as a group, at the position of the first one.
 	for i, e := range s.all {
 		switch {
-		case e.name != name:
+		case e.dnsName != name:
 			all = append(all, e)
 		case s.find(e.URL) == e: // e is the first endpoint of its URL; the later ones match no case
 			all = append(all, s.endpointsFor(e, addrs)...)
 		}
-		if i < s.configured {
-			configured = len(all)
+		if i < s.configuredCount {
+			configuredCount = len(all)
 		}
 	}
-	dropped := s.replace(all, configured) // installs the new list, and returns the endpoints that are not in it
+	dropped := s.replaceAll(all, configuredCount)
 	s.mu.Unlock()
 	closeIdle(dropped)
 }
@@ -100,7 +95,7 @@ func (s *Set) setAddresses(name string, addrs []string) {
 // keeps the endpoint in use until that fails, even if DNS no longer lists its address. The caller holds the mutex.
 func (s *Set) endpointsFor(first *Endpoint, addrs []string) (group []*Endpoint) {
 	// If first has no address yet, give it one. Forget its failures, which were only for lack of an address.
-	if first.unresolved() {
+	if first.awaitsDNS() {
 		first.addr = addrs[0]
 		first.markHealthy()
 	}
@@ -112,7 +107,7 @@ func (s *Set) endpointsFor(first *Endpoint, addrs []string) (group []*Endpoint) 
 	}
 	for _, addr := range addrs {
 		if !slices.ContainsFunc(group, func(e *Endpoint) bool { return e.addr == addr }) {
-			e := s.newEndpoint(first.URL)
+			e := s.newPooledEndpoint(first.URL)
 			e.addr = addr
 			group = append(group, e)
 		}

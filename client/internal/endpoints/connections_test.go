@@ -111,7 +111,7 @@ func TestASlowClusterGetsOnePing(t *testing.T) {
 		s.CheckNetwork(silent, time.Hour)
 		awaitPings(t, s)
 		for _, e := range s.all {
-			e.heardAt = time.Time{}
+			e.answeredAt = time.Time{}
 		}
 	}
 	if got := nodes[0].requests.Load() + nodes[1].requests.Load() + nodes[2].requests.Load() - 3; got != 1 {
@@ -129,7 +129,7 @@ func TestConnectionsAreWarmedOneAtATimeAndOnlyAfterAPromptPoll(t *testing.T) {
 	d := NewDiscovery(s, s.tasks)
 	afterPoll := func(what string, took time.Duration, want int32) {
 		t.Helper()
-		d.warmIfPrompt(took)
+		d.warmUnlessBusy(took)
 		awaitPings(t, s)
 		if got := nodes[1].connections.Load() + nodes[2].connections.Load(); got != want {
 			t.Fatalf("%s: %d spare connections, want %d", what, got, want)
@@ -180,7 +180,7 @@ func TestPollsGiveWayToRenewals(t *testing.T) {
 	polls := func(what string, want bool) {
 		t.Helper()
 		before := nodes[0].requests.Load()
-		_, _ = d.askBesideRenewals(t.Context(), s.all[0]) // the answer is no list of members
+		_, _ = d.askUnlessDisturbing(t.Context(), s.all[0]) // the answer is no list of members
 		if got := nodes[0].requests.Load() > before; got != want {
 			t.Fatalf("%s: a poll was sent: %v", what, got)
 		}
@@ -188,7 +188,7 @@ func TestPollsGiveWayToRenewals(t *testing.T) {
 	renewalTakes := func(took time.Duration) {
 		s.NoteRenewal(took)
 		s.renewal.at = time.Now().Add(time.Hour)
-		d.askedAt = s.renewal.at
+		d.lastPollAt = s.renewal.at
 	}
 	renewalTakes(0)
 	polls("without a connection", false)
@@ -196,7 +196,7 @@ func TestPollsGiveWayToRenewals(t *testing.T) {
 	polls("on an idle connection", true)
 	renewalTakes(slowRenewal)
 	polls("after a slow renewal", false)
-	d.askedAt = time.Now().Add(-maxPollPause)
+	d.lastPollAt = time.Now().Add(-maxPollPause)
 	polls("after the longest pause", true)
 }
 
@@ -217,7 +217,7 @@ func TestAHintCostsARenewalNoHandshake(t *testing.T) {
 
 func TestAGatewayThatClosesAConnectionStaysInUse(t *testing.T) {
 	s, _ := newTLSSet(t)
-	s.configured = 1
+	s.configuredCount = 1
 	gateway, member := s.all[0], s.all[1]
 	connect(t, member)
 	s.MarkAnswered(member, "")
@@ -269,7 +269,7 @@ func TestSilenceWithoutAnyAnswerClosesAllIdleConnections(t *testing.T) {
 func TestAnAnswerFromBeforeTheCheckKeepsNoConnection(t *testing.T) {
 	s, _ := newTLSSet(t)
 	connect(t, s.all...)
-	s.all[2].heardAt = time.Now().Add(-45 * time.Minute)
+	s.all[2].answeredAt = time.Now().Add(-45 * time.Minute)
 	s.CloseSuspects(s.all[0], time.Hour)
 	if s.all[1].HTTP.Connected() {
 		t.Error("a connection that the NAT may have forgotten is kept")

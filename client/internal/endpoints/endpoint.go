@@ -30,12 +30,12 @@ type Endpoint struct {
 	HTTP   *transport.Pool // the endpoint's own connections
 	Stream *stream.Slot    // holds the stream to the endpoint, if there is one
 
-	// name is the URL's host, if that is a DNS name which the client resolves itself. HTTP then connects only to addr.
-	// Otherwise name is "".
-	name string
+	// dnsName is the URL's host, if that is a DNS name which the client resolves itself. HTTP then connects only to
+	// addr. Otherwise dnsName is "".
+	dnsName string
 
 	// Guarded by the mutex of the Set.
-	addr        string        // the endpoint's IP address among those of name; "" if not known yet
+	addr        string        // the endpoint's IP address among those of dnsName; "" if not known yet
 	failedAt    time.Time     // when it last failed; zero if it has not failed since it last answered
 	penalty     retry.Backoff // its growing penalties; reset when it answers
 	avoidUntil  time.Time     // the end of the current penalty
@@ -43,7 +43,7 @@ type Endpoint struct {
 	pinging     bool          // a background ping is in flight
 	failedPings int           // how many pings in a row have failed
 	pingDue     time.Time     // when to ping it next, to keep its connection open while it is a spare
-	heardAt     time.Time     // when it last answered a ping or a call
+	answeredAt  time.Time     // when it last answered a ping or a call
 }
 
 func newEndpoint(base string, pool *transport.Pool) *Endpoint {
@@ -136,8 +136,8 @@ func (e *Endpoint) markHealthy() {
 	e.gone = false
 }
 
-// unresolved reports whether a request to this endpoint would have to wait for DNS.
-func (e *Endpoint) unresolved() bool { return e.name != "" && e.addr == "" }
+// awaitsDNS reports whether a request to this endpoint would have to wait for DNS.
+func (e *Endpoint) awaitsDNS() bool { return e.dnsName != "" && e.addr == "" }
 
 // lastFailure returns the time of the endpoint's last failure. When the Set fails over, it prefers the endpoint whose
 // last failure is the oldest.

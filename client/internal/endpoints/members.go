@@ -8,7 +8,7 @@ import (
 // This file has the methods through which Discovery compares a Set with the cluster's members, and updates it. A Set
 // has two kinds of endpoint: those that the application configured, which always stay, and discovered members.
 //
-// s.all lists the endpoints: the first s.configured of them are the configured ones, and the rest are discovered.
+// s.all lists the endpoints: the first s.configuredCount of them are the configured ones, and the rest are discovered.
 // s.current is the one in use. An endpoint is "gone" if it is configured, but is not a member and has stopped serving.
 // A failover prefers other endpoints to it.
 
@@ -16,18 +16,18 @@ import (
 // endpoint and connections.
 func (s *Set) setMembers(urls []string) {
 	s.mu.Lock()
-	all := slices.Clone(s.all[:s.configured])
-	for _, e := range s.all[s.configured:] {
+	all := slices.Clone(s.all[:s.configuredCount])
+	for _, e := range s.all[s.configuredCount:] {
 		if slices.Contains(urls, e.URL) {
 			all = append(all, e)
 		}
 	}
 	for _, url := range urls {
 		if url != "" && !slices.ContainsFunc(all, func(e *Endpoint) bool { return e.URL == url }) {
-			all = append(all, s.newEndpoint(url))
+			all = append(all, s.newPooledEndpoint(url))
 		}
 	}
-	dropped := s.replace(all, s.configured) // installs the new list, and returns the endpoints that are not in it
+	dropped := s.replaceAll(all, s.configuredCount)
 	s.mu.Unlock()
 	closeIdle(dropped)
 }
@@ -44,7 +44,7 @@ func (s *Set) knows(urls ...string) bool {
 func (s *Set) behindGateways(members []string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	configured := s.all[:s.configured]
+	configured := s.all[:s.configuredCount]
 	// A URL with a DNS name has several endpoints, which are adjacent. So there are several different URLs exactly if
 	// the first and the last differ.
 	several := configured[0].URL != configured[len(configured)-1].URL
@@ -52,16 +52,16 @@ func (s *Set) behindGateways(members []string) bool {
 }
 
 // nonMembers returns the configured endpoints whose URLs are not among members, so that the caller can check whether
-// they are gone. It leaves out the endpoint in use, and those whose DNS name has no address yet (unresolved).
+// they are gone. It leaves out the endpoint in use, and those whose DNS name has no address yet.
 //
 // As a side effect, it clears the mark "gone" of the configured endpoints that are members.
 func (s *Set) nonMembers(members []string) (list []*Endpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, e := range s.all[:s.configured] {
+	for _, e := range s.all[:s.configuredCount] {
 		if e.isAmong(members) {
 			e.gone = false
-		} else if e != s.current && !e.unresolved() {
+		} else if e != s.current && !e.awaitsDNS() {
 			list = append(list, e)
 		}
 	}

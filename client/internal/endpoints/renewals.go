@@ -15,7 +15,7 @@ import (
 //   - A poll runs right after a renewal, on the connection that the renewal has left idle.
 //   - Polls are skipped while renewals are slow.
 //
-// "Recent" means within pollEvery, the usual interval between polls (5 seconds).
+// "Recent" means within pollEvery, the usual interval between polls.
 
 const (
 	// A renewal that takes slowRenewal or longer shows that the cluster is busy.
@@ -54,15 +54,15 @@ func (s *Set) NoteMembers(digest string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.members = membersDigest{digest, time.Now()}
+	s.latestDigest = membersDigest{digest, time.Now()}
 }
 
-// confirms reports whether listing, the answer to an earlier poll, is still up to date. That is so if the latest digest
-// (s.members) matches it and is recent, and the latest renewal was not slow. It returns false for a nil listing.
-func (s *Set) confirms(listing *Listing) bool {
+// isUpToDate reports whether listing, the answer to an earlier poll, is still up to date. That is so if the latest
+// digest matches it and is recent, and the latest renewal was not slow. It returns false for a nil listing.
+func (s *Set) isUpToDate(listing *Listing) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return listing != nil && listing.digest == s.members.value && time.Since(s.members.at) < pollEvery && !s.renewal.slow
+	return listing != nil && listing.digest == s.latestDigest.value && time.Since(s.latestDigest.at) < pollEvery && !s.renewal.slow
 }
 
 func (s *Set) latestRenewal() renewal {
@@ -88,21 +88,21 @@ func (s *Set) pickForPoll() *Endpoint {
 	return s.pick(s.renewal.isRecent())
 }
 
-// askBesideRenewals asks node for the members. While leases are being renewed, it returns errPollSkipped instead if the
-// latest renewal was slow, or if the poll would need a new connection. After maxPollPause without a poll, it asks
+// askUnlessDisturbing asks node for the members. While leases are being renewed, it returns errPollSkipped instead if
+// the latest renewal was slow, or if the poll would need a new connection. After maxPollPause without a poll, it asks
 // regardless.
-func (d *Discovery) askBesideRenewals(ctx context.Context, node *Endpoint) (*Listing, error) {
+func (d *Discovery) askUnlessDisturbing(ctx context.Context, node *Endpoint) (*Listing, error) {
 	latest := d.set.latestRenewal()
-	if latest.isRecent() && time.Since(d.askedAt) < maxPollPause { // askedAt is the time of the last poll
+	if latest.isRecent() && time.Since(d.lastPollAt) < maxPollPause {
 		if latest.slow {
 			return nil, errPollSkipped
 		}
 		ctx = transport.WithoutDial(ctx) // fail with ErrNoIdleConnection rather than open a connection
 	}
-	cluster, err := node.Cluster(ctx) // the poll itself
+	cluster, err := node.Cluster(ctx)
 	if errors.Is(err, transport.ErrNoIdleConnection) {
 		return nil, errPollSkipped
 	}
-	d.askedAt = time.Now()
+	d.lastPollAt = time.Now()
 	return cluster, err
 }

@@ -51,13 +51,13 @@ func replacedNodes(t *testing.T, silent bool) {
 
 func TestEachAddressIsAnEndpoint(t *testing.T) {
 	s := newTestSet(t, nil, "a:1, b:1, 127.0.0.9:1")
-	if s.all[0].name == "" {
+	if s.all[0].dnsName == "" {
 		t.Skip("the environment sets a proxy")
 	}
 	check := func(want ...string) {
 		t.Helper()
 		var got []string
-		for _, n := range s.all[:s.configured] {
+		for _, n := range s.all[:s.configuredCount] {
 			got = append(got, n.addr)
 		}
 		if !slices.Equal(got, want) {
@@ -70,7 +70,7 @@ func TestEachAddressIsAnEndpoint(t *testing.T) {
 	check("127.0.0.1", "127.0.0.3", "", "") // the first is in use
 	for range 10 {
 		s.MarkSilent(s.Pick())
-		if s.Pick().unresolved() {
+		if s.Pick().awaitsDNS() {
 			t.Fatal("the next request would wait for DNS")
 		}
 	}

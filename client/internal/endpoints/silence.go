@@ -58,8 +58,7 @@ func (s *Set) CloseSuspects(e *Endpoint, timeout time.Duration) {
 // The caller holds the mutex.
 func (s *Set) networkWorks(e *Endpoint, timeout time.Duration) bool {
 	now := time.Now()
-	// heardAt is when the endpoint last answered a call or a ping.
-	answeredRecently := func(other *Endpoint) bool { return other != e && now.Sub(other.heardAt) < timeout/2 }
+	answeredRecently := func(other *Endpoint) bool { return other != e && now.Sub(other.answeredAt) < timeout/2 }
 	return now.Before(s.networkOKUntil) || slices.ContainsFunc(s.all, answeredRecently)
 }
 

@@ -37,7 +37,7 @@ const (
 	warmBelow, closeSparesFrom = 0.5, 0.75
 )
 
-// KeepWarm asks for spare connections to be maintained for the next two seconds (warmFor). It also calls Refresh, which
+// KeepWarm asks for spare connections to be maintained for the time warmFor. It also calls Refresh, which
 // starts a poll if one is due. A client calls KeepWarm regularly while it holds or awaits a lease.
 func (d *Discovery) KeepWarm() {
 	d.mu.Lock()
@@ -50,8 +50,8 @@ func (d *Discovery) KeepWarm() {
 	d.Refresh()
 }
 
-// warmIfPrompt calls warm after a poll that took pollTook, unless that duration shows a busy cluster.
-func (d *Discovery) warmIfPrompt(pollTook time.Duration) {
+// warmUnlessBusy calls warm after a poll that took pollTook, unless that duration shows a busy cluster.
+func (d *Discovery) warmUnlessBusy(pollTook time.Duration) {
 	d.mu.Lock()
 	if d.fastestPoll == 0 || pollTook < d.fastestPoll {
 		d.fastestPoll = pollTook
@@ -112,14 +112,14 @@ func (s *Set) pingDueSpare(now time.Time) {
 func (s *Set) spares() (list []*Endpoint) {
 	// The candidates are the configured endpoints. Discovered members are added if only one endpoint is configured, or
 	// if the one in use is itself a discovered member.
-	candidates := s.all[:s.configured]
+	candidates := s.all[:s.configuredCount]
 	if len(candidates) == 1 || !s.isConfigured(s.current) {
 		candidates = s.all
 	}
 	for _, e := range othersAfter(s.current, candidates) {
 		// A spare uses TLS, and has an IP address. It is not "gone" (a configured endpoint that has stopped serving).
 		// And it does not use the application's own transport, whose connections the client can't see.
-		if strings.HasPrefix(e.URL, "https:") && !e.gone && !e.unresolved() && e.HTTP.OwnsConnections() {
+		if strings.HasPrefix(e.URL, "https:") && !e.gone && !e.awaitsDNS() && e.HTTP.OwnsConnections() {
 			list = append(list, e)
 		}
 	}
@@ -132,7 +132,7 @@ func (s *Set) spares() (list []*Endpoint) {
 // wants to know whether the network works. After any response, the network counts as working for that duration.
 func (s *Set) ping(ctx context.Context, e *Endpoint, validFor time.Duration) {
 	e.postponePing()
-	answersBefore := s.answers // s.answers counts the calls that were answered
+	answersBefore := s.answerCount
 	e.pinging = s.tasks.Start(func() {
 		resp, err := e.Ping(ctx, "/livez", pingTimeout)
 		s.mu.Lock()
@@ -144,11 +144,11 @@ func (s *Set) ping(ctx context.Context, e *Endpoint, validFor time.Duration) {
 		}
 		if err == nil {
 			e.failedPings = 0
-			e.heardAt = time.Now()
+			e.answeredAt = time.Now()
 			// If a call was answered meanwhile, the stall that caused this check is over. The late response must not
 			// count for a later stall.
-			if validFor > 0 && s.answers == answersBefore {
-				s.networkOKUntil = e.heardAt.Add(validFor)
+			if validFor > 0 && s.answerCount == answersBefore {
+				s.networkOKUntil = e.answeredAt.Add(validFor)
 				s.pingedLeader = resp.Header.Get(wire.HeaderLeader) // a hint at where to go if the other node stays silent
 			}
 		}
@@ -163,7 +163,7 @@ func (s *Set) connectedSpare() *Endpoint {
 	// their last failure.
 	usable := slices.DeleteFunc(s.spares(), func(e *Endpoint) bool {
 		bypasses := s.isConfigured(s.current) && !s.isConfigured(e) // a configured endpoint may be a mandatory gateway
-		return bypasses || !e.HTTP.HasIdle() || !e.heardAt.After(e.failedAt)
+		return bypasses || !e.HTTP.HasIdle() || !e.answeredAt.After(e.failedAt)
 	})
 	if len(usable) == 0 {
 		return nil

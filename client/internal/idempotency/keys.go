@@ -77,19 +77,16 @@ func (k *Keys) ReturnLane(lane wire.Lane) {
 // Next advances lane and returns its next key, for a call that is retried for at most retryFor. If askClock is true,
 // the caller should read the cluster clock in the background, and pass it to SetClock.
 //
-// If the cluster clock is known and retryFor is short enough, the key gets an expiry: retryFor from now, plus a margin
-// of one minute (UsableAfter). The cluster can then forget the key sooner than after the usual ten minutes. That
-// matters for lanes that are not used again, and for clusters of a version without lanes.
+// If the cluster clock is known and retryFor is short enough, the key gets an expiry: retryFor from now, plus
+// UsableAfter. The cluster can then forget the key sooner than after the usual ten minutes. That matters for lanes that
+// are not used again, and for clusters of a version without lanes.
 func (k *Keys) Next(lane *wire.Lane, retryFor time.Duration) (key string, askClock bool) {
 	clock := k.clock.Load()
 	made := k.made.Add(1)
-	// With every hundredth key, ask for the clock if there is no reading, or only an old one.
 	askClock = made%AskClockEvery == 0 && (clock == nil || time.Since(clock.at) > maxClockAge)
-	// Set no expiry if the clock is unknown, or if retryFor plus the margin would exceed Lifetime.
 	if clock == nil || retryFor > Lifetime-UsableAfter {
 		return lane.NextKey(0), askClock // 0 means no expiry
 	}
-	// The expiry is the clock's reading, plus the reading's age, plus the time for which the key is needed.
 	usableFor := time.Since(clock.at) + retryFor + UsableAfter
 	return lane.NextKey(clock.ms + uint64(usableFor.Milliseconds())), askClock
 }
@@ -105,14 +102,14 @@ func (k *Keys) SetClock(ms uint64, sent time.Time) {
 // KnowsClock reports whether the cluster clock is known, so that new keys can carry an expiry.
 func (k *Keys) KnowsClock() bool { return k.clock.Load() != nil }
 
-// Expired records that a node has refused key, the latest key of lane, with key_expired. It reports whether the caller
-// should retry with a key of a new lane. That can succeed if the refusal may have one of these causes:
+// NoteExpired records that a node has refused key, the latest key of lane, with key_expired. It reports whether the
+// caller should retry with a key of a new lane. That can succeed if the refusal may have one of these causes:
 //
 //   - The key has an expiry, and the client's estimate of the cluster clock is wrong, as after the machine has slept.
-//     So Expired discards its reading of the clock.
+//     So NoteExpired discards its reading of the clock.
 //   - The lane was used before, and this process was then copied with its memory, as when a virtual machine is cloned.
 //     The copy has since sent later keys in the same lane.
-func (k *Keys) Expired(lane wire.Lane, key string) (replace bool) {
+func (k *Keys) NoteExpired(lane wire.Lane, key string) (newLaneHelps bool) {
 	k.clock.Store(nil)
 	// A key ends with KeyUntilMark and its expiry, or 0 if it has none. Sequence is how many keys the lane has made.
 	hadExpiry := !strings.HasSuffix(key, wire.KeyUntilMark+"0")

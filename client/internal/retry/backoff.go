@@ -56,8 +56,8 @@ type Schedule struct {
 	next time.Time // when the next run is due
 }
 
-// Due reports whether to do the work now. If so, it schedules the next run.
-func (s *Schedule) Due(now time.Time) bool {
+// ClaimIfDue reports whether to do the work now. If so, it schedules the next run.
+func (s *Schedule) ClaimIfDue(now time.Time) bool {
 	if now.Before(s.next) {
 		return false
 	}

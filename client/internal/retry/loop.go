@@ -30,7 +30,7 @@ type Limits struct {
 	// Patience limits the retries of a call whose context has no deadline.
 	Patience time.Duration
 	// ConnectTimeout limits the retries of a call that has reached no node. It applies only after each node has had an
-	// attempt, that is, after 1 + Loop.Spare attempts.
+	// attempt, that is, after 1 + Loop.OtherNodes attempts.
 	ConnectTimeout time.Duration
 	// KeyLifetime limits the retries of a call that may have been applied. Later, the cluster may have
 	// forgotten the idempotency key, and would apply the call again.
@@ -44,10 +44,10 @@ type Loop struct {
 	Limits  Limits
 	// ReadOnly is true if the call changes nothing, so that its attempts never change Outcome.
 	ReadOnly bool
-	// Spare is the number of other nodes that the call can try. The loop skips up to that many pauses, so that it tries
-	// those nodes immediately. It skips a pause only after an attempt that was not sent, since that has put no load on
-	// the cluster.
-	Spare int
+	// OtherNodes is the number of other nodes that the call can try. The loop skips up to that many pauses, so that it
+	// tries those nodes immediately. It skips a pause only after an attempt that was not sent, since that has put no
+	// load on the cluster.
+	OtherNodes int
 	// Urgent lets the loop skip those pauses even after attempts that were sent. Lease renewals set it.
 	Urgent bool
 	// Check, if set, is called before each attempt. An error ends the call.
@@ -103,9 +103,9 @@ func (l *Loop) Run(ctx context.Context, attempt func() Result) error {
 	}
 }
 
-// Until calls done until it returns true or ctx is done, with a pause after each false. It is for work that repeats
-// whole calls, each of which has its own outcome. done is called at least once, even if ctx is already done.
-func (l *Loop) Until(ctx context.Context, done func() bool) {
+// RepeatUntil calls done until it returns true or ctx is done, with a pause after each false. It is for work that
+// repeats whole calls, each of which has its own outcome. done is called at least once, even if ctx is already done.
+func (l *Loop) RepeatUntil(ctx context.Context, done func() bool) {
 	_ = l.Run(ctx, func() Result { // the caller gets any error through its done function
 		if done() {
 			return Result{Verdict: Answered}
@@ -136,17 +136,17 @@ func (l *Loop) ResetBackoff() {
 // record updates Outcome after a failed attempt, and keeps the most informative failure in l.last.
 func (l *Loop) record(result Result) {
 	if !l.ReadOnly {
-		l.Outcome = l.Outcome.after(result.Verdict) // Unknown makes it MaybeApplied, and Refused makes it NotApplied
+		l.Outcome = l.Outcome.after(result.Verdict)
 	}
 	switch {
 	// The attempt ended as planned, as one request of a long wait does. Its error is not worth reporting, so only
 	// remember whether it was sent.
 	case result.Next == AtOnce:
 		l.last.Sent = l.last.Sent || result.Sent
-	// An earlier attempt found a node that doesn't speak TLS (NoTLS), and this one could not connect. Keep the earlier
+	// An earlier attempt found a node that doesn't speak TLS, and this one could not connect. Keep the earlier
 	// error, which tells the user what to fix. A node that is merely down must not hide it, although a lack of
-	// resources in this process (Local) may.
-	case l.last.NoTLS && !result.Sent && !result.Local:
+	// resources in this process may.
+	case l.last.NodeLacksTLS && !result.Sent && !result.OutOfResources:
 	// Store this result if it was sent, or if no earlier one was. The result of an attempt that was sent is more
 	// informative than a later failure to connect.
 	case result.Sent || !l.last.Sent:
@@ -201,19 +201,19 @@ func (l *Loop) exceeded(limit time.Duration) bool {
 
 // unreachable reports whether every node was tried, and none accepted a connection within the connect timeout.
 func (l *Loop) unreachable() bool {
-	if l.last.Sent || l.Attempts <= l.Spare || l.Limits.ConnectTimeout == 0 {
+	if l.last.Sent || l.Attempts <= l.OtherNodes || l.Limits.ConnectTimeout == 0 {
 		return false
 	}
-	// This process lacks a resource, such as a file descriptor. A call that may still wait also waits for that.
-	if l.last.Local && l.Elapsed() < l.Limits.Wait {
+	// A call that may still wait also waits for a resource, such as a file descriptor.
+	if l.last.OutOfResources && l.Elapsed() < l.Limits.Wait {
 		return false
 	}
 	return l.Elapsed() >= l.Limits.ConnectTimeout
 }
 
-// pause sleeps for the backoff after a failed attempt, unless Spare and Urgent allow an immediate retry.
+// pause sleeps for the backoff after a failed attempt, unless OtherNodes and Urgent allow an immediate retry.
 func (l *Loop) pause(ctx context.Context, failure Result) {
-	if (l.Urgent || !failure.Sent) && l.skipped < l.Spare {
+	if (l.Urgent || !failure.Sent) && l.skipped < l.OtherNodes {
 		l.skipped++
 		return
 	}

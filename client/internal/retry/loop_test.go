@@ -115,7 +115,7 @@ func TestOnlySpareNodesAreTriedWithoutAPause(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 				defer cancel()
-				loop := Loop{Backoff: DefaultBackoff(), Spare: 2, Urgent: test.urgent}
+				loop := Loop{Backoff: DefaultBackoff(), OtherNodes: 2, Urgent: test.urgent}
 				_ = loop.Run(ctx, script(&loop, test.result))
 				if loop.Attempts != test.want {
 					t.Errorf("%d attempts, want %d", loop.Attempts, test.want)
@@ -155,7 +155,7 @@ func TestUntilCallsItsFunctionOnceAfterTheContextHasEnded(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	calls := 0
-	new(Loop).Until(ctx, func() bool {
+	new(Loop).RepeatUntil(ctx, func() bool {
 		calls++
 		return false
 	})

@@ -65,9 +65,10 @@ type Result struct {
 	// Temporary is true if the cause of a refusal or rejection may go away. The attempt is then retried while the
 	// patience lasts.
 	Temporary bool
-	// Local is true if this process lacked a resource to send the attempt, such as a file descriptor. A call that may
-	// wait, such as an acquire with a wait, then keeps retrying until its wait is over, even though it reaches no node.
-	Local bool
-	// NoTLS is true if the node answered a TLS handshake with unencrypted HTTP.
-	NoTLS bool
+	// OutOfResources is true if this process lacked a resource to send the attempt, such as a file descriptor. A call
+	// that may wait, such as an acquire with a wait, then keeps retrying until its wait is over, even though it reaches
+	// no node.
+	OutOfResources bool
+	// NodeLacksTLS is true if the node answered a TLS handshake with unencrypted HTTP.
+	NodeLacksTLS bool
 }

@@ -48,7 +48,7 @@ func NewSlot() *Slot {
 // opened, it retires the stream and returns nil.
 func (s *Slot) Conn(ctx context.Context, source *credentials.Source) *Conn {
 	open := s.open.Load()
-	if open == nil || !open.conn.usable() { // a retired or closed stream is not usable
+	if open == nil || !open.conn.usable() {
 		return nil
 	}
 	if open.credentials != source.Current(ctx) {
@@ -72,8 +72,7 @@ func (s *Slot) ClaimUpgrade() bool {
 	if s.calls < BusyCalls || s.opening {
 		return false
 	}
-	// Due returns false during the pause after the previous upgrade. If it returns true, it starts the next pause.
-	s.opening = s.upgrades.Due(now)
+	s.opening = s.upgrades.ClaimIfDue(now)
 	return s.opening
 }
 

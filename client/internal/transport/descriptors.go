@@ -18,10 +18,10 @@ func OutOfDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// leaveReserve is a net.Dialer's Control function that fails if the new socket's descriptor is in the reserve. The
-// kernel assigns the lowest free number, so a high number shows that the process as a whole is short of descriptors,
-// whether this client, another client or the application uses them.
-func leaveReserve(_, _ string, socket syscall.RawConn) error {
+// refuseReservedDescriptor is a net.Dialer's Control function that fails if the new socket's descriptor is in the
+// reserve. The kernel assigns the lowest free number, so a high number shows that the process as a whole is short of
+// descriptors, whether this client, another client or the application uses them.
+func refuseReservedDescriptor(_, _ string, socket syscall.RawConn) error {
 	limit, known := descriptorLimit()
 	if !known {
 		return nil

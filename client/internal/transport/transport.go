@@ -75,8 +75,7 @@ func (p *Pool) Direct(lookup Lookup) *Pool { return newPool(p.config, lookup, ni
 // newPool returns a pool together with its Waiting pool.
 func newPool(config Config, lookup Lookup, proxy func(*http.Request) (*url.URL, error)) *Pool {
 	p := newSinglePool(config, dialer{lookup: lookup}, idleTimeout, proxy)
-	// leaveReserve fails a dial that would take one of the process's last file descriptors.
-	p.Waiting = newSinglePool(config, dialer{lookup: lookup, control: leaveReserve}, waitingIdleTimeout, proxy)
+	p.Waiting = newSinglePool(config, dialer{lookup: lookup, control: refuseReservedDescriptor}, waitingIdleTimeout, proxy)
 	return p
 }
 
@@ -88,7 +87,7 @@ func newSinglePool(config Config, dialer dialer, idle time.Duration, proxy func(
 	// token.
 	p.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	if config.Custom != nil {
-		p.client.Transport = config.Wrapper.around(config.Custom) // around adds the middleware, if there is any
+		p.client.Transport = config.Wrapper.around(config.Custom)
 		return p
 	}
 	p.proxy = proxy
@@ -161,7 +160,7 @@ func isName(host string) bool {
 // addresses. It returns "" for an IP address, and if a proxy or the application's transport resolves the name.
 func (p *Pool) NameToResolve(base string) string {
 	u, err := url.Parse(base)
-	if err != nil || p.config.Custom != nil || p.Proxy(&http.Request{URL: u}) != "" {
+	if err != nil || p.config.Custom != nil || p.DescribeProxy(&http.Request{URL: u}) != "" {
 		return ""
 	}
 	name := u.Hostname()
@@ -172,9 +171,9 @@ func (p *Pool) NameToResolve(base string) string {
 	return name
 }
 
-// Proxy describes, for an error message, the proxy that req goes through. It omits the proxy's credentials, and returns
-// "" if there is no proxy.
-func (p *Pool) Proxy(req *http.Request) string {
+// DescribeProxy describes, for an error message, the proxy that req goes through. It omits the proxy's credentials, and
+// returns "" if there is no proxy.
+func (p *Pool) DescribeProxy(req *http.Request) string {
 	if p.proxy == nil {
 		return ""
 	}
@@ -205,7 +204,7 @@ func (p *Pool) Send(req *http.Request) (*http.Response, error) {
 		if errors.Is(err, http.ErrSchemeMismatch) {
 			err = fmt.Errorf("the server at %s does not speak TLS: to use it unencrypted, write its endpoint with http:// (%w)", req.URL.Host, failure.Err)
 		}
-		if proxy := p.Proxy(req); proxy != "" {
+		if proxy := p.DescribeProxy(req); proxy != "" {
 			err = fmt.Errorf("through %s: %w", proxy, err)
 		}
 	}

@@ -62,16 +62,16 @@ func (w *Wrapper) around(base http.RoundTripper) http.RoundTripper {
 // Wrapped reports whether the pool's requests pass through a Wrapper.
 func (p *Pool) Wrapped() bool { return p.config.Wrapper != nil }
 
-// doubtKey is the context key for NoteDoubt.
-type doubtKey struct{}
+// interferedKey is the context key for NoteInterference.
+type interferedKey struct{}
 
-// NoteDoubt returns a context for a request. If the wrapper interferes with that request, the transport sets *doubt to
-// true: the client can't be sure what the node has received. The flag stays false only if the wrapper passes the
-// request on exactly once, and returns that result.
+// NoteInterference returns a context for a request. If the wrapper interferes with that request, the transport sets
+// *interfered to true: the client can't be sure what the node has received. The flag stays false only if the wrapper
+// passes the request on exactly once, and returns that result.
 //
 // As with httptrace, the flag is in the context because http.Client passes nothing else to its transport.
-func NoteDoubt(ctx context.Context, doubt *atomic.Bool) context.Context {
-	return context.WithValue(ctx, doubtKey{}, doubt)
+func NoteInterference(ctx context.Context, interfered *atomic.Bool) context.Context {
+	return context.WithValue(ctx, interferedKey{}, interfered)
 }
 
 // outerTransport hands the requests of one pool to the wrapper.
@@ -93,8 +93,8 @@ func (t outerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 
 	resp, err := t.wrapper.outer.RoundTrip(req)
 	unchanged := r.finish(resp, err)
-	if doubt, ok := r.ctx.Value(doubtKey{}).(*atomic.Bool); ok && !unchanged {
-		doubt.Store(true)
+	if interfered, ok := r.ctx.Value(interferedKey{}).(*atomic.Bool); ok && !unchanged {
+		interfered.Store(true)
 	}
 	return resp, err
 }
