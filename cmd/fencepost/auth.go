@@ -49,14 +49,14 @@ The file also has a secret by which nodes recognize each other. Keep it private.
 Changes keep its owner, group, mode and comments, so you can make them as root.`
 	for _, sub := range c.Commands() {
 		sub.Flags().StringVar(&path, "auth-file", "auth.yaml", "the file with principals and permissions")
-		options.Declare(sub.Flags(), "auth-file", options.File, options.Check, options.HandlesEmpty)
+		options.Declare(sub.Flags(), "auth-file", options.File, options.SafetyCheck, options.HandlesEmpty)
 		sub.PreRunE = func(cmd *cobra.Command, _ []string) error {
 			// The file is saved in place, so it can't be stdin ("-").
 			if path == stream.Stdio || path == "" {
 				return exit.UsageError(errors.New("--auth-file must name a file, not a stream; a file named - is ./-"))
 			}
 			if cmd.Name() != "list" && cmd.Name() != "can" { // list and can print all of the file's warnings themselves
-				env.warnOfInvisible(path)
+				env.warnOfInvisibleCharacters(path)
 			}
 			return nil
 		}
@@ -65,17 +65,17 @@ Changes keep its owner, group, mode and comments, so you can make them as root.`
 	return options.DeclareCommand(c, options.Local)
 }
 
-// warnAbout prints a warning for each thing in p that is valid, but probably a mistake.
-func (e *environment) warnAbout(p *access.Policy) {
+// warnAboutPolicy prints a warning for each thing in p that is valid, but probably a mistake.
+func (e *environment) warnAboutPolicy(p *access.Policy) {
 	for _, w := range p.Warnings() {
 		e.warn("%v", w)
 	}
 }
 
-// warnOfInvisible warns of invisible characters in a permissions file. Call it before editing the file: such
-// characters can make the YAML mean something other than what an editor shows, and the edit would save that meaning.
+// warnOfInvisibleCharacters checks a permissions file. Call it before editing the file: invisible characters can make
+// the YAML mean something other than what an editor shows, and the edit would save that meaning.
 // It ignores a file that can't be read, since the subcommand reports that error later.
-func (e *environment) warnOfInvisible(path string) {
+func (e *environment) warnOfInvisibleCharacters(path string) {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // a pipe can't be read twice
 		return
 	}
@@ -106,8 +106,8 @@ func editPrincipal(path, name string, change func(*access.Principal) error) (pri
 	return principal, err
 }
 
-// permissionFlags adds a flag for each kind of permission. The flags store their values in p.
-func permissionFlags(c *cobra.Command, p *access.Principal) {
+// addPermissionFlags adds a flag for each kind of permission. The flags store their values in p.
+func addPermissionFlags(c *cobra.Command, p *access.Principal) {
 	f := c.Flags()
 	f.StringArrayVar(&p.Read, "read", nil, "may read leases and keys that begin with this; you can repeat the flag, as the next three")
 	f.StringArrayVar(&p.Acquire, "acquire", nil, "may acquire leases that begin with this")
@@ -173,7 +173,7 @@ With --certificate it needs no auth token, but a client certificate with that co
 				return err
 			}
 			// Warn only about the new principal, by checking a policy that has no others.
-			env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{name: principal}})
+			env.warnAboutPolicy(&access.Policy{Principals: map[string]*access.Principal{name: principal}})
 			summary, document := fmt.Sprintf("Added %s to %s.", name, *path), map[string]any{"name": name, "token": token}
 			if replaced {
 				summary = fmt.Sprintf("Replaced %s in %s: its earlier credentials and permissions are gone.", name, *path)
@@ -186,7 +186,7 @@ With --certificate it needs no auth token, but a client certificate with that co
 			return env.printToken(token, summary, "repeat the command with --replace", document)
 		},
 	}
-	permissionFlags(c, principal)
+	addPermissionFlags(c, principal)
 	c.Flags().StringVar(&principal.Certificate, "certificate", "", "common name of the client certificate that it uses in place of an auth token")
 	c.Flags().Var(&expires, "expires", "when the auth token stops working: a duration such as 90d, a date, or a time in RFC 3339")
 	c.Flags().BoolVar(&replace, "replace", false, "if the principal exists, discard its credentials and permissions; not from the environment")
@@ -213,7 +213,7 @@ func newAuthGrantCommand(env *environment, path *string) *cobra.Command {
   fencepost auth grant payroll --read bonus/ --write bonus/`,
 	}, func(name string, principal, added *access.Principal) ([]string, error) {
 		// Warn only about the added permissions, by checking a policy that has no others.
-		env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{name: added}})
+		env.warnAboutPolicy(&access.Policy{Principals: map[string]*access.Principal{name: added}})
 		return permissions.Grant(name, principal, added), nil
 	})
 }
@@ -235,7 +235,7 @@ renew, so their leases expire.`,
 // c. change gets the principal from the file, which it modifies, and the permissions given in the flags.
 func asPermissionCommand(env *environment, path *string, c *cobra.Command, change func(name string, principal, given *access.Principal) (warnings []string, err error)) *cobra.Command {
 	given := &access.Principal{}
-	permissionFlags(c, given)
+	addPermissionFlags(c, given)
 	c.Args = arguments(1, "NAME")
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		if !permissions.Any(given) {
@@ -252,8 +252,7 @@ func asPermissionCommand(env *environment, path *string, c *cobra.Command, chang
 		for _, w := range warnings {
 			env.warn("%s", w)
 		}
-		// permissions.Flags writes the principal's permissions as flags, such as --read "jobs/".
-		return env.printf(permissions.Document(args[0], principal), "%s now has %s\n", args[0], permissions.Flags(principal))
+		return env.printf(permissions.Document(args[0], principal), "%s now has %s\n", args[0], permissions.AsFlags(principal))
 	}
 	return c
 }
@@ -302,7 +301,7 @@ func newAuthRotateCommand(env *environment, path *string) *cobra.Command {
 			if principal.OldTokenHash != "" {
 				ifLost += " with --replace-new"
 			}
-			return env.printToken(token, permissions.Rotated(name, principal), ifLost, document)
+			return env.printToken(token, permissions.RotationSummary(name, principal), ifLost, document)
 		},
 	}
 	f := c.Flags()
@@ -358,11 +357,11 @@ Any principal may ask.`,
 			if err != nil {
 				return err
 			}
-			members, err := permissions.Wait(ctx, c, p.Digest()) // members is the number of nodes
+			nodeCount, err := permissions.Wait(ctx, c, p.Digest())
 			if err != nil {
 				return err
 			}
-			return env.printf(map[string]any{"permissions": p.Digest(), "nodes": members}, "%d of %[1]d nodes use the permissions %s\n", members, p.Digest())
+			return env.printf(map[string]any{"permissions": p.Digest(), "nodes": nodeCount}, "%d of %[1]d nodes use the permissions %s\n", nodeCount, p.Digest())
 		}),
 	}
 	return options.DeclareCommand(c, options.Client)
@@ -376,12 +375,12 @@ func newAuthListCommand(env *environment, path *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			env.warnAbout(p)
+			env.warnAboutPolicy(p)
 			if p.OldNodeSecret != "" {
 				env.warn("the old node secret is still accepted: 'fencepost auth rotate-secret --help' shows how to finish")
 			}
 			documents, rows := permissions.List(p)
-			return env.table(map[string]any{"principals": documents, "permissions": p.Digest()}, rows...)
+			return env.printTable(map[string]any{"principals": documents, "permissions": p.Digest()}, rows...)
 		},
 	}
 }
@@ -419,7 +418,7 @@ have all expired may do nothing.`,
 			if err != nil {
 				return err
 			}
-			env.warnAbout(policy)
+			env.warnAboutPolicy(policy)
 			action, prefix := access.Action(args[1]), strings.Join(args[2:], "") // prefix is "" if left out
 			if !slices.Contains(access.Actions(), action) {
 				return exit.UsageError(fmt.Errorf("%q is none of %v", args[1], access.Actions()))
@@ -429,7 +428,7 @@ have all expired may do nothing.`,
 				return fmt.Errorf("%s has no principal %q", *path, args[0])
 			}
 			if allowed && !permissions.CanAuthenticate(policy.Principals[args[0]]) {
-				allowed = false // its auth tokens have expired, which warnAbout has reported
+				allowed = false // its auth tokens have expired, which warnAboutPolicy has reported
 			}
 			// "yes" goes to stdout, and "no" is returned as an error, for exit code 1. JSON is printed in both cases.
 			if allowed || env.output == outputJSON {

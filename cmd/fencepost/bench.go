@@ -95,7 +95,7 @@ func printCells(env *environment, cells []bench.Cell) error {
 			strconv.FormatFloat(c.P50MS, 'f', 2, 64), strconv.FormatFloat(c.P99MS, 'f', 2, 64), strconv.Itoa(c.Errors),
 		})
 	}
-	return env.table(map[string]any{"results": cells}, rows...)
+	return env.printTable(map[string]any{"results": cells}, rows...)
 }
 
 // leaderURL asks the cluster for its leader's URL. The load goes there directly, so that the measurements don't

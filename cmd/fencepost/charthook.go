@@ -35,7 +35,7 @@ func newChartHookCommand(env *environment) *cobra.Command {
 			if awaitCluster {
 				return plan.AwaitCluster(cmd.Context())
 			}
-			env.warnOfInvisible(plan.AuthFile) // warns of invisible characters, which can change what the YAML means
+			env.warnOfInvisibleCharacters(plan.AuthFile)
 			if err := plan.Check(cmd.Context()); err != nil {
 				return fmt.Errorf("this change is refused: %w. See 'If a change is refused' in docs/operations/kubernetes.md", err)
 			}
@@ -45,7 +45,7 @@ func newChartHookCommand(env *environment) *cobra.Command {
 	options.Number(c.Flags(), &plan.Replicas, "replicas", 1, options.MaxCount, "how many of the pods in --endpoints are to run")
 	options.Duration(c.Flags(), &plan.Stable, "stable-for", 0, time.Hour, "how long no node may have restarted")
 	c.Flags().StringVar(&plan.AuthFile, "auth-file", "", "the nodes' permissions file")
-	options.Declare(c.Flags(), "auth-file", options.File, options.Check, options.HandlesEmpty)
+	options.Declare(c.Flags(), "auth-file", options.File, options.SafetyCheck, options.HandlesEmpty)
 	c.Flags().BoolVar(&awaitCluster, "await-cluster", false, "only wait until the pods have formed a cluster")
 	return c
 }

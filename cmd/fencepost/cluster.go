@@ -141,17 +141,17 @@ func (e *environment) statusFromMember(ctx context.Context, removed *wire.Cluste
 //   - the status of the new cluster that the recovery made;
 //   - stopped itself.
 func (e *environment) clusterInsteadOf(ctx context.Context, stopped *wire.Cluster) *wire.Cluster {
-	shown := stopped
+	best := stopped
 	for _, answer := range e.eachStatus(ctx) {
 		switch {
 		case answer.Removed: // skip it
-		case answer.ClusterID == stopped.ClusterID && status.Serves(answer): // Serves: it has a leader and a quorum
+		case answer.ClusterID == stopped.ClusterID && status.HasLeaderAndQuorum(answer):
 			return answer
-		case answer.ClusterID == stopped.ReplacedBy && shown == stopped: // the first answer from the new cluster
-			shown = answer
+		case answer.ClusterID == stopped.ReplacedBy && best == stopped: // the first answer from the new cluster
+			best = answer
 		}
 	}
-	return shown
+	return best
 }
 
 // eachStatus yields each endpoint's URL and status, in the order of --endpoints, and skips endpoints that fail. It
@@ -325,7 +325,7 @@ func joinRequestFor(ctx context.Context, env *environment, url string) (*wire.Jo
 	if err != nil {
 		return nil, err
 	}
-	httpClient, err := env.directClient(req) // a plain HTTP client with the user's credentials
+	httpClient, err := env.authorizedHTTPClient(req)
 	if err != nil {
 		return nil, err
 	}

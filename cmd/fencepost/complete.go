@@ -58,7 +58,7 @@ func listNodes(ctx context.Context, c *client.Client, prefix string) (names []st
 func addCompletions(env *environment, root *cobra.Command) {
 	completeCommand(env, root)
 	completeFlag(root, "output", func(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		return outputs(cmd), cobra.ShellCompDirectiveNoFileComp // the formats that cmd can print
+		return outputFormats(cmd), cobra.ShellCompDirectiveNoFileComp
 	})
 }
 

@@ -53,7 +53,7 @@ func (e *environment) connected(do func(ctx context.Context, c *client.Client, a
 // is client.Forever, the context has no deadline. The caller must call done, which cancels the context and closes the
 // client.
 func (e *environment) connect(ctx context.Context, wait time.Duration) (c *client.Client, bounded context.Context, done func(), err error) {
-	if c, err = e.client(client.WithConnectTimeout(e.connectTimeout)); err != nil {
+	if c, err = e.newClient(client.WithConnectTimeout(e.connectTimeout)); err != nil {
 		return nil, nil, nil, err
 	}
 	if e.idempotencyKey != "" {
@@ -63,8 +63,8 @@ func (e *environment) connect(ctx context.Context, wait time.Duration) (c *clien
 	return c, bounded, func() { cancel(); c.Close() }, nil
 }
 
-// client creates a client from the global flags and the extra options. The caller must close it.
-func (e *environment) client(extra ...client.Option) (*client.Client, error) {
+// newClient creates a client from the global flags and the extra options. The caller must close it.
+func (e *environment) newClient(extra ...client.Option) (*client.Client, error) {
 	opts, err := e.clientOptions()
 	if err != nil {
 		return nil, err
@@ -110,9 +110,9 @@ func (e *environment) clientTLS() (*tls.Config, error) {
 	return s.ClientConfig(), nil
 }
 
-// directClient prepares a request that bypasses package client. It adds the auth token to req, and returns the HTTP
-// client with which to send req.
-func (e *environment) directClient(req *http.Request) (*http.Client, error) {
+// authorizedHTTPClient prepares a request that bypasses package client. It adds the auth token to req, and returns the
+// HTTP client with which to send req.
+func (e *environment) authorizedHTTPClient(req *http.Request) (*http.Client, error) {
 	token, err := e.bearerToken()
 	if err != nil {
 		return nil, err

@@ -59,7 +59,7 @@ func newDemoWorkerCommand(env *environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "worker NAME", Short: "A writer of the demo", Args: arguments(1, "NAME"), Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := env.client()
+			c, err := env.newClient()
 			if err != nil {
 				return err
 			}

@@ -41,8 +41,7 @@ fixtures do all this for you: see docs/guide/testing.md.`,
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			// env.messages is stderr behind a queue, so that a slow reader of the log can't block the nodes.
-			return server.RunDev(ctx, cfg, env.stdin, env.stdout, env.messages)
+			return server.RunDev(ctx, cfg, env.stdin, env.stdout, env.stderrQueue) // a slow reader of the log can't block the nodes
 		},
 	}
 	options.Number(c.Flags(), &cfg.Nodes, "nodes", 1, devMaxNodes, "how many nodes")
@@ -53,7 +52,7 @@ fixtures do all this for you: see docs/guide/testing.md.`,
 	options.Declare(c.Flags(), "data-dir", options.Directory)
 	c.Flags().BoolVar(&cfg.ExitWithParent, "exit-with-parent", false, "stop when standard input ends: give it a pipe, which closes however the parent ends")
 	c.Flags().BoolVar(&cfg.Control, "control", false, "for test fixtures: like --exit-with-parent, and take requests on standard input that revoke leases and replace their holders")
-	logFlags(c.Flags(), &cfg.Log, "error") // adds --log-level, with the default "error", and --log-json
+	addLogFlags(c.Flags(), &cfg.Log, "error")
 	notOnWindows(c, "lock and sync a data directory")
 	return options.DeclareCommand(c, options.Local, options.QueuesMessages)
 }
@@ -65,9 +64,9 @@ func checkDev(env *environment, cfg server.DevConfig) error {
 	switch {
 	case cfg.Control && (cfg.Nodes != 1 || !cfg.JSON):
 		return errors.New("--control needs --nodes 1 and -o json")
-	case readsStdin && env.config == stream.Stdio: // --config -
+	case readsStdin && env.configPath == stream.Stdio:
 		return errors.New("--config has already read standard input, whose end would stop the cluster: give it a file")
-	case readsStdin && stream.Names(os.DevNull, env.stdin): // stdin is the null device
+	case readsStdin && stream.RefersTo(os.DevNull, env.stdin):
 		return errors.New("standard input is " + os.DevNull + ", so the cluster would stop at once: give it a pipe that the parent keeps open")
 	}
 	return nil

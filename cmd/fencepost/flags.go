@@ -17,12 +17,12 @@ import (
 
 // This file defines flags that several subcommands share.
 
-// claimFlags adds the flags with which 'acquire' and 'lock' describe the lease that they want. The flags store their
-// values in claim, which holds the parameters of the acquire.
-func claimFlags(f *pflag.FlagSet, claim *lock.Claim) {
+// addClaimFlags adds the flags with which 'acquire' and 'lock' describe the lease that they want. The flags store
+// their values in claim, which holds the parameters of the acquire.
+func addClaimFlags(f *pflag.FlagSet, claim *lock.Claim) {
 	limits := httpapi.DefaultLimits()
 	claim.Slots, claim.Take = 1, 1 // the defaults: an exclusive lease
-	ttlFlag(f, &claim.TTL, "the lease expires this long after you acquired or last renewed it")
+	addTTLFlag(f, &claim.TTL, "the lease expires this long after you acquired or last renewed it")
 	options.Wait(f, &claim.Wait, "wait", "how long to wait if somebody else holds the lease: 10s, for example, or forever")
 	// The trait Milliseconds warns if a value has to be rounded up to whole milliseconds for the API.
 	options.Declare(f, "wait", options.Milliseconds)
@@ -32,8 +32,8 @@ func claimFlags(f *pflag.FlagSet, claim *lock.Claim) {
 	options.Number(f, &claim.Take, "take", 1, fsm.MaxSlots, "how many slots to take: 1 to share the lease, all of them to have it alone")
 }
 
-// ttlFlag adds --ttl, limited to the range that the API accepts.
-func ttlFlag(f *pflag.FlagSet, ttl *time.Duration, usage string) {
+// addTTLFlag adds --ttl, limited to the range that the API accepts.
+func addTTLFlag(f *pflag.FlagSet, ttl *time.Duration, usage string) {
 	limits := httpapi.DefaultLimits()
 	options.Duration(f, ttl, "ttl", fromMillis(limits.MinTTLMS), fromMillis(limits.MaxTTLMS), usage)
 	options.Declare(f, "ttl", options.Milliseconds)
@@ -41,8 +41,8 @@ func ttlFlag(f *pflag.FlagSet, ttl *time.Duration, usage string) {
 
 func fromMillis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// tokenFlag adds --token, for a fencing token.
-func tokenFlag(f *pflag.FlagSet, token *uint64) {
+// addTokenFlag adds --token, for a fencing token.
+func addTokenFlag(f *pflag.FlagSet, token *uint64) {
 	options.Number(f, token, "token", 1, wire.MaxNumber, "fencing token, as 'acquire' printed it; also as FENCEPOST_TOKEN")
 }
 
@@ -54,8 +54,6 @@ func needToken(token uint64) error {
 	return nil
 }
 
-// keyFlag adds --idempotency-key. Its name is the constant exit.KeyFlag, because package exit prints advice on using
-// it.
-func keyFlag(c *cobra.Command, env *environment) {
-	c.Flags().StringVar(&env.idempotencyKey, exit.KeyFlag, "", "repeats an earlier request safely: it is applied only once, and you get its outcome (default: a random key)")
+func addIdempotencyKeyFlag(c *cobra.Command, env *environment) {
+	c.Flags().StringVar(&env.idempotencyKey, exit.IdempotencyKeyFlag, "", "repeats an earlier request safely: it is applied only once, and you get its outcome (default: a random key)")
 }

@@ -54,37 +54,37 @@ For a job under 'fencepost lock --fence-login', on PostgreSQL 17 or later, run t
 as an administrator. It changes no table of yours. See docs/guide/fence-login.md.
 
   fencepost guard sql --dialect postgres --protect-login jobs=payroll | psql shop`,
-		// Every error, also one in the arguments or flags, passes through failPipe. That prints invalid SQL, so that
-		// a database client which reads the output fails, too.
-		Args: func(c *cobra.Command, args []string) error { return failPipe(env, arguments(0)(c, args)) },
+		// Every error, also one in the arguments or flags, passes through failPipeline. That prints invalid SQL, so
+		// that a database client which reads the output fails, too.
+		Args: func(c *cobra.Command, args []string) error { return failPipeline(env, arguments(0)(c, args)) },
 		RunE: func(c *cobra.Command, _ []string) error {
 			setup.hasTimeout = c.Flags().Changed("takeover-timeout")
 			if c.Flags().Changed("protect") && len(setup.protect) == 0 {
-				return failPipe(env, exit.UsageError(errors.New("--protect is empty: name a table")))
+				return failPipeline(env, exit.UsageError(errors.New("--protect is empty: name a table")))
 			}
 			if c.Flags().Changed("unprotect") && len(setup.unprotect) == 0 {
-				return failPipe(env, exit.UsageError(errors.New("--unprotect is empty: name a table")))
+				return failPipeline(env, exit.UsageError(errors.New("--unprotect is empty: name a table")))
 			}
 			text, err := setup.script()
 			if err != nil {
-				return failPipe(env, exit.UsageError(err))
+				return failPipeline(env, exit.UsageError(err))
 			}
 			_, err = fmt.Fprint(env.stdout, text)
 			return err
 		},
 	}
-	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return failPipe(env, c.Parent().FlagErrorFunc()(c, err)) })
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return failPipeline(env, c.Parent().FlagErrorFunc()(c, err)) })
 	c.Flags().StringVar(&setup.dialect, "dialect", "", "the database: postgres, mariadb, mysql or sqlite")
 	options.DeclareChoices(c.Flags(), "dialect", dialects()...)
 	c.Flags().StringSliceVar(&setup.protect, "protect", nil, "also refuse changes of this table by transactions without the guard; table:column has a resource for each value (not sqlite)")
-	options.Declare(c.Flags(), "protect", options.Check, options.SpacesInItems)
+	options.Declare(c.Flags(), "protect", options.SafetyCheck, options.SpacesInItems)
 	c.Flags().StringSliceVar(&setup.unprotect, "unprotect", nil, "drop the triggers of --protect from this table, and keep its watermarks (not sqlite)")
 	c.Flags().StringArrayVar(&setup.protectLogin, "protect-login", nil, "LOGIN=LEASE: admit this login only with the lease's current token (PostgreSQL 17 or later; can be repeated)")
-	options.Declare(c.Flags(), "protect-login", options.Check)
+	options.Declare(c.Flags(), "protect-login", options.SafetyCheck)
 	c.Flags().StringArrayVar(&setup.unprotectLogin, "unprotect-login", nil, "let this login connect freely again, and keep its lease's token; --remove does not do that")
 	c.Flags().BoolVar(&setup.remove, "remove", false, "drop the guard's triggers, functions and views, and keep the watermarks and the outbox")
 	c.Flags().BoolVar(&setup.outbox, "outbox", false, "also make the tables of the Go package fencepost/guard/outbox")
-	options.Duration(c.Flags(), &setup.timeout, "takeover-timeout", time.Second, 24*time.Hour, "how long a newer token waits before it ends a former holder's session (10s in a new database; not sqlite)")
+	options.Duration(c.Flags(), &setup.takeoverTimeout, "takeover-timeout", time.Second, 24*time.Hour, "how long a newer token waits before it ends a former holder's session (10s in a new database; not sqlite)")
 	c.Flags().BoolVar(&setup.plain, "plain", false, "for migration tools: leave out what only the database's command line needs, such as BEGIN and COMMIT")
 	return c
 }
@@ -94,7 +94,7 @@ type guardSetup struct {
 	dialect                           string
 	protect, unprotect                []string      // tables; an item of protect may be TABLE:COLUMN
 	protectLogin, unprotectLogin      []string      // LOGIN=LEASE to protect, LOGIN to unprotect
-	timeout                           time.Duration // --takeover-timeout, which counts only if hasTimeout is set
+	takeoverTimeout                   time.Duration // counts only if hasTimeout is set
 	hasTimeout, outbox, plain, remove bool          // whether --takeover-timeout was given; --outbox, --plain and --remove
 }
 
@@ -162,7 +162,7 @@ func (s guardSetup) install(d guard.Dialect) (string, error) {
 	}
 	add := func(more string, err error) { text, errs = text+more, errors.Join(errs, err) }
 	if s.hasTimeout {
-		add(d.TakeoverTimeout(s.timeout))
+		add(d.TakeoverTimeout(s.takeoverTimeout))
 	}
 	for _, table := range s.unprotect {
 		add(d.Unprotect(table))
@@ -181,11 +181,11 @@ func (s guardSetup) install(d guard.Dialect) (string, error) {
 	return text, errs
 }
 
-// failPipe returns err. If err is not nil and stdout is a pipe or a file, it first prints invalid SQL there.
+// failPipeline returns err. If err is not nil and stdout is a pipe or a file, it first prints invalid SQL there.
 //
 // A pipeline such as "fencepost guard sql … | psql" has the exit code of its last command, and every database's
 // client succeeds on empty input. The invalid SQL makes that client fail, so that a script notices the error.
-func failPipe(env *environment, err error) error {
+func failPipeline(env *environment, err error) error {
 	out, ok := env.stdout.(*os.File)
 	if err == nil || !ok {
 		return err

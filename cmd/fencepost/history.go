@@ -26,7 +26,7 @@ may be missing. Times are local, by the clock of the node that led then.
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			// With --since but no --limit, ask for as many records as the API allows, instead of its default.
 			if query.Limit == 0 && !query.Since.IsZero() {
-				query.Limit = pageSize // 1000, the most that the API returns at once
+				query.Limit = maxPageSize
 			}
 			h, err := c.History(ctx, args[0], query)
 			switch {
@@ -39,7 +39,7 @@ may be missing. Times are local, by the clock of the node that led then.
 		}),
 	}
 	options.Since(c.Flags(), &query.Since, "since", "leave out what ended before")
-	options.Number(c.Flags(), &query.Limit, "limit", 1, pageSize, "at most so many holders, and refused writes (default 100; with --since, 1000)")
+	options.Number(c.Flags(), &query.Limit, "limit", 1, maxPageSize, "at most so many holders, and refused writes (default 100; with --since, 1000)")
 	c.Flags().BoolVar(&query.Stale, "stale", false, "let a node answer that may be behind, or has no leader")
 	return options.DeclareCommand(c, options.LeaseArgument)
 }

@@ -21,7 +21,7 @@ func newInitCommand(env *environment) *cobra.Command {
 	d := &setup.Directory{ValidFor: 365 * 24 * time.Hour}
 	// directory returns the cluster's directory as the flags describe it. Call it only after the flags were parsed.
 	directory := func() setup.Directory {
-		d.Config = env.config // the file of --config, which may be in a cluster's admin folder
+		d.Config = env.configPath // the file may be in a cluster's admin folder
 		// Give setup a tree of all subcommands. From their flags, it learns which settings of a node's configuration
 		// file are paths or addresses.
 		d.Program = newRootCommand(new(environment))
@@ -102,19 +102,19 @@ func (e *environment) printSetup(r *setup.Report, err error) error {
 	return r.Print(e.stdout)
 }
 
-// updatingFolders adds two hooks to auth, the command 'fencepost auth', and returns it. They make its subcommands
+// withInitDirectory adds two hooks to auth, the command 'fencepost auth', and returns it. They make its subcommands
 // work with a directory of 'fencepost init':
 //   - Before a subcommand, if --auth-file was not given, the flag is set to that directory's permissions file. If
 //     that file is missing, the subcommand fails.
 //   - After a subcommand has changed the file, the copies in the nodes' folders are updated, and the user is told how
 //     to install them.
-func updatingFolders(env *environment, auth *cobra.Command) *cobra.Command {
+func withInitDirectory(env *environment, auth *cobra.Command) *cobra.Command {
 	for _, sub := range auth.Commands() {
 		originalPreRun := sub.PreRunE
 		sub.PreRunE = func(cmd *cobra.Command, args []string) error {
 			file := cmd.Flags().Lookup("auth-file")
 			if !file.Changed {
-				path, err := setup.DefaultPermissions(env.config)
+				path, err := setup.DefaultPermissions(env.configPath)
 				if err == nil {
 					err = file.Value.Set(path)
 				}

@@ -46,9 +46,9 @@ func checkServerFile(dir string, locate push.Locate) error {
 		if !filepath.IsAbs(f.Value.String()) {
 			return fmt.Errorf("%s depends on the node's working directory: put 'paths-from-config: true' at the top", f.Name)
 		}
-		private := options.Has(f, options.PrivateKey) // the file may contain a private key
+		mayHoldPrivateKey := options.Has(f, options.PrivateKey)
 		// A file inside the folder is passed by its name within the folder, and any other by its absolute path.
-		local, err := locate(strings.TrimPrefix(f.Value.String(), dir+string(filepath.Separator)), private)
+		local, err := locate(strings.TrimPrefix(f.Value.String(), dir+string(filepath.Separator)), mayHoldPrivateKey)
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
@@ -56,7 +56,7 @@ func checkServerFile(dir string, locate push.Locate) error {
 			return err
 		}
 	}
-	config, err := env.serverConfig(cmd.Flags()) // gathers the flags' values into a server.Config
+	config, err := env.serverConfig(cmd.Flags())
 	if err != nil {
 		return err
 	}
@@ -80,5 +80,5 @@ func commandFromFile(env *environment, file string, path ...string) (*cobra.Comm
 	if err := options.FillFromFile(cmd, file); err != nil {
 		return nil, err
 	}
-	return cmd, env.checkOutput(cmd) // refuses an --output that cmd can't print
+	return cmd, env.checkOutput(cmd)
 }

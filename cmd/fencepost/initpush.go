@@ -76,7 +76,7 @@ func newPushCommand(env *environment, directory func() setup.Directory) *cobra.C
 	}
 	f := c.Flags()
 	f.BoolVar(&opts.DryRun, "dry-run", false, "show what would change, and change nothing")
-	options.Declare(f, "dry-run", options.Check)
+	options.Declare(f, "dry-run", options.SafetyCheck)
 	f.BoolVar(&opts.Start, "start", false, "enable and start the systemd unit of nodes that are stopped")
 	f.BoolVar(&opts.NewCluster, "new-cluster", false, "let --start form a new, empty cluster, although this directory has had one; it lifts join-only until then")
 	f.BoolVar(&opts.Restart, "restart", false, "restart nodes whose settings have changed, one at a time, while all others are ready")
@@ -88,5 +88,5 @@ func newPushCommand(env *environment, directory func() setup.Directory) *cobra.C
 	// WorkingDirectoryFirst: even if --config gives this path, look for the file in the working directory first.
 	options.Declare(f, "ssh-config", options.File, options.WorkingDirectoryFirst)
 	options.Duration(f, &opts.SSH.ConnectTimeout, "connect-timeout", time.Second, time.Hour, "after how long a machine that ssh can't connect to counts as unreachable")
-	return options.DeclareCommand(c, options.UsesTimeout) // UsesTimeout: unlike the rest of init, push uses --timeout
+	return options.DeclareCommand(c, options.UsesTimeout)
 }

@@ -61,13 +61,13 @@ func newJobsCommand(env *environment) *cobra.Command {
 	var maxAge time.Duration
 	c := &cobra.Command{
 		Use: "jobs [PREFIX]", Short: "List once-per jobs, and check that they have succeeded", Long: jobsHelp, Args: arguments(0, "PREFIX"),
-		Annotations: map[string]string{outputsKey: outputPrometheus}, // -o accepts this format besides text and json
+		Annotations: map[string]string{extraFormatsKey: outputPrometheus},
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			return env.listJobs(ctx, c, strings.Join(args, ""), maxAge) // the prefix is "" if left out
 		}),
 	}
 	options.Duration(c.Flags(), &maxAge, "max-age", time.Second, options.MaxSpan, "fail unless every job has a success this recent, such as 26h for a nightly job")
-	options.Declare(c.Flags(), "max-age", options.Check)
+	options.Declare(c.Flags(), "max-age", options.SafetyCheck)
 	return options.DeclareCommand(c, options.PrefixArgument)
 }
 

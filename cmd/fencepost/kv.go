@@ -21,7 +21,7 @@ import (
 
 // This file defines the subcommands of 'fencepost kv', which read and write the built-in key-value store.
 //
-// get and list use the type reader. It adds the flag --stale, and makes stale reads if that flag is given. It then
+// get and list use a storeReader. It adds the flag --stale, and makes stale reads if that flag is given. It then
 // keeps their lag, which is how far behind the answering node may be: printLag prints the lag on stderr, and
 // lagDocument adds it to the JSON.
 
@@ -33,7 +33,7 @@ func newKVCommand(env *environment) *cobra.Command {
 Every write needs the token of a lease. A write is refused if somebody else has
 acquired that lease since. Each key remembers the newest token that changed it (its
 watermark), and refuses older ones.`
-	return options.DeclareCommand(c, options.KeyArgument) // the shell completes the first argument as a key
+	return options.DeclareCommand(c, options.KeyArgument)
 }
 
 // writeFlags holds the flags that put, delete and fence share.
@@ -49,22 +49,22 @@ type writeFlags struct {
 // register adds the flags to c.
 func (w *writeFlags) register(c *cobra.Command, env *environment) {
 	f := c.Flags()
-	tokenFlag(f, &w.token)
+	addTokenFlag(f, &w.token)
 	f.StringVar(&w.guard, "guard", string(client.Latest), "latest: refuse the write once somebody else has got the lease; held: as soon as the lease has ended")
-	options.Declare(f, "guard", options.Check)
+	options.Declare(f, "guard", options.SafetyCheck)
 	options.DeclareChoices(f, "guard", string(client.Latest), string(client.Held))
 	f.StringVar(&w.lease, "lease", "", "refuse the write if the token belongs to another lease than this")
-	options.Declare(f, "lease", options.Check, options.LeaseName)
+	options.Declare(f, "lease", options.SafetyCheck, options.LeaseName)
 	options.Number(f, &w.version, "if-version", 0, wire.MaxNumber, "only if the key has this version (0: does not exist)")
-	options.Declare(f, "if-version", options.Check)
+	options.Declare(f, "if-version", options.SafetyCheck)
 	f.BoolVar(&w.absent, "if-absent", false, "only if the key does not exist")
-	options.Declare(f, "if-absent", options.Check)
-	keyFlag(c, env) // --idempotency-key
+	options.Declare(f, "if-absent", options.SafetyCheck)
+	addIdempotencyKeyFlag(c, env)
 	w.flagGiven = f.Changed
 }
 
-// write validates the flags, and returns them as the options of a guarded write.
-func (w *writeFlags) write() (client.Write, error) {
+// parse validates the flags, and returns them as the options of a guarded write.
+func (w *writeFlags) parse() (client.Write, error) {
 	if err := needToken(w.token); err != nil {
 		return client.Write{}, err
 	}
@@ -93,7 +93,7 @@ func newPutCommand(env *environment) *cobra.Command {
 A new key belongs to the token's lease: other leases can't change it. With --open they can.`,
 		Args: arguments(1, "KEY", "VALUE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := w.write(); err != nil {
+			if _, err := w.parse(); err != nil {
 				return err // report bad flags now, because reading the value may block on stdin
 			}
 			value, err := env.readValue(cmd.Context(), args[1:], file)
@@ -107,7 +107,7 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 				if err != nil {
 					return err
 				}
-				return env.table(r, []string{"KEY", "VERSION", "WATERMARK"}, []string{r.Key, number(r.Version), number(r.Watermark)})
+				return env.printTable(r, []string{"KEY", "VERSION", "WATERMARK"}, []string{r.Key, number(r.Version), number(r.Watermark)})
 			})(cmd, args)
 		},
 	}
@@ -125,7 +125,7 @@ func (e *environment) readValue(ctx context.Context, args []string, file string)
 	switch {
 	case (len(args) == 1) == (file != ""): // both were given, or neither
 		return nil, exit.UsageError(errors.New("give the value once: as an argument, as - for stdin, or with --file"))
-	case file == "" && args[0] != stream.Stdio: // the argument is the value itself, and not "-"
+	case file == "" && args[0] != stream.Stdio:
 		return []byte(args[0]), nil
 	}
 	// Read the file, or else stdin, up to the greatest size that a value may have.
@@ -139,7 +139,7 @@ func (e *environment) readValue(ctx context.Context, args []string, file string)
 // connected is like environment.connected, but also passes do the key (the first argument) and the validated flags.
 func (w *writeFlags) connected(env *environment, do func(ctx context.Context, c *client.Client, key string, write client.Write) error) func(*cobra.Command, []string) error {
 	return env.connected(func(ctx context.Context, c *client.Client, args []string) error {
-		write, err := w.write()
+		write, err := w.parse()
 		if err != nil {
 			return err
 		}
@@ -157,7 +157,7 @@ func newDeleteCommand(env *environment) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.table(r, []string{"KEY", "DELETED", "WATERMARK"}, []string{r.Key, yesNo(r.Deleted), number(r.Watermark)})
+			return env.printTable(r, []string{"KEY", "DELETED", "WATERMARK"}, []string{r.Key, yesNo(r.Deleted), number(r.Watermark)})
 		}),
 	}
 	w.register(c, env)
@@ -174,7 +174,7 @@ It works in steps, and --timeout applies to each. If it stops halfway, it says h
 has deleted and exits with 4. Repeat it to delete the rest.`
 
 func newDeletePrefixCommand(env *environment) *cobra.Command {
-	var deletion prefix.Deletion // the settings of this run; its methods list or delete the keys
+	var deletion prefix.Deletion
 	var dryRun, yes bool
 	c := &cobra.Command{
 		Use: "delete-prefix PREFIX", Short: "Delete all keys that begin with a prefix, as an admin", Long: deletePrefixHelp, Args: arguments(1, "PREFIX"),
@@ -185,12 +185,12 @@ func newDeletePrefixCommand(env *environment) *cobra.Command {
 				return exit.UsageError(errors.New("the prefix is empty, which would delete all keys: is a variable not set?"))
 			// Without --dry-run or --yes, the command must ask. It can't if stdout is JSON, or --config has used up
 			// stdin.
-			case !dryRun && !yes && (env.output == outputJSON || env.config == stream.Stdio):
+			case !dryRun && !yes && (env.output == outputJSON || env.configPath == stream.Stdio):
 				return exit.UsageError(errors.New("-o json and --config - can't ask for confirmation: add --yes or --dry-run"))
 			}
 			// The steps' context has no deadline, so the client's patience would end them before a long --timeout.
 			patience := client.WithPatience(max(env.timeout, client.DefaultPatience))
-			if deletion.Client, err = env.client(client.WithConnectTimeout(env.connectTimeout), patience); err != nil {
+			if deletion.Client, err = env.newClient(client.WithConnectTimeout(env.connectTimeout), patience); err != nil {
 				return err
 			}
 			defer deletion.Client.Close()
@@ -202,10 +202,10 @@ func newDeletePrefixCommand(env *environment) *cobra.Command {
 	}
 	f := c.Flags()
 	f.BoolVar(&dryRun, "dry-run", false, "change nothing: list the keys, with their count and bytes")
-	options.Declare(f, "dry-run", options.Check)
+	options.Declare(f, "dry-run", options.SafetyCheck)
 	f.BoolVar(&yes, "yes", false, "do not ask")
 	options.Number(f, &deletion.AsOf, "as-of", 1, wire.MaxNumber, "keep keys written after this index, which a dry run prints (default: now)")
-	options.Declare(f, "as-of", options.Check)
+	options.Declare(f, "as-of", options.SafetyCheck)
 	return c
 }
 
@@ -235,7 +235,7 @@ func (e *environment) deletePrefix(ctx context.Context, d prefix.Deletion, yes b
 			return nil
 		}
 		d.AsOf = report.AsOf // keep the keys that are written after the preview
-		if !confirmed(ctx, e) {
+		if !askToConfirm(ctx, e) {
 			return errors.New("nothing was deleted: the answer was not yes. In a script, add --yes")
 		}
 	}
@@ -260,7 +260,7 @@ func newFenceCommand(env *environment) *cobra.Command {
 			if r.Watermark == 0 {
 				fmt.Fprintf(env.stderr, "The key %s does not exist, so nothing was fenced.\n", key)
 			}
-			return env.table(r, []string{"KEY", "WATERMARK"}, []string{r.Key, number(r.Watermark)})
+			return env.printTable(r, []string{"KEY", "WATERMARK"}, []string{r.Key, number(r.Watermark)})
 		}),
 	}
 	w.register(c, env)
@@ -268,7 +268,7 @@ func newFenceCommand(env *environment) *cobra.Command {
 }
 
 func newGetCommand(env *environment) *cobra.Command {
-	var reads reader
+	var reads storeReader
 	c := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print a value",
@@ -313,7 +313,7 @@ type keyDocument struct {
 
 func newKeyListCommand(env *environment) *cobra.Command {
 	var values bool
-	var reads reader
+	var reads storeReader
 	c := &cobra.Command{
 		Use: "list [PREFIX]", Short: "List keys", Args: arguments(0, "PREFIX"),
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
@@ -335,7 +335,7 @@ func newKeyListCommand(env *environment) *cobra.Command {
 				documents = append(documents, d)
 				rows = append(rows, []string{k.Key, number(k.Version), number(k.Token), number(k.Watermark), leaseOrOpen(k.Lease), k.ContentType})
 			}
-			return env.table(struct {
+			return env.printTable(struct {
 				Keys []keyDocument `json:"keys"`
 				lagDocument
 			}{documents, reads.lagDocument}, rows...)
@@ -376,7 +376,7 @@ then move.
 			if err := m.run(ctx, c, args[0]); err != nil {
 				return err
 			}
-			return env.table(map[string]string{"key": args[0], "lease": m.to}, []string{"KEY", "LEASE"}, []string{args[0], leaseOrOpen(m.to)})
+			return env.printTable(map[string]string{"key": args[0], "lease": m.to}, []string{"KEY", "LEASE"}, []string{args[0], leaseOrOpen(m.to)})
 		}),
 	}
 	f := c.Flags()
@@ -384,11 +384,11 @@ then move.
 	options.Declare(f, "to", options.LeaseName)
 	f.StringVar(&m.from, "from", "", "the lease that has the key (default: the one that the key names)")
 	options.Declare(f, "from", options.LeaseName)
-	tokenFlag(f, &m.token)
+	addTokenFlag(f, &m.token)
 	options.Number(f, &m.toToken, "to-token", 1, wire.MaxNumber, "token of the lease that gets the key")
 	f.BoolVar(&m.open, "open", false, "any lease can change the key from now on")
 	f.BoolVar(&m.force, "force", false, "move the key without a token of the lease that has it")
-	keyFlag(c, env)
+	addIdempotencyKeyFlag(c, env)
 	return c
 }
 

@@ -82,7 +82,7 @@ func (e *environment) whoAmI(ctx context.Context, endpoint string) (caller wire.
 	if err != nil {
 		return caller, err
 	}
-	httpClient, err := e.directClient(req) // a plain HTTP client with the user's credentials
+	httpClient, err := e.authorizedHTTPClient(req)
 	if err != nil {
 		return caller, err
 	}

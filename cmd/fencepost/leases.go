@@ -33,7 +33,7 @@ const defaultTTL = 10 * time.Second
 const cancelTimeout = 2 * time.Second
 
 func newAcquireCommand(env *environment) *cobra.Command {
-	claim := lock.Claim{TTL: defaultTTL} // the parameters of the acquire, which the flags fill
+	claim := lock.Claim{TTL: defaultTTL}
 	var metadata map[string]string
 	c := &cobra.Command{
 		Use: "acquire NAME", SuggestFor: []string{"grant", "lease"},
@@ -46,7 +46,7 @@ With -o token, only the token is printed:
   T=$(fencepost acquire nightly-job --ttl 30s -o token) &&
     fencepost kv put report done --token "$T"`,
 		Args:        arguments(1, "NAME"),
-		Annotations: map[string]string{outputsKey: outputToken}, // -o accepts "token" besides text and json
+		Annotations: map[string]string{extraFormatsKey: outputToken},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, ctx, done, err := env.connect(cmd.Context(), claim.Wait) // the deadline is --wait plus --timeout
 			if err != nil {
@@ -72,16 +72,16 @@ With -o token, only the token is printed:
 			if env.output == outputToken {
 				return env.printf(nil, "%d\n", grant.Token) // nil: no JSON document is needed in this format
 			}
-			return env.table(grant.Acquired,
+			return env.printTable(grant.Acquired,
 				[]string{"NAME", "TOKEN", "HOLDER", "EXPIRES IN", "PREVIOUS TOKEN"},
 				[]string{grant.Name, number(grant.Token), grant.Holder, display.Millis(grant.ExpiresInMS), numberOrDash(grant.PreviousToken)},
 			)
 		},
 	}
-	claimFlags(c.Flags(), &claim)
+	addClaimFlags(c.Flags(), &claim)
 	c.Flags().StringVar(&claim.Holder, "holder", "", "who holds the lease, for others to see (default user@host)")
 	options.Pairs(c.Flags(), &metadata, "metadata", "shown with the lease; for several pairs, repeat the flag, or put commas between them")
-	keyFlag(c, env) // --idempotency-key
+	addIdempotencyKeyFlag(c, env)
 	return options.DeclareCommand(c, options.LeaseArgument, options.QueuesMessages)
 }
 
@@ -115,11 +115,11 @@ func newRenewCommand(env *environment) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.table(r.Renewed, []string{"NAME", "TOKEN", "EXPIRES IN"}, []string{r.Name, number(r.Token), display.Millis(r.ExpiresInMS)})
+			return env.printTable(r.Renewed, []string{"NAME", "TOKEN", "EXPIRES IN"}, []string{r.Name, number(r.Token), display.Millis(r.ExpiresInMS)})
 		}),
 	}
-	ttlFlag(c.Flags(), &ttl, "new TTL; it never shortens the time that is left (default: the TTL it had)")
-	tokenFlag(c.Flags(), &token)
+	addTTLFlag(c.Flags(), &ttl, "new TTL; it never shortens the time that is left (default: the TTL it had)")
+	addTokenFlag(c.Flags(), &token)
 	return options.DeclareCommand(c, options.LeaseArgument, options.QueuesMessages)
 }
 
@@ -143,15 +143,15 @@ func newReleaseCommand(env *environment) *cobra.Command {
 			return err
 		}),
 	}
-	tokenFlag(c.Flags(), &token)
-	keyFlag(c, env)
+	addTokenFlag(c.Flags(), &token)
+	addIdempotencyKeyFlag(c, env)
 	return options.DeclareCommand(c, options.LeaseArgument, options.QueuesMessages)
 }
 
 func newLeasesCommand(env *environment) *cobra.Command {
 	// reads adds --stale, and makes stale reads if that flag is given. It then keeps their lag, which is how far
 	// behind the answering node may be: printLag prints the lag on stderr, and lagDocument adds it to the JSON.
-	var reads reader
+	var reads storeReader
 	c := &cobra.Command{
 		Use: "leases [PREFIX | NAME]", Short: "List leases: who holds them, and which ended recently", Args: arguments(0, "PREFIX"),
 		Long: `List leases: who holds them, and which ended recently.
@@ -211,7 +211,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 			if slices.ContainsFunc(all, func(l wire.Lease) bool { return l.Blocked }) {
 				fmt.Fprintln(env.stderr, "blocked: by a lease from before a restore or recovery. See 'fencepost unblock --help'.")
 			}
-			err = env.table(struct {
+			err = env.printTable(struct {
 				leasesDocument
 				lagDocument // the fields of both embedded structs form one JSON object
 			}{leasesDocument{all, runs}, reads.lagDocument}, leaseRows(all)...)
@@ -229,7 +229,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 }
 
 // withWaiters fetches the lease listed once more, by its name, because the API's list leaves out the waiters.
-func (r *reader) withWaiters(ctx context.Context, c *client.Client, listed wire.Lease) (wire.Lease, error) {
+func (r *storeReader) withWaiters(ctx context.Context, c *client.Client, listed wire.Lease) (wire.Lease, error) {
 	l, err := r.lease(ctx, c, listed.Name)
 	if err != nil {
 		return listed, err
@@ -263,14 +263,14 @@ func leaseRows(leases []wire.Lease) [][]string {
 	return rows
 }
 
-// pageSize is the most items that the API returns in one page.
-const pageSize = 1000
+// maxPageSize is the most items that the API returns in one page.
+const maxPageSize = 1000
 
 // allPages calls list for one page after another, and returns all items. args are the subcommand's arguments: either
 // none, or the prefix to list. what names the items in an error.
 func allPages[T any](what string, args []string, list func(client.Page) (items []T, next string, err error)) ([]T, error) {
 	all := []T{} // not nil, so that an empty result is [] in JSON
-	for p := (client.Page{Prefix: strings.Join(args, ""), Limit: pageSize}); ; {
+	for p := (client.Page{Prefix: strings.Join(args, ""), Limit: maxPageSize}); ; {
 		items, next, err := list(p)
 		all = append(all, items...)
 		if err != nil || next == "" {

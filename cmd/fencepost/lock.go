@@ -20,14 +20,14 @@ import (
 // This file defines the flags and the help of 'fencepost lock'. Package lock acquires the lease and supervises the
 // job's command. lockfence.go has the flags for fencing a database, and lockflock.go checks the arguments.
 
-// onceClock is a context key. Tests store a func() time.Time under it, to replace the wall clock by which a job that
+// onceClockKey is a context key. Tests store a func() time.Time under it, to replace the wall clock by which a job that
 // runs once finds its period.
-type onceClock struct{}
+type onceClockKey struct{}
 
 func newLockCommand(env *environment) *cobra.Command {
 	cfg := lock.Config{
 		Claim: lock.Claim{TTL: defaultTTL, Wait: time.Minute}, KillAfter: 3 * time.Second, ConflictCode: lock.ExitNotAcquired,
-		Connect: env.client, // creates a client from the global flags
+		Connect: env.newClient,
 	}
 	var zone string      // --once-zone
 	var fence fenceFlags // --fence, --fence-login and --fence-url
@@ -50,14 +50,14 @@ func newLockCommand(env *environment) *cobra.Command {
 				return exit.UsageError(err)
 			}
 			cfg.Holder = cmp.Or(cfg.Holder, fmt.Sprintf("%s/%d", defaultHolder(), os.Getpid()))
-			cfg.Once.Now, _ = cmd.Context().Value(onceClock{}).(func() time.Time) // nil, except in tests
+			cfg.Once.Now, _ = cmd.Context().Value(onceClockKey{}).(func() time.Time) // nil, except in tests
 			// cfg.Set, below, has the environment variables that pass the endpoints and credentials on to the job's
 			// command. If --auth-token-file is a pipe, that command can't read it again. So read the auth token
 			// first: bearerToken then stores it in env, and it is passed on instead of the path.
 			if _, err := env.bearerToken(); err != nil {
 				return err
 			}
-			cfg.Stderr = env.messages // stderr behind a queue, so that a slow reader can't block lock
+			cfg.Stderr = env.stderrQueue // a slow reader of stderr can't block lock
 			cfg.Set = env.connectionVariables()
 			// cfg.Unset lists the variables that the job's command does not inherit: those that set lock's own flags,
 			// such as FENCEPOST_TTL.
@@ -69,25 +69,24 @@ func newLockCommand(env *environment) *cobra.Command {
 			return lock.Run(cmd.Context(), cfg)
 		},
 	}
-	c.SetFlagErrorFunc(explainFlockFlag) // adds advice if the user tries a flag of flock(1)
+	c.SetFlagErrorFunc(explainFlockFlag)
 	f := c.Flags()
-	claimFlags(f, &cfg.Claim) // --ttl, --wait, --grace, --slots and --take
+	addClaimFlags(f, &cfg.Claim)
 	options.Duration(f, &cfg.KillAfter, "kill-after", 0, options.MaxSpan, "time between TERM and KILL; at most a fifth of the TTL if the lease is running out")
 	f.StringVar(&cfg.Holder, "holder", "", "who holds the lease, for others to see (default user@host/pid)")
 	options.Number(f, &cfg.ConflictCode, "conflict-exit-code", 0, 255, "exit code if somebody else holds the lease, and for no other failure")
-	options.Declare(f, "conflict-exit-code", options.Check)
+	options.Declare(f, "conflict-exit-code", options.SafetyCheck)
 	options.Duration(f, &cfg.Once.Per, "once-per", time.Second, options.MaxSpan, "run once in each period of this length; days begin at midnight, and weeks on Monday; 30 days can skip a month, so use --once-for for months")
-	// This hint is appended to the error for an invalid value of --once-per.
 	options.HintOnRefusal(f, "once-per", `A period of 30 days can skip a month, so give a monthly job --once-for "$(date +%Y-%m)"`)
-	options.Declare(f, "once-per", options.Check)
+	options.Declare(f, "once-per", options.SafetyCheck)
 	f.StringVar(&zone, "once-zone", "", "time zone of the periods, such as Europe/Berlin: give your scheduler's (default UTC)")
-	options.Declare(f, "once-zone", options.Check)
+	options.Declare(f, "once-zone", options.SafetyCheck)
 	f.StringVar(&cfg.Once.For, "once-for", "", "run once for this value, such as the scheduled time or the month (at most 128 bytes)")
-	options.Declare(f, "once-for", options.Check)
+	options.Declare(f, "once-for", options.SafetyCheck)
 	f.StringVar(&cfg.Once.Name, "once-name", "", "name of the job, if several share the lease: each name has its own record of runs")
-	options.Declare(f, "once-name", options.Check, options.HandlesEmpty)
+	options.Declare(f, "once-name", options.SafetyCheck, options.HandlesEmpty)
 	f.BoolVar(&cfg.Once.AtMostOnce, "at-most-once", false, "record the run before it starts, so that a failed one is not repeated")
-	options.Declare(f, "at-most-once", options.Check)
+	options.Declare(f, "at-most-once", options.SafetyCheck)
 	f.BoolVar(&cfg.Quiet, "quiet", false, "print only warnings and failures: nothing about a wait, or about a skip that exits with 0")
 	fence.add(f)
 	notOnWindows(c, "stop the command when the lease is lost")

@@ -40,11 +40,11 @@ type fenceFlags struct {
 
 func (c *fenceFlags) add(f *pflag.FlagSet) {
 	f.BoolVar(&c.login, "fence-login", false, "have PostgreSQL 17 or later admit the command's protected login only with its token, and end the sessions of former holders")
-	options.Declare(f, "fence-login", options.Check)
+	options.Declare(f, "fence-login", options.SafetyCheck)
 	f.StringSliceVar(&c.resources, "fence", nil, "have this protected PostgreSQL table check the token of the command's writes; by column, table/value (can be repeated)")
-	options.Declare(f, "fence", options.Check, options.HandlesEmpty, options.SpacesInItems)
+	options.Declare(f, "fence", options.SafetyCheck, options.HandlesEmpty, options.SpacesInItems)
 	f.StringVar(&c.url, "fence-url", "", "the database of --fence-login or --fence, if the PG variables don't name it; to keep a password out of the process list, set FENCEPOST_FENCE_URL")
-	options.Declare(f, "fence-url", options.Check, options.HandlesEmpty)
+	options.Declare(f, "fence-url", options.SafetyCheck, options.HandlesEmpty)
 }
 
 // apply validates the flags. If --fence or --fence-login was given, it sets cfg.Fence, with which lock fences the

@@ -25,7 +25,7 @@ func TestEdgeOnceInEachPeriodWhileLeadersAreKilled(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx := context.WithValue(t.Context(), onceClock{}, func() time.Time { return now })
+		ctx := context.WithValue(t.Context(), onceClockKey{}, func() time.Time { return now })
 		os.Exit(run(ctx, flag.Args(), os.Stdin, os.Stdout, os.Stderr))
 	}
 	if testing.Short() {

@@ -42,7 +42,7 @@ func init() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	if os.Getenv(clockVariable) != "" {
-		ctx = context.WithValue(ctx, onceClock{}, readClockFile)
+		ctx = context.WithValue(ctx, onceClockKey{}, readClockFile)
 	}
 	code := run(context.WithValue(ctx, lock.NoteLimitKey{}, 2*time.Minute), os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	stop()

@@ -13,7 +13,7 @@
 //     names...), which accepts the named positional arguments, and requires the first n of them.
 //   - env.connected(do) returns a run function that calls do with a client, and a context that ends after --timeout.
 //   - A document is the value that a subcommand prints as JSON with -o json. env.printf(document, format, ...) and
-//     env.table(document, rows...) print either the document or the text.
+//     env.printTable(document, rows...) print either the document or the text.
 //   - exit.UsageError marks an error as a mistake in the command line, and returns nil for nil. exit.With chooses
 //     another exit code.
 //   - options.Number, Duration and Size add a flag. The two values after its name are the least and the most that it
@@ -24,8 +24,7 @@
 // options.Declare and options.DeclareCommand attach traits to a flag or a subcommand. Traits are labels that control
 // shell completion, warnings, and how values are read. These are the common ones, and internal/options/traits.go has
 // all:
-//   - Check: the flag is a safety check, so an empty variable for it causes a warning, and a null in --config an
-//     error.
+//   - SafetyCheck: an empty variable for the flag causes a warning, and a null in --config an error.
 //   - HandlesEmpty: the subcommand itself deals with an empty value, which otherwise causes a warning.
 //   - NoVariable: no environment variable can set the flag.
 //   - File, Directory: the value is a path. PrivateKey and CA say what the file may contain.
@@ -33,7 +32,7 @@
 //   - Local: the subcommand is no client of a cluster, and warns if it gets a client's flags. ObviouslyLocal omits
 //     that warning, and Client marks a client below a Local parent.
 //   - NoJSON: the subcommand ignores -o json.
-//   - QueuesMessages: stderr goes through a queue, env.messages, so that a stalled reader can't block the subcommand.
+//   - QueuesMessages: stderr goes through env.stderrQueue, so that a stalled reader can't block the subcommand.
 //   - LeaseArgument, KeyArgument, NodeArgument, PrefixArgument: what the first argument names. LeaseName says the
 //     same of a flag.
 package main

@@ -25,14 +25,14 @@ const (
 	outputText  = "text"
 	outputJSON  = "json"
 	outputToken = "token"
-	// outputsKey names the cobra annotation that lists a subcommand's formats besides text and JSON, separated by
+	// extraFormatsKey names the cobra annotation that lists a subcommand's formats besides text and JSON, separated by
 	// spaces.
-	outputsKey = "outputs"
+	extraFormatsKey = "outputs"
 )
 
-// outputs returns the values of --output that cmd accepts.
-func outputs(cmd *cobra.Command) []string {
-	return append([]string{outputText, outputJSON}, strings.Fields(cmd.Annotations[outputsKey])...)
+// outputFormats returns the values of --output that cmd accepts.
+func outputFormats(cmd *cobra.Command) []string {
+	return append([]string{outputText, outputJSON}, strings.Fields(cmd.Annotations[extraFormatsKey])...)
 }
 
 func (e *environment) printJSON(v any) error {
@@ -42,8 +42,8 @@ func (e *environment) printJSON(v any) error {
 	return enc.Encode(v)
 }
 
-// table prints rows in columns, or with -o json prints document instead.
-func (e *environment) table(document any, rows ...[]string) error {
+// printTable prints rows in columns, or with -o json prints document instead.
+func (e *environment) printTable(document any, rows ...[]string) error {
 	if e.output == outputJSON {
 		return e.printJSON(document)
 	}
@@ -64,26 +64,26 @@ func (e *environment) printf(document any, format string, args ...any) error {
 func (e *environment) queueMessages() {
 	// logwriter.New creates the queue. WithoutSignals keeps a write to stderr from killing this process (SIGPIPE) or
 	// stopping it (SIGTTOU).
-	e.messages = logwriter.New(lock.WithoutSignals(e.stderr))
+	e.stderrQueue = logwriter.New(lock.WithoutSignals(e.stderr))
 	if log.Writer() == e.stderr { // net/http reports some errors through the standard logger
-		log.SetOutput(e.messages)
+		log.SetOutput(e.stderrQueue)
 	}
-	e.stderr = e.messages
-	e.stdout = e.messages.Before(e.stdout) // lets the queued messages catch up before each write to stdout
+	e.stderr = e.stderrQueue
+	e.stdout = e.stderrQueue.Before(e.stdout) // lets the queued messages catch up before each write to stdout
 }
 
 // warn prints a warning, whatever --log-level says.
 func (e *environment) warn(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	if e.logJSON { // --log-json
+	if e.logJSON {
 		hclog.New(&hclog.LoggerOptions{JSONFormat: true, Output: e.stderr}).Warn(text)
 		return
 	}
-	fmt.Fprintln(e.stderr, display.Printable("fencepost: warning: "+text)) // Printable escapes control characters
+	fmt.Fprintln(e.stderr, display.Printable("fencepost: warning: "+text))
 }
 
-// confirmed prompts the user, and reports whether the answer was "yes". No answer, or Ctrl-C, counts as no.
-func confirmed(ctx context.Context, env *environment) bool {
+// askToConfirm prompts the user, and reports whether the answer was "yes". No answer, or Ctrl-C, counts as no.
+func askToConfirm(ctx context.Context, env *environment) bool {
 	fmt.Fprint(env.stdout, "\nType \"yes\" to go on: ")
 	// Interruptible returns as soon as ctx is done, even while the read is blocked.
 	line, _ := stream.Interruptible(ctx, func() (string, error) { return bufio.NewReader(env.stdin).ReadString('\n') })

@@ -96,7 +96,7 @@ func recoverFrom(ctx context.Context, env *environment, r *recovery.Recovery, di
 		if env.output == outputText {
 			printRecovery(env.stdout, &report)
 		}
-		if !yes && !confirmed(ctx, env) {
+		if !yes && !askToConfirm(ctx, env) {
 			return errors.New("not recovered, and nothing was changed: the answer was not yes")
 		}
 		// After an error, the directory is either unchanged or committed to the recovery. A second run continues from
@@ -197,7 +197,7 @@ That log lists the first 1,000 names. Watchers see the event released, with the 
 					return err
 				}
 				fmt.Fprintln(env.stdout, "\n"+unblockRisk)
-				if !confirmed(cmd.Context(), env) {
+				if !askToConfirm(cmd.Context(), env) {
 					return errors.New("nothing was changed: the answer was not yes")
 				}
 			}
@@ -208,7 +208,7 @@ That log lists the first 1,000 names. Watchers see the event released, with the 
 	f := c.Flags()
 	f.BoolVar(&request.All, "all", false, "free every name that is blocked")
 	f.BoolVar(&request.DryRun, "dry-run", false, "only list what is blocked")
-	options.Declare(f, "dry-run", options.Check)
+	options.Declare(f, "dry-run", options.SafetyCheck)
 	f.BoolVar(&yes, "yes", false, "do not ask")
 	return options.DeclareCommand(c, options.LeaseArgument)
 }
@@ -237,7 +237,7 @@ func unblock(cmd *cobra.Command, env *environment, request client.UnblockRequest
 		for _, l := range answer.Leases {
 			rows = append(rows, []string{l.Name, l.Holder, display.Millis(l.BlockedMS)})
 		}
-		if err := env.table(answer, rows...); err != nil || env.output == outputJSON {
+		if err := env.printTable(answer, rows...); err != nil || env.output == outputJSON {
 			return err
 		}
 		if request.DryRun {

@@ -29,7 +29,7 @@ import (
 type environment struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	messages       *logwriter.Writer // the queue behind stderr if the subcommand has options.QueuesMessages, else nil
+	stderrQueue    *logwriter.Writer // nil unless the subcommand has options.QueuesMessages
 
 	endpoints      []string        // the nodes' URLs; configure adds any missing scheme
 	authToken      string          // --auth-token
@@ -37,7 +37,7 @@ type environment struct {
 	tls            certs.Files     // a client's certificate and trusted CAs; a server uses these files for its API
 	output         string          // --output: the output format
 	timeout        time.Duration   // --timeout
-	config         string          // --config: the path of the configuration file
+	configPath     string          // --config
 	idempotencyKey string          // --idempotency-key; empty if it was not given
 	sources        options.Sources // which environment variable or configuration line has set each flag
 	system         string          // replaces runtime.GOOS in tests; normally empty
@@ -71,8 +71,8 @@ func (e *environment) run(ctx context.Context, args []string) int {
 		e.hangups = hangups
 	}
 	if options.CommandHas(found, options.QueuesMessages) {
-		e.queueMessages() // sets e.messages, and redirects e.stderr to it
-		defer e.messages.Flush()
+		e.queueMessages()
+		defer e.stderrQueue.Flush()
 		root.SetErr(e.stderr)
 	}
 	cmd, err := root.ExecuteContextC(ctx)
@@ -81,7 +81,7 @@ func (e *environment) run(ctx context.Context, args []string) int {
 		err = exit.UsageError(err)
 	}
 	if err != nil {
-		exit.Explain(e.stderr, cmd, err) // prints the error, and what to do about it
+		exit.Explain(e.stderr, cmd, err)
 		// If the error is about a relative path that does not exist, also say what the working directory is.
 		if advice := options.DirectoryAdvice(cmd, err); advice != "" {
 			fmt.Fprintln(e.stderr, display.Printable(advice))
@@ -112,7 +112,7 @@ and the environment overrides the file:
 		Args:          rejectUnknownSubcommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			if err := env.checkPlatform(cmd); err != nil { // refuses some subcommands on Windows
+			if err := env.checkPlatform(cmd); err != nil {
 				return err
 			}
 			if err := configure(env, cmd, args); err != nil {
@@ -121,8 +121,8 @@ and the environment overrides the file:
 			if err := env.checkOutput(cmd); err != nil {
 				return err
 			}
-			// Without --timeout, a command gives up after defaultConnectTimeout (half a second) if no node accepts a
-			// connection. With it, the command keeps trying for the whole timeout.
+			// Without --timeout, a command gives up after defaultConnectTimeout if no node accepts a connection.
+			// With it, the command keeps trying for the whole timeout.
 			if cmd.Flags().Changed("timeout") {
 				env.connectTimeout = env.timeout
 			}
@@ -138,27 +138,25 @@ and the environment overrides the file:
 	})
 	f := root.PersistentFlags()
 	endpoints := []string{"http://127.0.0.1:7001", "http://127.0.0.1:7002", "http://127.0.0.1:7003"} // 'make run' and 'make cluster' use these
-	// The trait Connection marks the flags that only clients use. TLS marks the TLS flags, which a server uses too.
 	f.StringSliceVar(&env.endpoints, "endpoints", endpoints, "the nodes, separated by commas: URLs, or host:port, which means https if you give a TLS file, if another endpoint is https, or if you give an auth token and a host is not loopback")
-	options.Declare(f, "endpoints", options.Connection, options.SkipsEmptyItems)
+	options.Declare(f, "endpoints", options.ClientOnly, options.SkipsEmptyItems)
 	f.StringVar(&env.authToken, "auth-token", "", "your auth token, if the cluster has permissions; to keep it out of the process list, set FENCEPOST_AUTH_TOKEN or use --config")
-	options.Declare(f, "auth-token", options.Connection, options.AuthToken)
+	options.Declare(f, "auth-token", options.ClientOnly, options.AuthToken)
 	f.StringVar(&env.tokenFile, "auth-token-file", "", "file with your auth token; like the TLS files, it can be replaced while a command runs")
-	options.Declare(f, "auth-token-file", options.Connection, options.File)
+	options.Declare(f, "auth-token-file", options.ClientOnly, options.File)
 	f.StringVar(&env.tls.CA, "tls-ca", "", "PEM file with the CA certificates that the nodes' certificates are checked against (default: the system's)")
-	options.Declare(f, "tls-ca", options.TLS, options.File, options.CA, options.Check)
+	options.Declare(f, "tls-ca", options.TLS, options.File, options.CA, options.SafetyCheck)
 	f.StringVar(&env.tls.Cert, "tls-cert", "", "PEM file with your client certificate, if the nodes require one")
-	options.Declare(f, "tls-cert", options.TLS, options.File, options.PrivateKey, options.Check)
+	options.Declare(f, "tls-cert", options.TLS, options.File, options.PrivateKey, options.SafetyCheck)
 	f.StringVar(&env.tls.Key, "tls-key", "", "PEM file with the key of --tls-cert")
-	options.Declare(f, "tls-key", options.TLS, options.File, options.PrivateKey, options.Check)
+	options.Declare(f, "tls-key", options.TLS, options.File, options.PrivateKey, options.SafetyCheck)
 	f.StringVarP(&env.output, "output", "o", outputText, "what to print: text or json")
-	options.Declare(f, "output", options.FixedWords) // the value is one of a few words, in any letter case
+	options.Declare(f, "output", options.FixedWords)
 	options.Duration(f, &env.timeout, "timeout", time.Millisecond, options.MaxSpan, "how long to retry. Without this flag, a command (but not lock) fails at once if no node is running")
-	f.StringVar(&env.config, "config", "", "YAML file with flags; - is standard input")
+	f.StringVar(&env.configPath, "config", "", "YAML file with flags; - is standard input")
 
 	addGroup(root, "Leases and keys:", newLockCommand(env), newAcquireCommand(env), newRenewCommand(env), newReleaseCommand(env), newLeasesCommand(env), newJobsCommand(env), newKVCommand(env), newWatchCommand(env), newHistoryCommand(env), newGuardCommand(env))
-	// updatingFolders makes 'auth' also update the nodes' folders in a directory of 'fencepost init'.
-	addGroup(root, "Running a cluster:", newInitCommand(env), newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newUnblockCommand(env), updatingFolders(env, newAuthCommand(env)), newDebugCommand(env))
+	addGroup(root, "Running a cluster:", newInitCommand(env), newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newUnblockCommand(env), withInitDirectory(env, newAuthCommand(env)), newDebugCommand(env))
 	root.AddCommand(newVersionCommand(env), &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: exit.Help})
 	options.AcceptSpellings(root) // makes all flags tolerate stray line endings, spaces and the like
 	addCompletions(env, root)
@@ -187,7 +185,7 @@ func configure(env *environment, cmd *cobra.Command, args []string) (err error) 
 
 // checkOutput returns a usage error unless --output names a format that cmd can print.
 func (e *environment) checkOutput(cmd *cobra.Command) error {
-	formats := outputs(cmd)
+	formats := outputFormats(cmd)
 	switch {
 	case slices.Contains(formats, e.output):
 		return nil
@@ -201,7 +199,7 @@ func (e *environment) checkOutput(cmd *cobra.Command) error {
 // input returns the opener for input files and stdin. Once "--config -" has consumed stdin, the opener refuses to
 // read stdin again.
 func (e *environment) input() stream.Input {
-	return stream.Input{Stdin: e.stdin, Taken: e.started && e.config == stream.Stdio} // Taken: stdin is used up
+	return stream.Input{Stdin: e.stdin, StdinConsumed: e.started && e.configPath == stream.Stdio}
 }
 
 // addGroup adds subcommands to root, which the help lists together under title.

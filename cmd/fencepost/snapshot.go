@@ -88,7 +88,7 @@ At the end, the command tells the cluster that the backup is saved, for its metr
 			// The download's context has no deadline, so only the client's own limits end its retries. Raise its
 			// patience to at least --timeout. Also lift its shorter limit for the case that no node accepts a
 			// connection.
-			c, err := env.client(client.WithPatience(max(env.timeout, client.DefaultPatience)), client.WithConnectTimeout(client.Forever))
+			c, err := env.newClient(client.WithPatience(max(env.timeout, client.DefaultPatience)), client.WithConnectTimeout(client.Forever))
 			if err != nil {
 				return err
 			}
@@ -112,7 +112,7 @@ func (e *environment) saveBackup(ctx context.Context, c *client.Client, path str
 	if err != nil {
 		return err
 	}
-	e.backups().Report(ctx, c, path, backup) // tells the cluster that the backup is saved, for its metrics
+	e.backups().ReportSaved(ctx, c, path, backup)
 	if keep > 0 {
 		// Prune deletes the older backups. If that fails, only warn. If the command failed instead, a scheduler might
 		// run it again and again, and the new backups would soon replace all older ones.
@@ -122,7 +122,7 @@ func (e *environment) saveBackup(ctx context.Context, c *client.Client, path str
 	}
 	// If the backup itself went to stdout, print the summary on stderr.
 	summaryEnv := *e
-	if stream.Names(path, e.stdout) {
+	if stream.RefersTo(path, e.stdout) {
 		summaryEnv.stdout = e.stderr
 	}
 	return backupInfoOf(path, backup).print(&summaryEnv, "saved")
@@ -174,7 +174,7 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 				return exit.UsageError(errors.New("-o json can't ask for confirmation: add --yes"))
 			}
 			// The answer would come from stdin, which is not possible if the backup or --config is read from there.
-			if !yes && (stream.Names(args[0], env.stdin) || env.config == stream.Stdio) {
+			if !yes && (stream.RefersTo(args[0], env.stdin) || env.configPath == stream.Stdio) {
 				return exit.UsageError(errors.New("standard input is in use, so the command can't ask for confirmation: add --yes"))
 			}
 			backup, err := env.backups().Open(cmd.Context(), args[0]) // also checks the whole file, before anything is sent
@@ -208,7 +208,7 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 	options.Number(f, &opts.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this: the greatest that a system outside has seen")
 	// A restore raises the log's index above all earlier tokens, so that new ones are greater. That is the jump.
 	f.BoolVar(&opts.ConfirmJump, "confirm-jump", false, "allow a jump that uses up more than half of all tokens, because of --above or the leader's clock")
-	f.StringVar(&env.idempotencyKey, exit.KeyFlag, "", "repeats an earlier restore safely, to learn its outcome") // --idempotency-key
+	f.StringVar(&env.idempotencyKey, exit.IdempotencyKeyFlag, "", "repeats an earlier restore safely, to learn its outcome")
 	return c
 }
 
@@ -217,5 +217,5 @@ func restoreConfirmed(ctx context.Context, env *environment, i backupInfo) bool 
 	fmt.Fprintf(env.stdout, "%s has %d keys of cluster %s at index %d, taken %s.\nThey replace all keys of the cluster at %s.\nAll its leases end, and old tokens are refused.\n"+
 		"Runs of once-per jobs since the backup are forgotten, so those jobs can run again.\n",
 		i.File, i.Keys, i.ClusterID, i.Index, i.Taken, strings.Join(env.endpoints, ", "))
-	return confirmed(ctx, env)
+	return askToConfirm(ctx, env)
 }

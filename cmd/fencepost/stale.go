@@ -13,10 +13,10 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
-// A reader performs the reads of a subcommand that has the flag --stale. Without the flag, its reads are
+// A storeReader performs the reads of a subcommand that has the flag --stale. Without the flag, its reads are
 // linearizable. With it, they are stale reads: any node answers alone, and reports its lag, which is how far behind
 // the cluster it may be. The reader keeps the greatest lag of all its reads, to show it to the user.
-type reader struct {
+type storeReader struct {
 	stale bool // --stale
 	lagDocument
 }
@@ -27,7 +27,7 @@ type lagDocument struct {
 }
 
 // register adds --stale to c.
-func (r *reader) register(c *cobra.Command) {
+func (r *storeReader) register(c *cobra.Command) {
 	c.Flags().BoolVar(&r.stale, "stale", false, "let a node answer that may be behind, or has no leader; stderr says how far behind; not from the environment")
 	// NoVariable makes this flag ignore FENCEPOST_STALE. 'fencepost history' has its own --stale, which does read
 	// that variable, and a script that sets it for history still needs linearizable reads here.
@@ -36,7 +36,7 @@ func (r *reader) register(c *cobra.Command) {
 
 // The next four methods each make one read: a linearizable one, or with --stale a stale one, whose lag they record.
 
-func (r *reader) key(ctx context.Context, c *client.Client, key string) (*client.Key, error) {
+func (r *storeReader) key(ctx context.Context, c *client.Client, key string) (*client.Key, error) {
 	if !r.stale {
 		return c.Get(ctx, key)
 	}
@@ -47,7 +47,7 @@ func (r *reader) key(ctx context.Context, c *client.Client, key string) (*client
 
 // keys returns one page of keys, with their values if values is true. The string is where the next page begins, or
 // "".
-func (r *reader) keys(ctx context.Context, c *client.Client, p client.Page, values bool) ([]*client.Key, string, error) {
+func (r *storeReader) keys(ctx context.Context, c *client.Client, p client.Page, values bool) ([]*client.Key, string, error) {
 	if !r.stale {
 		return c.List(ctx, p, values)
 	}
@@ -56,7 +56,7 @@ func (r *reader) keys(ctx context.Context, c *client.Client, p client.Page, valu
 	return keys, next, err
 }
 
-func (r *reader) lease(ctx context.Context, c *client.Client, name string) (*client.LeaseStatus, error) {
+func (r *storeReader) lease(ctx context.Context, c *client.Client, name string) (*client.LeaseStatus, error) {
 	if !r.stale {
 		return c.GetLease(ctx, name)
 	}
@@ -65,7 +65,7 @@ func (r *reader) lease(ctx context.Context, c *client.Client, name string) (*cli
 	return l, err
 }
 
-func (r *reader) leases(ctx context.Context, c *client.Client, p client.Page) (*client.LeaseList, error) {
+func (r *storeReader) leases(ctx context.Context, c *client.Client, p client.Page) (*client.LeaseList, error) {
 	if !r.stale {
 		return c.ListLeases(ctx, p)
 	}
@@ -76,7 +76,7 @@ func (r *reader) leases(ctx context.Context, c *client.Client, p client.Page) (*
 
 // recordLag keeps the lag of a stale read if it is the greatest so far. A failed read has no lag, but "not found" is
 // an answer, and has one.
-func (r *reader) recordLag(lag time.Duration, err error) {
+func (r *storeReader) recordLag(lag time.Duration, err error) {
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return
 	}
@@ -87,7 +87,7 @@ func (r *reader) recordLag(lag time.Duration, err error) {
 }
 
 // printLag prints the greatest lag, if there was a stale read. It uses stderr, so that stdout has only the data.
-func (r *reader) printLag(env *environment) {
+func (r *storeReader) printLag(env *environment) {
 	if r.LagMS != nil {
 		fmt.Fprintf(env.stderr, "This is a stale read: it may be %s behind.\n", display.Millis(*r.LagMS))
 	}

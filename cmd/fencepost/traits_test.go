@@ -21,7 +21,7 @@ func TestFlagsDeclareWhatTheirNamesSuggest(t *testing.T) {
 		options.CA:            regexp.MustCompile(`-ca$`),
 		options.PrivateKey:    regexp.MustCompile(`tls-(key|cert)$`),
 		options.ListenAddress: regexp.MustCompile(`-addr$`),
-		options.Check:         regexp.MustCompile(`^(if-|fence|protect|dry-run)|once|tls-`),
+		options.SafetyCheck:   regexp.MustCompile(`^(if-|fence|protect|dry-run)|once|tls-`),
 	}
 	var check func(*cobra.Command)
 	check = func(cmd *cobra.Command) {

@@ -15,7 +15,7 @@ import (
 )
 
 func newWatchCommand(env *environment) *cobra.Command {
-	var w client.Watch // selects the events; most flags store their values in it
+	var watch client.Watch
 	c := &cobra.Command{
 		Use:   "watch",
 		Short: "Print what happens to leases and keys, as it happens",
@@ -35,33 +35,33 @@ is not far enough. --no-follow stops at the present:
 The first column is when it happened, by the clock of the node that led then.`,
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			for _, kind := range w.Kinds {
+			for _, kind := range watch.Kinds {
 				if kind != wire.WatchLease && kind != wire.WatchKV && kind != wire.WatchRefused {
 					return exit.UsageError(fmt.Errorf("--kind %q is none of lease, kv, refused", kind))
 				}
 			}
-			if w.From != 0 && !w.Since.IsZero() {
+			if watch.From != 0 && !watch.Since.IsZero() {
 				return exit.UsageError(errors.New("--from and --since both say where to begin: give one of them"))
 			}
 			// --no-follow (UntilNow) without a starting point prints all events that the node still has, so begin in
 			// 1970.
-			if w.UntilNow && w.From == 0 && w.Since.IsZero() {
-				w.Since = time.Unix(0, 0)
+			if watch.UntilNow && watch.From == 0 && watch.Since.IsZero() {
+				watch.Since = time.Unix(0, 0)
 			}
-			c, err := env.client(client.WithConnectTimeout(env.connectTimeout))
+			c, err := env.newClient(client.WithConnectTimeout(env.connectTimeout))
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			w.Patience = env.timeout // how long the watch may be disconnected before it fails
-			if !w.UntilNow {
+			watch.Patience = env.timeout // how long the watch may be disconnected before it fails
+			if !watch.UntilNow {
 				// Begun is called once, when the watch is connected.
-				w.Begun = func() { fmt.Fprintln(env.stderr, "watching; Ctrl-C ends it") }
+				watch.Begun = func() { fmt.Fprintln(env.stderr, "watching; Ctrl-C ends it") }
 			}
-			for e, err := range c.Watch(cmd.Context(), w) {
+			for e, err := range c.Watch(cmd.Context(), watch) {
 				// Ctrl-C is the normal way to stop an endless watch. With --no-follow, it cuts the output short, and
 				// is an error.
-				if cmd.Context().Err() != nil && !w.UntilNow {
+				if cmd.Context().Err() != nil && !watch.UntilNow {
 					return nil
 				}
 				if err != nil {
@@ -75,14 +75,14 @@ The first column is when it happened, by the clock of the node that led then.`,
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&w.Prefix, "prefix", "", "only leases and keys whose name begins so")
+	f.StringVar(&watch.Prefix, "prefix", "", "only leases and keys whose name begins so")
 	options.Declare(f, "prefix", options.HandlesEmpty)
-	f.StringSliceVar(&w.Kinds, "kind", nil, "only these, separated by commas: lease, kv, refused")
+	f.StringSliceVar(&watch.Kinds, "kind", nil, "only these, separated by commas: lease, kv, refused")
 	options.DeclareChoices(f, "kind", wire.WatchLease, wire.WatchKV, wire.WatchRefused)
-	options.Number(f, &w.From, "from", 0, wire.MaxNumber, "first index to see (default: from now on)")
-	options.Since(f, &w.Since, "since", "begin in the past")
-	f.BoolVar(&w.UntilNow, "no-follow", false, "stop at the present; without --since or --from, print all events that are kept")
-	f.BoolVar(&w.Renewals, "renewals", false, "also show renewals (there are many)")
+	options.Number(f, &watch.From, "from", 0, wire.MaxNumber, "first index to see (default: from now on)")
+	options.Since(f, &watch.Since, "since", "begin in the past")
+	f.BoolVar(&watch.UntilNow, "no-follow", false, "stop at the present; without --since or --from, print all events that are kept")
+	f.BoolVar(&watch.Renewals, "renewals", false, "also show renewals (there are many)")
 	return c
 }
 
@@ -97,9 +97,8 @@ func printEvent(env *environment, e *client.Event) error {
 		}
 	}
 	if env.output == outputText {
-		// An event names either a lease (Name) or a key (Key). Describe returns the details, such as holder and
-		// token.
-		line = display.Printable(fmt.Sprintf("%-19s  %-8d %-9s %s%s", display.Time(e.Time), e.Index, e.Kind, e.Name+e.Key, display.Describe(&e.Event)))
+		// An event names either a lease (Name) or a key (Key).
+		line = display.Printable(fmt.Sprintf("%-19s  %-8d %-9s %s%s", display.Time(e.Time), e.Index, e.Kind, e.Name+e.Key, display.EventDetails(&e.Event)))
 	}
 	_, err := fmt.Fprintln(env.stdout, line)
 	return err

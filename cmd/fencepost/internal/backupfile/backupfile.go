@@ -32,114 +32,113 @@ type Files struct {
 // Save downloads a backup to path, and verifies it on the way. If path is a regular file or doesn't exist, Save
 // replaces or creates it atomically. It writes directly into anything else, such as stdout, a pipe, a device or
 // /dev/fd/N. The *fsm.Backup that it returns is a summary, with the backup's header and size.
-func (e Files) Save(ctx context.Context, c *client.Client, path string) (*fsm.Backup, error) {
+func (files Files) Save(ctx context.Context, c *client.Client, path string) (*fsm.Backup, error) {
 	if path == "" {
 		return nil, exit.UsageError(errors.New("the file name is empty: name a file, or - for standard output"))
 	}
-	if stream.Names(path, e.Stdout) { // path is "-", or another name of stdout
-		return e.streamBackup(ctx, c, e.Stdout)
+	if stream.RefersTo(path, files.Stdout) { // path is "-", or another name of stdout
+		return files.streamBackup(ctx, c, files.Stdout)
 	}
 	// The name of an open descriptor is never replaced, even if it leads to a regular file.
-	descriptor := strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
-	if info, err := os.Stat(path); err != nil || info.Mode().IsRegular() && !descriptor {
-		return e.replaceWithBackup(ctx, c, path)
+	namesDescriptor := strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
+	if info, err := os.Stat(path); err != nil || info.Mode().IsRegular() && !namesDescriptor {
+		return files.replaceWithBackup(ctx, c, path)
 	}
 	// Opening a named pipe can block. Interruptible returns as soon as ctx is done, even then.
 	f, err := stream.Interruptible(ctx, func() (*os.File, error) { return os.OpenFile(path, os.O_WRONLY|os.O_TRUNC|syscall.O_NOCTTY, 0) })
 	if err != nil {
 		return nil, err
 	}
-	b, err := e.streamBackup(ctx, c, f)
+	b, err := files.streamBackup(ctx, c, f)
 	return b, errors.Join(err, f.Close())
 }
 
-// Report tells the cluster that the backup has been saved, for the metric of the last backup. It does nothing if path
-// is /dev/null. The backup is good even if the call fails, so a failure is only a warning.
-func (e Files) Report(ctx context.Context, c *client.Client, path string, b *fsm.Backup) {
-	if e.discards(path) {
+// ReportSaved tells the cluster that the backup has been saved, for the metric of the last backup. It does nothing if
+// path is /dev/null. The backup is good even if the call fails, so a failure is only a warning.
+func (files Files) ReportSaved(ctx context.Context, c *client.Client, path string, b *fsm.Backup) {
+	if files.isNullDevice(path) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, files.Timeout)
 	defer cancel()
 	err := c.BackupSaved(ctx, b.Header.ClusterId, b.Header.Index)
 	if err != nil && !errors.Is(err, client.ErrNotFound) { // an older node has neither the call nor the metric
-		e.Warn("the backup is saved, but the metric of the last backup may not show it: %v", err)
+		files.Warn("the backup is saved, but the metric of the last backup may not show it: %v", err)
 	}
 }
 
-// discards reports whether path leads to /dev/null.
-func (e Files) discards(path string) bool {
-	if path == stream.Stdio { // "-": check whether stdout is /dev/null
-		return stream.Names(os.DevNull, e.Stdout)
+func (files Files) isNullDevice(path string) bool {
+	if path == stream.Stdio {
+		return stream.RefersTo(os.DevNull, files.Stdout)
 	}
 	null, err := os.Stat(os.DevNull)
-	named, err2 := os.Stat(path)
-	return err == nil && err2 == nil && os.SameFile(null, named)
+	named, namedErr := os.Stat(path)
+	return err == nil && namedErr == nil && os.SameFile(null, named)
 }
 
 // streamBackup downloads a backup directly into a writer, which must not be a terminal.
-func (e Files) streamBackup(ctx context.Context, c *client.Client, to io.Writer) (*fsm.Backup, error) {
+func (files Files) streamBackup(ctx context.Context, c *client.Client, to io.Writer) (*fsm.Backup, error) {
 	if stream.IsTerminal(to) {
 		return nil, exit.UsageError(errors.New("a backup is binary, and the output is a terminal: redirect it, or name a file"))
 	}
-	return e.download(ctx, c, to, "what was written can't be restored")
+	return files.download(ctx, c, to, "what was written can't be restored")
 }
 
 // replaceWithBackup downloads a backup into a temporary file, and moves that to path once it is complete. The new
 // file keeps the owner and mode of the one that it replaces. Another cluster's backup at path is renamed, not replaced.
-func (e Files) replaceWithBackup(ctx context.Context, c *client.Client, path string) (*fsm.Backup, error) {
+func (files Files) replaceWithBackup(ctx context.Context, c *client.Client, path string) (*fsm.Backup, error) {
 	f, err := datadir.NewReplacement(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Discard()
-	b, err := e.download(ctx, c, f, "is not kept")
+	b, err := files.download(ctx, c, f, "is not kept")
 	if err != nil {
 		return nil, err
 	}
 	if runtime.GOOS != "windows" { // Windows has no owner and mode to keep
-		e.keepAccess(f, path)
+		files.keepAccess(f, path)
 	}
 	// Flush before the old file is renamed. If the disk turns out to be full, that file then still has its name.
 	if err := f.Sync(); err != nil {
 		return nil, err
 	}
-	if err := e.setAsideForeign(path, b.Header.ClusterId); err != nil {
+	if err := files.setAsideForeign(path, b.Header.ClusterId); err != nil {
 		return nil, fmt.Errorf("the new backup is not saved: %w", err)
 	}
 	return b, f.Commit()
 }
 
 // keepAccess gives f the owner and mode of the file at path, which it will replace.
-func (e Files) keepAccess(f *datadir.Replacement, path string) {
+func (files Files) keepAccess(f *datadir.Replacement, path string) {
 	if err := f.KeepAccess(); err != nil { // a failure is not worth losing the backup
-		e.Warn("%v; only its owner can read the new backup", err)
+		files.Warn("%v; only its owner can read the new backup", err)
 	}
 	if info, err := f.Stat(); err == nil && info.Mode().Perm()&0o004 != 0 { // readable by all users
-		e.Warn("%s keeps its mode %o, so all users can read the values in it", path, info.Mode().Perm())
+		files.Warn("%s keeps its mode %o, so all users can read the values in it", path, info.Mode().Perm())
 	}
 }
 
 // download copies a backup from the cluster to a writer, and verifies it on the way. It fails if the node sends
-// nothing for e.Timeout. consequence goes into the error for an incomplete backup, and says what becomes of the
+// nothing for files.Timeout. consequence goes into the error for an incomplete backup, and says what becomes of the
 // partial output.
-func (e Files) download(ctx context.Context, c *client.Client, to io.Writer, consequence string) (*fsm.Backup, error) {
+func (files Files) download(ctx context.Context, c *client.Client, to io.Writer, consequence string) (*fsm.Backup, error) {
 	request, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stalled := time.AfterFunc(e.Timeout, func() { cancel(exit.Timeout(e.Timeout)) })
+	stalled := time.AfterFunc(files.Timeout, func() { cancel(exit.Timeout(files.Timeout)) })
 	defer stalled.Stop()
 	b, err := c.Backup(request)
 	if err != nil {
 		return nil, exit.ExplainTimeout(request, err)
 	}
 	defer b.Close()
-	p := newProgress(e.Stderr, "received", 0) // counts and prints the bytes written to it; 0: the total is unknown
+	p := newProgress(files.Stderr, "received", 0) // counts and prints the bytes written to it; 0: the total is unknown
 	defer p.stop()
 	// The timer is stopped during each write, so that a slow reader of our output is not mistaken for an unresponsive
 	// node.
 	backup, err := checkAndCopy(ctx, io.TeeReader(b, p), func(piece []byte) (int, error) {
 		stalled.Stop()
-		defer stalled.Reset(e.Timeout)
+		defer stalled.Reset(files.Timeout)
 		return to.Write(piece)
 	})
 	if err != nil {
@@ -175,29 +174,29 @@ func (w *observedWriter) Write(b []byte) (n int, err error) {
 
 // checkBackup verifies the backup that it reads from in, and copies it to the writer spool, which may be io.Discard.
 // path is where in was opened from.
-func (e Files) checkBackup(ctx context.Context, path string, in io.Reader, spool io.Writer) (*fsm.Backup, error) {
-	if path == stream.Stdio && stream.IsTerminal(e.Input.Stdin) {
+func (files Files) checkBackup(ctx context.Context, path string, in io.Reader, spool io.Writer) (*fsm.Backup, error) {
+	if path == stream.Stdio && stream.IsTerminal(files.Input.Stdin) {
 		return nil, exit.UsageError(errors.New("standard input is a terminal: pipe a backup into the command, or name a file"))
 	}
 	_, size := asRegularFile(in)
-	p := newProgress(e.Stderr, "checked", size)
+	p := newProgress(files.Stderr, "checked", size)
 	b, err := checkAndCopy(ctx, io.TeeReader(in, p), spool.Write)
 	p.stop()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", stream.InputName(path), err)
 	}
-	reportMigration(e.Stderr, b.Migration)
+	reportMigration(files.Stderr, b.Migration)
 	return b, nil
 }
 
 // Check reads and verifies the whole backup at path.
-func (e Files) Check(ctx context.Context, path string) (*fsm.Backup, error) {
-	in, err := e.Input.Open(ctx, path)
+func (files Files) Check(ctx context.Context, path string) (*fsm.Backup, error) {
+	in, err := files.Input.Open(ctx, path)
 	if err != nil {
 		return nil, err
 	}
 	defer in.Close()
-	return e.checkBackup(ctx, path, in, io.Discard)
+	return files.checkBackup(ctx, path, in, io.Discard)
 }
 
 // asRegularFile returns in as a file, with its size. It returns nil and 0 if in is not a regular file.
@@ -233,20 +232,20 @@ type Checked struct {
 
 // Open verifies the backup at path, for a restore. Input that can be read only once, such as a pipe, is copied to a
 // spool: a temporary file or, failing that, memory. The caller must close the result.
-func (e Files) Open(ctx context.Context, path string) (*Checked, error) {
-	in, err := e.Input.Open(ctx, path)
+func (files Files) Open(ctx context.Context, path string) (*Checked, error) {
+	in, err := files.Input.Open(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	b, copied := new(Checked), io.Discard // copied receives the bytes as they are verified
+	b, copyTo := new(Checked), io.Discard
 	if f, _ := asRegularFile(in); f != nil {
 		b.content = &fileSpool{File: f} // a regular file can be read again, so it needs no copy
 	} else {
 		defer in.Close()
-		b.content = e.newSpool()
-		copied = b.content
+		b.content = files.newSpool()
+		copyTo = b.content
 	}
-	if b.Backup, err = e.checkBackup(ctx, path, in, copied); err != nil {
+	if b.Backup, err = files.checkBackup(ctx, path, in, copyTo); err != nil {
 		b.Close()
 		return nil, err
 	}
@@ -261,7 +260,7 @@ func (b *Checked) Restore(ctx context.Context, c *client.Client, o client.Restor
 	p := newProgress(stderr, "sent", b.Bytes)
 	defer p.stop()
 	return c.Restore(ctx, b.Bytes, func() (io.ReadCloser, error) {
-		p.done.Store(0) // reset the count of bytes sent, because each attempt starts from the beginning
+		p.transferred.Store(0) // each attempt starts from the beginning
 		return io.NopCloser(io.TeeReader(b.content.reader(b.Bytes), p)), nil
 	}, o)
 }

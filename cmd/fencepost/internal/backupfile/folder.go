@@ -31,7 +31,7 @@ const (
 
 // SaveInto downloads a backup into dir, and returns its path. The file's name contains the cluster's id, the time and
 // the index.
-func (e Files) SaveInto(ctx context.Context, c *client.Client, dir string) (path string, b *fsm.Backup, err error) {
+func (files Files) SaveInto(ctx context.Context, c *client.Client, dir string) (path string, b *fsm.Backup, err error) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return "", nil, exit.UsageError(fmt.Errorf("--keep needs a directory that exists, and %q is none", dir))
 	}
@@ -43,7 +43,7 @@ func (e Files) SaveInto(ctx context.Context, c *client.Client, dir string) (path
 	defer os.Remove(f.Name())
 	defer f.Close()
 	// download also verifies the backup. The string completes its error: "the backup is incomplete, and is not kept".
-	if b, err = e.download(ctx, c, f, "is not kept"); err != nil {
+	if b, err = files.download(ctx, c, f, "is not kept"); err != nil {
 		return "", nil, err
 	}
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {

@@ -17,7 +17,7 @@ import (
 // setAsideForeign renames the file at path, and warns of that, if it is a backup of a cluster other than clusterID. The
 // new name is the old one, followed by the other cluster's id. If path is a symbolic link, its target is renamed.
 // A file that can't be read may be such a backup, too, and gets the suffix "unreadable".
-func (e Files) setAsideForeign(path, clusterID string) error {
+func (files Files) setAsideForeign(path, clusterID string) error {
 	target, err := datadir.RegularFile(path)
 	if err != nil {
 		return err
@@ -28,7 +28,7 @@ func (e Files) setAsideForeign(path, clusterID string) error {
 		if err != nil {
 			return fmt.Errorf("%s may be a backup of another cluster (%w), and renaming it failed: %w", path, readErr, err)
 		}
-		e.Warn("%s may have been a backup of another cluster (%v): it is kept as %s", path, readErr, kept)
+		files.Warn("%s may have been a backup of another cluster (%v): it is kept as %s", path, readErr, kept)
 		return nil
 	}
 	if other == "" || other == clusterID {
@@ -38,7 +38,7 @@ func (e Files) setAsideForeign(path, clusterID string) error {
 	if err != nil {
 		return fmt.Errorf("%s is a backup of another cluster, %s, and renaming it failed: %w", path, other, err)
 	}
-	e.Warn("%s was a backup of another cluster, %s: it is kept as %s", path, other, kept)
+	files.Warn("%s was a backup of another cluster, %s: it is kept as %s", path, other, kept)
 	return nil
 }
 

@@ -14,9 +14,9 @@ const progressEvery = 2 * time.Second
 
 // A progress counts the bytes of one transfer, and prints the count at intervals.
 type progress struct {
-	done    atomic.Int64  // the bytes so far
-	quit    chan struct{} // closed to stop the printing goroutine
-	stopped chan struct{} // closed when that goroutine has returned
+	transferred atomic.Int64  // in bytes
+	quit        chan struct{} // closed to stop the printing goroutine
+	stopped     chan struct{} // closed when that goroutine has returned
 }
 
 // newProgress starts printing lines that begin with verb, such as "sent", until stop is called. total is the expected
@@ -31,14 +31,14 @@ func newProgress(to io.Writer, verb string, total int64) *progress {
 				return
 			case <-tick:
 			}
-			done := p.done.Load()
+			transferred := p.transferred.Load()
 			switch {
-			case total > 0 && done >= total: // all bytes are transferred, but the work is not finished yet
+			case total > 0 && transferred >= total: // all bytes are transferred, but the work is not finished yet
 				fmt.Fprintf(to, "%s all %s, waiting\n", verb, display.Bytes(uint64(total)))
 			case total > 0:
-				fmt.Fprintf(to, "%s %s of %s\n", verb, display.Bytes(uint64(done)), display.Bytes(uint64(total)))
+				fmt.Fprintf(to, "%s %s of %s\n", verb, display.Bytes(uint64(transferred)), display.Bytes(uint64(total)))
 			default:
-				fmt.Fprintf(to, "%s %s\n", verb, display.Bytes(uint64(done)))
+				fmt.Fprintf(to, "%s %s\n", verb, display.Bytes(uint64(transferred)))
 			}
 		}
 	}()
@@ -53,6 +53,6 @@ func (p *progress) stop() {
 
 // Write adds len(b) to the count, and discards b.
 func (p *progress) Write(b []byte) (int, error) {
-	p.done.Add(int64(len(b)))
+	p.transferred.Add(int64(len(b)))
 	return len(b), nil
 }

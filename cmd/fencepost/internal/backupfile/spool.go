@@ -20,10 +20,10 @@ type spool interface {
 }
 
 // newSpool returns a spool in a temporary file. If none can be created, as in some containers, it uses memory.
-func (e Files) newSpool() spool {
+func (files Files) newSpool() spool {
 	f, err := os.CreateTemp("", "fencepost-restore-")
 	if err != nil {
-		e.Warn("keeping the backup in memory, because no temporary file can be made (TMPDIR says where): %v", err)
+		files.Warn("keeping the backup in memory, because no temporary file can be made (TMPDIR says where): %v", err)
 		return &memorySpool{limit: maxMemorySpool}
 	}
 	// Unlink the file while it is open, so that not even kill -9 leaves the backup's data behind. If that fails, Close

@@ -49,9 +49,9 @@ func whyRefused(e *wire.Event) string {
 	return why
 }
 
-// Describe returns the details of an event for a line of 'fencepost watch', where they follow the name of the lease
-// or key. The result begins with two spaces, or is empty if there are no details.
-func Describe(e *wire.Event) string {
+// EventDetails returns the details of an event for a line of 'fencepost watch', where they follow the name of the
+// lease or key. The result begins with two spaces, or is empty if there are no details.
+func EventDetails(e *wire.Event) string {
 	var parts []string
 	addIf := func(condition bool, format string, args ...any) {
 		if condition {

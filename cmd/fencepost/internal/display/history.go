@@ -14,8 +14,8 @@ import (
 // a line for each gap, which is a period whose records may be missing.
 func History(to io.Writer, h *wire.History) error {
 	holders := [][]string{{"TOKEN", "HOLDER", "GRANTED", "ENDED", "HELD FOR", "STATE"}}
-	for _, t := range h.Holders { // t is one holder's time with the lease
-		holders = append(holders, []string{strconv.FormatUint(t.Token, 10), t.Holder, Time(t.Granted), Time(t.Ended), between(t.Granted, t.Ended), t.State})
+	for _, holder := range h.Holders {
+		holders = append(holders, []string{strconv.FormatUint(holder.Token, 10), holder.Holder, Time(holder.Granted), Time(holder.Ended), between(holder.Granted, holder.Ended), holder.State})
 	}
 	refused := [][]string{{"REFUSED", "TOKEN", "WRITER", "LEASE", "PRINCIPAL", "KEY", "REASON"}}
 	for _, e := range h.Refusals {

@@ -22,13 +22,12 @@ import (
 
 // This file prints a subcommand's error, followed by advice on what to do about it.
 
-// KeyFlag is the name of the flag that sets the idempotency key, with which a command can be repeated safely.
-const KeyFlag = "idempotency-key"
+// IdempotencyKeyFlag is the name of the flag with which a command can be repeated safely.
+const IdempotencyKeyFlag = "idempotency-key"
 
 // Explain prints err, with any secrets in it masked, and then the advice for it.
 func Explain(w io.Writer, cmd *cobra.Command, err error) {
-	// A statusError is an error with an explicit exit code, made by UsageError or With.
-	if s, ok := errors.AsType[*statusError](err); ok && s.err == nil {
+	if s, ok := errors.AsType[*codeError](err); ok && s.err == nil {
 		return // only an exit code: the subcommand has already printed the reason
 	}
 	// noroom.Explain adds a hint about inodes if a file could not be created for lack of space.
@@ -40,13 +39,13 @@ func Explain(w io.Writer, cmd *cobra.Command, err error) {
 
 // Advice returns what the user should do about err, or "" if there is no advice.
 func Advice(cmd *cobra.Command, err error) string {
-	var explicit *statusError        // made by UsageError or With
+	var explicit *codeError          // made by UsageError or With
 	var outcome *client.OutcomeError // the call ended without an answer that decides it
 	var refusal *client.Error        // the cluster has answered no
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return "Another program uses this port. Stop it, or choose another port: see '" + cmd.CommandPath() + " --help'."
-	case errors.As(err, &explicit) && explicit.isUsage:
+	case errors.As(err, &explicit) && explicit.pointsToHelp:
 		return fmt.Sprintf("See '%s --help'.", cmd.CommandPath())
 	case errors.As(err, &outcome) && outcome.Unknown: // the change may have been applied
 		return adviceOnUnknown(cmd, outcome.Key)
@@ -62,10 +61,10 @@ func Advice(cmd *cobra.Command, err error) string {
 // with the same idempotency key. The retry must be the same request. But if the user left out --holder or --from, the
 // command has chosen a value itself, and might choose another next time. So the advice includes those values.
 func adviceOnUnknown(cmd *cobra.Command, idempotencyKey string) string {
-	if cmd.Flags().Lookup(KeyFlag) == nil {
+	if cmd.Flags().Lookup(IdempotencyKeyFlag) == nil {
 		return "Look at 'fencepost leases' or 'fencepost cluster status', or repeat the same command: it does no harm if it has happened."
 	}
-	flagsToAdd := "--" + KeyFlag + " " + display.Quoted(idempotencyKey)
+	flagsToAdd := "--" + IdempotencyKeyFlag + " " + display.Quoted(idempotencyKey)
 	for _, name := range []string{"holder", "from"} {
 		if f := cmd.Flags().Lookup(name); f != nil && !f.Changed && f.Value.String() != "" {
 			flagsToAdd += " --" + name + " " + display.Quoted(f.Value.String())
@@ -79,26 +78,26 @@ func adviceOnUnknown(cmd *cobra.Command, idempotencyKey string) string {
 	return "To find out, repeat the same command within ten minutes. It is applied once if you add this" + where + ":\n  " + flagsToAdd
 }
 
-// adviceOnUnavailable returns the advice for a call that no node has served. last is the error of its last attempt.
-func adviceOnUnavailable(last error) string {
+// adviceOnUnavailable returns the advice for a call that no node has served. lastErr is from its last attempt.
+func adviceOnUnavailable(lastErr error) string {
 	var untrusted *tls.CertificateVerificationError
 	var invalid x509.CertificateInvalidError
 	var op *net.OpError
 	switch {
-	case errors.As(last, &invalid) && invalid.Reason == x509.Expired:
+	case errors.As(lastErr, &invalid) && invalid.Reason == x509.Expired:
 		return "The server's certificate or its CA has expired, or a clock is wrong: see 'fencepost init renew --help'."
-	case errors.As(last, &untrusted):
+	case errors.As(lastErr, &untrusted):
 		return "The server's certificate is not valid: check that --tls-ca has its CA, and that --endpoints has the hosts that it is for."
-	case errors.Is(last, http.ErrSchemeMismatch):
+	case errors.Is(lastErr, http.ErrSchemeMismatch):
 		return "The server does not speak TLS: check whether --endpoints should begin with http:// instead."
-	case errors.As(last, &op) && op.Op == "remote error": // crypto/tls reports the server's TLS alert this way
+	case errors.As(lastErr, &op) && op.Op == "remote error": // crypto/tls reports the server's TLS alert this way
 		return "The server does not accept your client certificate: check that --tls-cert and --tls-key name the right files."
 	}
 	var e *client.Error
-	if errors.As(last, &e) && e.Code == wire.CodeNoLeader {
+	if errors.As(lastErr, &e) && e.Code == wire.CodeNoLeader {
 		return "The nodes that answer have no leader: that takes a majority of the members. 'fencepost cluster status' shows which are down or removed."
 	}
-	if errors.As(last, &e) && e.Code != "" { // only a node's answer has a code
+	if errors.As(lastErr, &e) && e.Code != "" { // only a node's answer has a code
 		return "The nodes answer, but cannot do it now. Try again later; 'fencepost cluster status' shows their state."
 	}
 	return "Check that the nodes are running, and that --endpoints has their addresses."
@@ -156,8 +155,8 @@ func adviceOnHeld(cmd *cobra.Command) string {
 	if wait != nil && (wait.Changed || wait.DefValue != "") { // --wait was given, or has a default, as in lock
 		advice = "Try again later, or wait longer."
 	}
-	if f.Changed(KeyFlag) { // the same idempotency key would only return this refusal again
-		advice += " Use a new --" + KeyFlag + " for that."
+	if f.Changed(IdempotencyKeyFlag) { // the same idempotency key would only return this refusal again
+		advice += " Use a new --" + IdempotencyKeyFlag + " for that."
 	}
 	name := f.Arg(0)
 	// Add the suggestion only for a command that has --wait (acquire and lock). Its first argument names the lease.

@@ -41,32 +41,32 @@ func UsageError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &statusError{Usage, err, true} // true: the advice points to --help
+	return &codeError{Usage, err, true} // true: the advice points to --help
 }
 
-// A statusError is an error with an explicit exit code.
-type statusError struct {
-	code    int
-	err     error // nil if the program is to exit without a message
-	isUsage bool  // made by UsageError, so the advice points to --help
+// A codeError is an error with an explicit exit code.
+type codeError struct {
+	code         int
+	err          error // nil if the program is to exit without a message
+	pointsToHelp bool  // the advice is to see --help
 }
 
-func (e *statusError) Error() string {
+func (e *codeError) Error() string {
 	if e.err == nil {
 		return "exit status " + strconv.Itoa(e.code)
 	}
 	return e.err.Error()
 }
 
-func (e *statusError) Unwrap() error { return e.err }
+func (e *codeError) Unwrap() error { return e.err }
 
 // With returns an error that wraps err and has the given exit code. If err is nil, the result is still an error, and
 // the program exits with that code without printing a message.
-func With(code int, err error) error { return &statusError{code, err, false} } // false: no pointer to --help
+func With(code int, err error) error { return &codeError{code, err, false} } // false: no pointer to --help
 
 // Code returns the exit code for a subcommand's error, which may be nil.
 func Code(err error) int {
-	var explicit *statusError // the program has chosen the code
+	var explicit *codeError   // the program has chosen the code
 	var refusal *client.Error // the cluster has answered no
 	switch {
 	case err == nil:

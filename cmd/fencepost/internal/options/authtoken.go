@@ -15,10 +15,10 @@ import (
 
 // This file reads and validates the values of --auth-token and --auth-token-file. "Token" here means an auth token.
 
-// overriddenFlags returns the flags that must not be set any more, because an alternative already has a value.
+// overriddenAuthFlags returns the flags that must not be set any more, because an alternative has a value.
 // --auth-token and --auth-token-file count as one setting. So if the command line gives one of them, neither the
 // environment nor the configuration file may add the other. Nor may the file, if the environment gives one.
-func overriddenFlags(flags *pflag.FlagSet) map[string]bool {
+func overriddenAuthFlags(flags *pflag.FlagSet) map[string]bool {
 	hasValue := func(name string) bool { f := flags.Lookup(name); return f != nil && f.Value.String() != "" }
 	return map[string]bool{"auth-token": hasValue("auth-token-file"), "auth-token-file": hasValue("auth-token")}
 }
@@ -52,9 +52,9 @@ func CheckToken(token, source string) error {
 	return fmt.Errorf("%s %s", source, why)
 }
 
-// ReadToken reads and validates the auth token in the file at path. once is true if the file can be read only once,
-// so that neither this process nor a child can count on reading it again.
-func ReadToken(path string) (token string, once bool, err error) {
+// ReadToken reads and validates the auth token in the file at path. If readableOnce is true, neither this process nor
+// a child can count on reading the file again.
+func ReadToken(path string) (token string, readableOnce bool, err error) {
 	if path == stream.Stdio {
 		return "", false, errors.New("give the path of a file, not -")
 	}
@@ -74,6 +74,6 @@ func ReadToken(path string) (token string, once bool, err error) {
 	info, err := os.Stat(path)
 	// The file counts as readable only once if it is not a regular file, such as a pipe, or if its path names an open
 	// file descriptor.
-	once = err == nil && !info.Mode().IsRegular() || path == "/dev/stdin" || strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
-	return token, once, nil
+	readableOnce = err == nil && !info.Mode().IsRegular() || path == "/dev/stdin" || strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
+	return token, readableOnce, nil
 }

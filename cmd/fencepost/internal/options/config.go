@@ -7,8 +7,8 @@
 //
 // A trait is a label that package main attaches to a flag or a command, to say how this package is to treat it. Has
 // tests for a flag's trait, and traits.go describes all of them. For example, File and Directory mark a flag that
-// takes a path, and Local marks a command that is no client of a cluster. Check marks a flag that is a safety check,
-// such as --if-version or --dry-run, so that leaving it out by mistake does harm.
+// takes a path, and Local marks a command that is no client of a cluster. SafetyCheck marks a flag such as
+// --if-version or --dry-run, which does harm if it is left out by mistake.
 //
 // A flagReview collects the warnings about one command (warnings.go). Its method text(flag) returns a flag's value,
 // and warnIf(flag, condition, ...) adds a warning if the flag was set and the condition holds. The package also has
@@ -108,19 +108,18 @@ func Variable(flag string) string {
 // because scripts often clear a variable by making it empty.
 func (s Sources) fromEnvironment(flags *pflag.FlagSet) error {
 	var errs []error
-	ignored := overriddenFlags(flags) // --auth-token if --auth-token-file has a value, and the reverse
+	ignored := overriddenAuthFlags(flags)
 	// 'fencepost lock' sets FENCEPOST_LEASE and FENCEPOST_TOKEN for its job. A --token on the command line need not
 	// belong to that lease, so FENCEPOST_LEASE is then ignored. --force is used instead of a token, so with it
 	// FENCEPOST_TOKEN is ignored.
 	ignored["lease"], ignored["token"] = flags.Changed("token"), flags.Changed("force")
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := os.Getenv(Variable(f.Name))
-		// Skip a flag that is already set, whose variable is empty, or that must not come from the environment.
 		if f.Changed || value == "" || !settable(f) || ignored[f.Name] || Has(f, NoVariable) {
 			return
 		}
 		if f.Value.Type() == "bool" {
-			value = plainBool(value) // also accepts yes, no, on and off
+			value = normalizeBool(value)
 		}
 		s[f.Name] = variableSource(f.Name)
 		if err := flags.Set(f.Name, value); err != nil {
@@ -143,8 +142,8 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 	}
 	configPath := review.text("config")
 	// The top-level key paths-from-config says that relative paths start at the file's directory, and not at the
-	// working directory. It is no flag, so takePathsKey removes it.
-	pathsFromConfig, err := takePathsKey(doc.Content[0], configPath)
+	// working directory. It is no flag, so takePathsFromConfig removes it.
+	pathsFromConfig, err := takePathsFromConfig(doc.Content[0], configPath)
 	if err != nil {
 		return err
 	}
@@ -152,7 +151,7 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 	if err := readSection(doc.Content[0], cmd.Root(), cmd, values); err != nil {
 		return err
 	}
-	ignored := overriddenFlags(cmd.Flags())
+	ignored := overriddenAuthFlags(cmd.Flags())
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		f, n := cmd.Flags().Lookup(name), values[name]
 		if f == nil || f.Changed || ignored[name] {
@@ -164,7 +163,7 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 		}
 		// A null value counts as left out. But that would silently switch off a safety check, so for such a flag the
 		// null goes on to setFromFile.
-		if n.Tag == "!!null" && !Has(f, Check) {
+		if n.Tag == "!!null" && !Has(f, SafetyCheck) {
 			review.warnings = append(review.warnings, source+" is empty, and counts as left out")
 			continue
 		}
@@ -175,7 +174,6 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 			}
 		}
 		if isPath(f) {
-			// Warn if the path is missing in the working directory, but exists beside the configuration file.
 			review.warnIfBesideConfig(configPath, source, n.Value)
 		}
 		s[name] = source
@@ -200,9 +198,9 @@ func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
 	case n.Tag == "!!null" && value != "":
 		return errors.New("must not be null, which would switch off a check: give a value, or remove the line")
 	case kind == "bool":
-		err = flags.Set(f.Name, plainBool(value))
+		err = flags.Set(f.Name, normalizeBool(value))
 	case (kind == "int" || kind == "size") && n.Tag == "!!float":
-		err = flags.Set(f.Name, plainNumber(value)) // such as 1e+06, rewritten in plain digits
+		err = flags.Set(f.Name, floatToDigits(value))
 	// A list for a repeatable flag or a Pairs flag. A mapping for a repeatable flag also comes here, and is refused.
 	case kind == "stringArray" && n.Kind != yaml.ScalarNode, isPairs && n.Kind == yaml.SequenceNode:
 		for _, item := range n.Content {
@@ -262,8 +260,7 @@ func readSection(n *yaml.Node, owner, target *cobra.Command, values map[string]*
 		}
 		f := owner.LocalFlags().Lookup(key.Value)
 		if f == nil || !settable(f) || f.Name == "config" {
-			// suggestKey returns ": did you mean …?", or "".
-			return fmt.Errorf("line %d: unknown key %q: it is neither a flag nor a command of %q%s", key.Line, key.Value, owner.CommandPath(), suggestKey(owner, key.Value))
+			return fmt.Errorf("line %d: unknown key %q: it is neither a flag nor a command of %q%s", key.Line, key.Value, owner.CommandPath(), didYouMeanKey(owner, key.Value))
 		}
 		values[key.Value] = value
 	}

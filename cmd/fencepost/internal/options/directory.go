@@ -39,7 +39,7 @@ func workingDirectory() string {
 func DirectoryAdvice(cmd *cobra.Command, err error) string {
 	var paths []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if isPath(f) || f.Name == "config" { // isPath: the flag has the trait File or Directory
+		if isPath(f) || f.Name == "config" {
 			paths = append(paths, f.Value.String())
 		}
 	})
@@ -65,8 +65,7 @@ func (r *flagReview) warnIfBesideConfig(configPath, source, path string) {
 	}
 	beside := filepath.Join(filepath.Dir(configPath), path)
 	if _, err := os.Stat(beside); err == nil {
-		// pathsKey is "paths-from-config", the setting that makes relative paths start at the file's directory.
-		r.warnings = append(r.warnings, fmt.Sprintf("%s starts at the working directory, %s. If you mean %s, put '%s: true' at the top of the file", source, workingDirectory(), beside, pathsKey))
+		r.warnings = append(r.warnings, fmt.Sprintf("%s starts at the working directory, %s. If you mean %s, put '%s: true' at the top of the file", source, workingDirectory(), beside, pathsFromConfigKey))
 	}
 }
 

@@ -45,6 +45,5 @@ func ExplainFlagError(cmd *cobra.Command, err error) error {
 	if shorthands != "" && cmd.Flags().Lookup(name) != nil {
 		return fmt.Errorf("%w: did you mean --%s with two dashes?", err, name)
 	}
-	// suggestFlag returns ": did you mean --NAME?" for a similar flag, or "".
-	return fmt.Errorf("%w%s%s", err, suggestFlag(cmd, name), DashHint)
+	return fmt.Errorf("%w%s%s", err, didYouMeanFlag(cmd, name), DashHint)
 }

@@ -84,9 +84,9 @@ func splitPairs(s string) []string {
 	return append(pairs, s[start:])
 }
 
-// quotedList rewrites a list that contains quotes as one line of valid CSV, for pflag to parse. If s is not valid
-// CSV, it is split at commas and line breaks, and the quotes remain part of the items.
-func quotedList(s string) string {
+// quotedListAsCSV rewrites a list that contains quotes as one line of valid CSV, for pflag to parse. If s is not
+// valid CSV, it is split at commas and line breaks, and the quotes remain part of the items.
+func quotedListAsCSV(s string) string {
 	lines, err := readCSV(s)
 	if err != nil {
 		return asCSV(regexp.MustCompile(`\s*[,\r\n]\s*`).Split(s, -1))

@@ -16,10 +16,10 @@ import (
 
 // This file resolves the relative paths in a configuration file.
 
-// pathsKey is a top-level key of the configuration file that is neither a flag nor a command. If it is true, relative
-// paths in the file start at the file's directory. Otherwise they start at the working directory, like paths on the
-// command line.
-const pathsKey = "paths-from-config"
+// pathsFromConfigKey is a top-level key of the configuration file that is neither a flag nor a command. If it is true,
+// relative paths in the file start at the file's directory. Otherwise they start at the working directory, like paths
+// on the command line.
+const pathsFromConfigKey = "paths-from-config"
 
 func isPath(f *pflag.Flag) bool { return Has(f, File) || Has(f, Directory) }
 
@@ -27,29 +27,28 @@ func isPath(f *pflag.Flag) bool { return Has(f, File) || Has(f, Directory) }
 // clients use.
 func ServerInputs(flags *pflag.FlagSet) (inputs []*pflag.Flag) {
 	flags.Visit(func(f *pflag.Flag) {
-		// The trait Connection marks the flags that only clients use.
-		if Has(f, File) && !Has(f, Connection) && f.Value.String() != "" {
+		if Has(f, File) && !Has(f, ClientOnly) && f.Value.String() != "" {
 			inputs = append(inputs, f)
 		}
 	})
 	return inputs
 }
 
-// takePathsKey removes pathsKey from top, the top-level mapping of the configuration file, and returns its value. It
-// returns false if the key is absent.
-func takePathsKey(top *yaml.Node, configPath string) (bool, error) {
+// takePathsFromConfig removes pathsFromConfigKey from top, the top-level mapping of the configuration file, and
+// returns its value. It returns false if the key is absent.
+func takePathsFromConfig(top *yaml.Node, configPath string) (bool, error) {
 	// A YAML mapping's Content alternates keys and values.
 	for i := 0; top.Kind == yaml.MappingNode && i+1 < len(top.Content); i += 2 {
-		if key, value := top.Content[i], top.Content[i+1]; key.Value == pathsKey {
+		if key, value := top.Content[i], top.Content[i+1]; key.Value == pathsFromConfigKey {
 			top.Content = slices.Delete(top.Content, i, i+2)
-			on, err := strconv.ParseBool(plainBool(value.Value)) // plainBool also accepts yes, no, on and off
+			on, err := strconv.ParseBool(normalizeBool(value.Value))
 			if err != nil {
 				err = errors.New("must be true or false")
 			} else if on && configPath == stream.Stdio {
 				err = errors.New("needs a file, not standard input: name it with --config")
 			}
 			if err != nil {
-				return false, fmt.Errorf("line %d: %s %w", key.Line, pathsKey, err)
+				return false, fmt.Errorf("line %d: %s %w", key.Line, pathsFromConfigKey, err)
 			}
 			return on, nil
 		}

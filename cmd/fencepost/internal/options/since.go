@@ -19,7 +19,7 @@ type sinceValue struct{ to *time.Time }
 
 func (v sinceValue) Set(s string) error {
 	now := time.Now()
-	t, err := wire.ParseSince(s, now) // a duration counts back from now
+	t, err := wire.ParseSince(s, now)
 	switch {
 	case err != nil:
 		return err

@@ -28,7 +28,7 @@ func AcceptSpellings(cmd *cobra.Command) {
 			return
 		}
 		if Has(f, AuthToken) {
-			clean = trimToken // removes a byte order mark, and white space at both ends
+			clean = trimToken
 		}
 		// A flag that takes one of a few fixed words accepts them in any letter case. The two wrappers nest, so clean
 		// runs first, and then lowerWords.
@@ -88,7 +88,7 @@ func commaList(f *pflag.Flag, s string) string {
 	separator := `\s*,\s*|\s+` // a comma with any white space around it, or white space alone
 	switch {
 	case strings.Contains(s, `"`):
-		return quotedList(strings.TrimSpace(s)) // reads the list as CSV if it is valid CSV
+		return quotedListAsCSV(strings.TrimSpace(s))
 	case Has(f, SpacesInItems): // only commas and line breaks separate items
 		separator = `\s*[,\r\n]\s*`
 	case Has(f, SkipsEmptyItems): // any run of commas and white space is one separator
@@ -97,9 +97,9 @@ func commaList(f *pflag.Flag, s string) string {
 	return regexp.MustCompile(separator).ReplaceAllString(strings.TrimSpace(s), ",")
 }
 
-// plainBool converts yes, no, on and off, in any letter case, to "true" or "false". It leaves other text for the flag
-// to parse, without trailing line breaks.
-func plainBool(s string) string {
+// normalizeBool converts yes, no, on and off, in any letter case, to "true" or "false". It leaves other text for the
+// flag to parse, without trailing line breaks.
+func normalizeBool(s string) string {
 	switch word := strings.ToLower(strings.TrimSpace(s)); word {
 	case "true", "yes", "on":
 		return "true"
@@ -109,9 +109,9 @@ func plainBool(s string) string {
 	return strings.TrimRight(s, "\r\n")
 }
 
-// plainNumber rewrites a YAML float that is a whole number, such as 10000.0 or 1e+06, in plain digits. It never
+// floatToDigits rewrites a YAML float that is a whole number, such as 10000.0 or 1e+06, in plain digits. It never
 // rounds: any other text is returned unchanged.
-func plainNumber(s string) string {
+func floatToDigits(s string) string {
 	// Accept only a decimal number without a sign, with an optional fraction and exponent, each of a limited length.
 	if regexp.MustCompile(`^(0|[1-9]\d{0,30})(\.\d{1,30})?([eE][+-]?\d\d?)?$`).MatchString(s) {
 		if n, ok := new(big.Rat).SetString(s); ok && n.IsInt() {

@@ -11,21 +11,21 @@ import (
 // particular, and nothing is suggested.
 const maxSuggestions = 3
 
-// suggestFlag returns what to add to the error about an unknown flag, such as ": did you mean --ttl?", or "".
-func suggestFlag(cmd *cobra.Command, word string) string {
-	return suggest(word, flagNames(cmd.Flags()), "--")
+// didYouMeanFlag returns what to add to the error about an unknown flag, such as ": did you mean --ttl?", or "".
+func didYouMeanFlag(cmd *cobra.Command, word string) string {
+	return didYouMean(word, flagNames(cmd.Flags()), "--")
 }
 
-// suggestKey is like suggestFlag, for an unknown key in cmd's section of the configuration file. Such a key may have
-// been meant as a flag or as a subcommand.
-func suggestKey(cmd *cobra.Command, word string) string {
+// didYouMeanKey is like didYouMeanFlag, for an unknown key in cmd's section of the configuration file. Such a key may
+// have been meant as a flag or as a subcommand.
+func didYouMeanKey(cmd *cobra.Command, word string) string {
 	names := flagNames(cmd.LocalFlags())
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() {
 			names = append(names, sub.Name())
 		}
 	}
-	return suggest(word, names, "")
+	return didYouMean(word, names, "")
 }
 
 func flagNames(flags *pflag.FlagSet) (names []string) {
@@ -37,9 +37,9 @@ func flagNames(flags *pflag.FlagSet) (names []string) {
 	return names
 }
 
-// suggest returns ": did you mean …?" with the names that begin with word, or else with those at the smallest edit
+// didYouMean returns ": did you mean …?" with the names that begin with word, or else with those at the smallest edit
 // distance from it. It puts dashes before each name. It returns "" if no name is close, or if too many are.
-func suggest(word string, names []string, dashes string) string {
+func didYouMean(word string, names []string, dashes string) string {
 	// Cobra offers its spelling suggestions only for commands, so make a dummy command of each name.
 	speller := &cobra.Command{}
 	for _, name := range names {

@@ -34,10 +34,10 @@ const (
 	// CA marks a File with CA certificates, which 'fencepost init' copies to a new node's folder.
 	CA Trait = "ca"
 
-	// Check marks a flag that is a safety check, such as --if-version or --dry-run. Without such a flag, the command
-	// does more than the user wanted, so it must not be dropped silently. An empty environment variable for it causes
-	// a warning, and an explicit null in the configuration file is an error.
-	Check Trait = "check"
+	// SafetyCheck marks a flag such as --if-version or --dry-run. Without such a flag, the command does more than the
+	// user wanted, so it must not be dropped silently. An empty environment variable for it causes a warning, and an
+	// explicit null in the configuration file is an error.
+	SafetyCheck Trait = "check"
 	// HandlesEmpty marks a flag whose empty value the command itself deals with: it refuses the value, or gives it a
 	// meaning. For other flags, an empty value causes the warning that it counts as left out.
 	HandlesEmpty Trait = "handles-empty"
@@ -49,8 +49,8 @@ const (
 	// SkipsEmptyItems marks a list of alternatives, such as endpoints, from which empty items are dropped.
 	SkipsEmptyItems Trait = "skips-empty-items"
 
-	// Connection marks a global flag that only clients of the cluster use.
-	Connection Trait = "connection"
+	// ClientOnly marks a global flag that only clients of the cluster use.
+	ClientOnly Trait = "connection"
 	// TLS marks a global flag that both clients and the server use.
 	TLS Trait = "tls"
 
@@ -113,7 +113,7 @@ type CommandTrait string
 
 // The traits of commands. A command counts as a client of the cluster unless it is Local or ObviouslyLocal.
 const (
-	// Local marks a command that is not a client. Giving it a Connection flag, a TLS flag or --timeout on the command
+	// Local marks a command that is not a client. Giving it a ClientOnly flag, a TLS flag or --timeout on the command
 	// line causes a warning.
 	Local CommandTrait = "local"
 	// Client marks a command that is a client, although its parent is Local.

@@ -58,18 +58,17 @@ func (r *flagReview) duration(flag string) time.Duration {
 	return d
 }
 
-// is reports whether the command has any of these traits.
-func (r *flagReview) is(traits ...CommandTrait) bool { return CommandHas(r.cmd, traits...) }
+func (r *flagReview) commandHas(traits ...CommandTrait) bool { return CommandHas(r.cmd, traits...) }
 
 // isClient reports whether the command talks to a cluster as its client. All commands do, unless they or a parent are
 // marked as local. The trait Client overrides a local parent.
-func (r *flagReview) isClient() bool { return r.is(Client) || !r.is(Local, ObviouslyLocal) }
+func (r *flagReview) isClient() bool {
+	return r.commandHas(Client) || !r.commandHas(Local, ObviouslyLocal)
+}
 
-// ignores reports whether the command has no use for the global flag f. A client uses all of them. Any other command
-// ignores the flags for connecting (the trait Connection), the TLS flags unless it has UsesTLS, and --timeout unless
-// it has UsesTimeout.
+// ignores reports whether the command has no use for the global flag f. A client uses all of them.
 func (r *flagReview) ignores(f *pflag.Flag) bool {
-	return !r.isClient() && (Has(f, Connection) || Has(f, TLS) && !r.is(UsesTLS) || f.Name == "timeout" && !r.is(UsesTimeout))
+	return !r.isClient() && (Has(f, ClientOnly) || Has(f, TLS) && !r.commandHas(UsesTLS) || f.Name == "timeout" && !r.commandHas(UsesTimeout))
 }
 
 // checkGlobalFlags warns about global flags that the command does not use. It must run before the environment and the
@@ -78,16 +77,16 @@ func (r *flagReview) checkGlobalFlags() {
 	const unused = "is ignored: '%s' does not use it"
 	r.Visit(func(f *pflag.Flag) {
 		// An ObviouslyLocal command gets no such warning, because shell aliases pass these flags to every command.
-		r.warnIf(f.Name, r.ignores(f) && !r.is(ObviouslyLocal), unused, r.command)
+		r.warnIf(f.Name, r.ignores(f) && !r.commandHas(ObviouslyLocal), unused, r.command)
 	})
-	r.warnIf("output", r.text("output") == "json" && r.is(NoJSON), unused, r.command)
+	r.warnIf("output", r.text("output") == "json" && r.commandHas(NoJSON), unused, r.command)
 }
 
 // checkValues warns about values that are empty, get rounded or capped, or have no effect. It runs after all sources
 // have been applied.
 func (r *flagReview) checkValues() {
-	// An empty value often comes from a shell variable that was not set. Warn if it equals the flag's default, unless
-	// the command deals with an empty value itself (HandlesEmpty).
+	// An empty value often comes from a shell variable that was not set. It counts as left out if the flag's default
+	// is empty, too.
 	r.Visit(func(f *pflag.Flag) {
 		empty := f.Value.String() == "" || f.Value.Type() == "stringSlice" && f.Value.String() == "[]"
 		r.warnIf(f.Name, empty && f.DefValue == "" && !Has(f, HandlesEmpty), "is empty, and counts as left out")
@@ -178,15 +177,15 @@ func withoutTLS(endpoints []string) (plain []string) {
 	return plain
 }
 
-// checkEmptyVariables warns if the environment variable of a safety check (a flag with the trait Check) is set but
-// empty. The command that should have produced its value may have failed. FENCEPOST_LEASE gets no warning if --token
-// was given, because fromEnvironment then ignores it anyway.
+// checkEmptyVariables warns if the environment variable of a SafetyCheck flag is set but empty. The command that
+// should have produced its value may have failed. FENCEPOST_LEASE gets no warning if --token was given, because
+// fromEnvironment then ignores it anyway.
 func (r *flagReview) checkEmptyVariables() {
 	r.VisitAll(func(f *pflag.Flag) {
 		value, set := os.LookupEnv(Variable(f.Name))
 		// The variable is set but empty, the command uses the flag, the flag is a safety check, and the command line
 		// has not set it. The last clause is the exception for FENCEPOST_LEASE.
-		if set && value == "" && !r.ignores(f) && Has(f, Check) && !f.Changed && (f.Name != "lease" || !r.Changed("token")) {
+		if set && value == "" && !r.ignores(f) && Has(f, SafetyCheck) && !f.Changed && (f.Name != "lease" || !r.Changed("token")) {
 			r.warnings = append(r.warnings, Variable(f.Name)+" is empty, and counts as left out")
 		}
 	})
@@ -209,9 +208,9 @@ func (r *flagReview) checkNames(args []string) {
 	warn("--prefix", access.ReviewPrefix(r.text("prefix")))
 	switch {
 	case len(args) == 0:
-	case r.is(PrefixArgument):
+	case r.commandHas(PrefixArgument):
 		warn("the prefix", access.ReviewPrefix(args[0]))
-	case r.is(LeaseArgument, KeyArgument):
+	case r.commandHas(LeaseArgument, KeyArgument):
 		warn("the name", access.ReviewName(args[0]))
 	}
 }
@@ -247,7 +246,7 @@ func (r *flagReview) checkDataOwner(dir string) {
 // checkMisspeltVariables warns about FENCEPOST_* variables that set no flag, but closely resemble the variable of one
 // of cmd's flags. Other unknown variables are normal: Kubernetes sets FENCEPOST_SERVICE_HOST, for example.
 func (r *flagReview) checkMisspeltVariables(cmd *cobra.Command) {
-	const shortest = len("FENCEPOST_") + 6 // a shorter name would resemble too many flags
+	const minNameLength = len("FENCEPOST_") + 6 // a shorter name would resemble too many flags
 	// Cobra offers its spelling suggestions only for commands, so make a dummy command of each variable's name.
 	names := &cobra.Command{SuggestionsMinimumDistance: 2} // at most two edits count as similar
 	r.VisitAll(func(f *pflag.Flag) {
@@ -255,7 +254,7 @@ func (r *flagReview) checkMisspeltVariables(cmd *cobra.Command) {
 	})
 	for _, pair := range os.Environ() {
 		name, value, _ := strings.Cut(pair, "=")
-		if !strings.HasPrefix(name, "FENCEPOST_") || len(name) < shortest || value == "" || setsAFlag(cmd.Root(), name) {
+		if !strings.HasPrefix(name, "FENCEPOST_") || len(name) < minNameLength || value == "" || setsAFlag(cmd.Root(), name) {
 			continue
 		}
 		if similar := names.SuggestionsFor(name); len(similar) > 0 {

@@ -141,8 +141,8 @@ func Revoke(name string, principal, revoked *access.Principal) (warnings []strin
 	return warnings, nil
 }
 
-// Flags returns all of p's permissions, written as the flags that would grant them.
-func Flags(p *access.Principal) string {
+// AsFlags returns all of p's permissions, written as the flags that would grant them.
+func AsFlags(p *access.Principal) string {
 	if !Any(p) {
 		return "no permissions"
 	}

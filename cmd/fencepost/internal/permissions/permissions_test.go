@@ -20,13 +20,13 @@ func TestRevokeSaysWhatIsStillAllowed(t *testing.T) {
 		{access.Principal{Read: []string{"a/"}}, access.Principal{Read: []string{"a/b/"}}, `--read "a/"`, "only as a part of"},
 		{access.Principal{Read: []string{"a/"}}, access.Principal{Read: []string{"a/"}, Write: []string{"a/"}}, `--read "a/"`, "nothing was changed"},
 	} {
-		before := Flags(&tt.has)
+		before := AsFlags(&tt.has)
 		said, err := Revoke("app", &tt.has, &tt.less)
 		if err != nil {
 			said = append(said, err.Error())
 		}
-		if Flags(&tt.has) != tt.left || !strings.Contains(strings.Join(said, "\n"), tt.said) || (len(said) == 0) != (tt.said == "") {
-			t.Errorf("%s less %s: left %s, said %q", before, Flags(&tt.less), Flags(&tt.has), said)
+		if AsFlags(&tt.has) != tt.left || !strings.Contains(strings.Join(said, "\n"), tt.said) || (len(said) == 0) != (tt.said == "") {
+			t.Errorf("%s less %s: left %s, said %q", before, AsFlags(&tt.less), AsFlags(&tt.has), said)
 		}
 	}
 }

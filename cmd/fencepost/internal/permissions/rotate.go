@@ -55,8 +55,8 @@ func oldTokenWorks(p *access.Principal) bool {
 	return p.OldTokenHash != "" && !access.Expired(p.OldTokenExpires)
 }
 
-// Rotated returns the message to print after Begin. It says which of the principal's tokens work, and for how long.
-func Rotated(name string, p *access.Principal) string {
+// RotationSummary returns the message to print after Begin. It says which tokens work, and for how long.
+func RotationSummary(name string, p *access.Principal) string {
 	text := fmt.Sprintf("%s has a new token, which %s. ", name, lifetime(p.TokenExpires))
 	if p.OldTokenHash == "" {
 		return text + "The old one no longer works."

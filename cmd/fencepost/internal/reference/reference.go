@@ -83,15 +83,15 @@ func listFlags(p *markdown.Page, flags *pflag.FlagSet) {
 		if f.Shorthand != "" {
 			name += ", `-" + f.Shorthand + "`"
 		}
-		value, usage := pflag.UnquoteUsage(f) // value is the name of the flag's type, such as "string"
+		valueColumn, usage := pflag.UnquoteUsage(f) // at first the name of the flag's type, such as "string"
 		// options.Limited is the value of a flag that accepts only a range.
 		switch v := f.Value.(type) {
 		case *options.Limited[int]:
-			value = fmt.Sprint(v.Least, " to ", v.Most)
+			valueColumn = fmt.Sprint(v.Least, " to ", v.Most)
 		case *options.Limited[uint64]:
-			value = fmt.Sprint(v.Least, " to ", v.Most)
+			valueColumn = fmt.Sprint(v.Least, " to ", v.Most)
 		case *options.Limited[time.Duration]:
-			value = fmt.Sprint(v.Least, " to ", v.Most)
+			valueColumn = fmt.Sprint(v.Least, " to ", v.Most)
 		}
 		// Shorten the column "value": 24h0m0s becomes 24h, and the two huge limits become powers of two.
 		abbreviate := strings.NewReplacer("h0m0s", "h", "m0s", "m", "2147483647", "2^31-1", "9007199254740991", "2^53-1", "stringArray", "string, repeatable")
@@ -100,6 +100,6 @@ func listFlags(p *markdown.Page, flags *pflag.FlagSet) {
 		if d := strings.Trim(f.DefValue, "[]"); d != "" && d != "false" {
 			defaultValue = "`" + d + "`"
 		}
-		p.Row(name, abbreviate.Replace(value), defaultValue, usage)
+		p.Row(name, abbreviate.Replace(valueColumn), defaultValue, usage)
 	})
 }

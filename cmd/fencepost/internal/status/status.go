@@ -17,7 +17,6 @@ import (
 func Print(w io.Writer, s *wire.Cluster) error {
 	text, _ := Health(s)
 	fmt.Fprintln(w, text)
-	// absentHints has advice about members that don't answer. Printable makes the nodes' texts safe for a terminal.
 	for _, line := range slices.Concat(statusWarnings(s), absentHints(s)) {
 		fmt.Fprintln(w, display.Printable(line))
 	}
@@ -48,7 +47,7 @@ func Print(w io.Writer, s *wire.Cluster) error {
 		if n.AppliedIndex > 0 {
 			behind = entriesBehind(max(s.Index, n.AppliedIndex) - n.AppliedIndex)
 		}
-		if !n.Leader && responds(n) {
+		if !n.Leader && showsSignOfLife(n) {
 			contact = display.Millis(n.LastContactMS) + " ago"
 		}
 		row := []string{n.Name, n.Role, nodeState(n), behind, contact, n.HTTPAddr, n.RaftAddr, n.Version}
@@ -91,8 +90,7 @@ func AddProblems(s *wire.Cluster, problems []string) {
 	}
 }
 
-// Serves reports whether a cluster has a leader and a quorum.
-func Serves(s *wire.Cluster) bool {
+func HasLeaderAndQuorum(s *wire.Cluster) bool {
 	_, quorum := Health(s)
 	return quorum && s.Leader != ""
 }
@@ -103,7 +101,7 @@ func otherPermissions(s *wire.Cluster) string {
 	var names []string
 	i := slices.IndexFunc(s.Nodes, func(n wire.Node) bool { return n.Leader })
 	for _, n := range s.Nodes {
-		if i >= 0 && n.Permissions != s.Nodes[i].Permissions && responds(n) {
+		if i >= 0 && n.Permissions != s.Nodes[i].Permissions && showsSignOfLife(n) {
 			names = append(names, n.Name)
 		}
 	}
@@ -127,14 +125,13 @@ func nodeState(n wire.Node) string {
 		return "leader, UNHEALTHY"
 	case n.Healthy:
 		return "ok"
-	case responds(n): // it answers, but has lost contact with the leader, has not caught up, or should not lead
+	case showsSignOfLife(n): // it answers, but has lost contact with the leader, has not caught up, or should not lead
 		return "NOT READY"
 	}
 	return "DOWN"
 }
 
-// responds reports whether the status has any sign of life from the node.
-func responds(n wire.Node) bool { return n.Healthy || n.AppliedIndex > 0 || n.LastContactMS > 0 }
+func showsSignOfLife(n wire.Node) bool { return n.Healthy || n.AppliedIndex > 0 || n.LastContactMS > 0 }
 
 // Health returns a summary of the cluster's health, including how many more voters may fail, and reports whether a
 // majority of the voters is healthy.
@@ -148,43 +145,43 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 	if len(s.Nodes) == 0 {
 		return "STARTING: this node has no cluster yet; look again in a moment", false
 	}
-	var voters, up, responding int // all voters, the healthy ones, and those with any sign of life
-	var down []string              // the unhealthy members, including non-voters
+	var voters, healthyVoters, respondingVoters int
+	var unhealthyMembers []string // including non-voters
 	for _, n := range s.Nodes {
 		if n.Role == wire.RoleVoter {
 			voters++
 			if n.Healthy {
-				up++
+				healthyVoters++
 			}
-			if responds(n) {
-				responding++
+			if showsSignOfLife(n) {
+				respondingVoters++
 			}
 		}
 		if !n.Healthy {
-			down = append(down, n.Name)
+			unhealthyMembers = append(unhealthyMembers, n.Name)
 		}
 	}
-	spare := up - (voters/2 + 1) // how many healthy voters there are beyond a majority
-	quorum = voters > 0 && spare >= 0
-	text = fmt.Sprintf("OK: %d of %d voters are up", up, voters)
+	spareVoters := healthyVoters - (voters/2 + 1) // beyond a majority
+	quorum = voters > 0 && spareVoters >= 0
+	text = fmt.Sprintf("OK: %d of %d voters are up", healthyVoters, voters)
 	switch {
 	// In the first two cases, a majority answers but has no leader. If a problem is reported, it may explain that.
 	// Otherwise an election is probably in progress.
-	case !quorum && s.Leader == "" && responding > voters/2 && len(s.Problems) > 0:
-		text = fmt.Sprintf("NO LEADER: %d of %d voters answer, but elect none", responding, voters)
-	case !quorum && s.Leader == "" && responding > voters/2:
-		text = fmt.Sprintf("NO LEADER: %d of %d voters answer. Look again in a moment: an election takes about a second", responding, voters)
+	case !quorum && s.Leader == "" && respondingVoters > voters/2 && len(s.Problems) > 0:
+		text = fmt.Sprintf("NO LEADER: %d of %d voters answer, but elect none", respondingVoters, voters)
+	case !quorum && s.Leader == "" && respondingVoters > voters/2:
+		text = fmt.Sprintf("NO LEADER: %d of %d voters answer. Look again in a moment: an election takes about a second", respondingVoters, voters)
 	case !quorum:
-		text = fmt.Sprintf("NO QUORUM: %d of %d voters are ready, %d answer", up, voters, responding)
-	case len(down) > 0:
-		text = fmt.Sprintf("DEGRADED: %d of %d voters are up, not %s", up, voters, strings.Join(down, ", "))
+		text = fmt.Sprintf("NO QUORUM: %d of %d voters are ready, %d answer", healthyVoters, voters, respondingVoters)
+	case len(unhealthyMembers) > 0:
+		text = fmt.Sprintf("DEGRADED: %d of %d voters are up, not %s", healthyVoters, voters, strings.Join(unhealthyMembers, ", "))
 	case needsAttention(s):
-		text = fmt.Sprintf("ATTENTION: %d of %d voters are up", up, voters)
+		text = fmt.Sprintf("ATTENTION: %d of %d voters are up", healthyVoters, voters)
 	}
-	if spare > 0 {
-		text += fmt.Sprintf("; %d more may fail", spare)
+	if spareVoters > 0 {
+		text += fmt.Sprintf("; %d more may fail", spareVoters)
 	}
-	if spare == 0 && quorum {
+	if spareVoters == 0 && quorum {
 		text += "\nWARNING: one more failure loses the quorum, and nothing can be acquired, renewed or written"
 	}
 	return text, quorum
@@ -203,13 +200,12 @@ func statusWarnings(s *wire.Cluster) (lines []string) {
 		lines = append(lines, "PROBLEM: "+problem+".")
 	}
 	for _, f := range s.RejectedFiles {
-		// f.Use is the kind of file. This maps it to the flags that name such files, and to the consequence.
-		files := map[string]string{
+		flagsAndConsequence := map[string]string{
 			"permissions": "--auth-file, so revoked tokens may still work",
 			"http":        "--tls-cert, --tls-key, --tls-ca or --tls-client-ca, and keeps the old ones",
 			"raft":        "--raft-tls-cert, --raft-tls-key or --raft-tls-ca, and keeps the old ones",
 		}
-		lines = append(lines, fmt.Sprintf("REJECTED FILE: %s cannot reload its %s: %s", f.Node, cmp.Or(files[f.Use], f.Use), cmp.Or(f.Reason, "its log says why")))
+		lines = append(lines, fmt.Sprintf("REJECTED FILE: %s cannot reload its %s: %s", f.Node, cmp.Or(flagsAndConsequence[f.Use], f.Use), cmp.Or(f.Reason, "its log says why")))
 	}
 	for _, l := range fullestLimits(s) {
 		state := "NEARLY FULL"

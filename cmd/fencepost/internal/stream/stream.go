@@ -16,17 +16,17 @@ import (
 // Stdio in place of a file name means standard input or output.
 const Stdio = "-"
 
-// Names reports whether path is a name for stream, which is stdin or stdout. That is so if path is "-", or refers to
+// RefersTo reports whether path is a name for stream, which is stdin or stdout. That is so if path is "-", or leads to
 // the same file as stream, as /dev/stdout does for stdout.
-func Names(path string, stream any) bool {
+func RefersTo(path string, stream any) bool {
 	f, ok := stream.(*os.File)
 	// "-" always matches. Any other path can match only a stream that is a real file.
 	if path == Stdio || !ok {
 		return path == Stdio
 	}
 	streamInfo, err := f.Stat()
-	pathInfo, err2 := os.Stat(path)
-	return err == nil && err2 == nil && os.SameFile(streamInfo, pathInfo)
+	pathInfo, pathErr := os.Stat(path)
+	return err == nil && pathErr == nil && os.SameFile(streamInfo, pathInfo)
 }
 
 // Interruptible calls do and returns its result, but returns an error as soon as ctx is done, even if do is blocked
@@ -49,8 +49,8 @@ func Interruptible[T any](ctx context.Context, do func() (T, error)) (zero T, er
 
 // Input opens the files that a subcommand reads.
 type Input struct {
-	Stdin io.Reader
-	Taken bool // "--config -" has already consumed Stdin, so Open refuses "-"
+	Stdin         io.Reader
+	StdinConsumed bool // "--config -" has already consumed Stdin, so Open refuses "-"
 }
 
 // Open opens a file, a pipe or, for "-", standard input.
@@ -58,7 +58,7 @@ func (i Input) Open(ctx context.Context, path string) (io.ReadCloser, error) {
 	if path != Stdio {
 		return Interruptible(ctx, func() (io.ReadCloser, error) { return os.Open(path) }) // opening a named pipe can block
 	}
-	if i.Taken {
+	if i.StdinConsumed {
 		return nil, exit.UsageError(errors.New("--config has already read standard input: give one of the two as a file"))
 	}
 	return io.NopCloser(i.Stdin), nil

@@ -15,7 +15,7 @@ func TestStandardInputIsReadOnce(t *testing.T) {
 	if got, err := in.Read(t.Context(), Stdio); string(got) != "text" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
-	in.Taken = true
+	in.StdinConsumed = true
 	if _, err := in.Read(t.Context(), Stdio); exit.Code(err) != exit.Usage {
 		t.Errorf("after --config has read it: %v", err)
 	}
