@@ -16,16 +16,15 @@ import (
 )
 
 const (
-	maxJobs    = 100_000 // Find fails if there are more jobs
-	pageKeys   = 1000    // how many keys one request lists
-	maxSkipped = 10      // the most skipped keys that Find reports
-	// readers is how many records are read concurrently.
-	readers = 8
+	maxJobs         = 100_000 // Find fails if there are more jobs
+	pageKeys        = 1000    // how many keys one request lists
+	maxSkipped      = 10      // the most skipped keys that Find reports
+	concurrentReads = 8
 	// maxRereads limits how often a record is read if it keeps changing while its lease is read. After that, the
 	// job's state stays "running or failed".
 	maxRereads = 3
-	// ratePause is the backoff after a node has refused a read because of its rate limit.
-	ratePause = 200 * time.Millisecond
+	// rateLimitBackoff is the backoff after a node has refused a read because of its rate limit.
+	rateLimitBackoff = 200 * time.Millisecond
 )
 
 // Find returns the jobs whose records' keys begin with prefix, unfinished jobs first. readable lists the prefixes
@@ -33,7 +32,7 @@ const (
 //
 // It calls skip for up to maxSkipped keys that are named like a job's record, but hold something else.
 func Find(ctx context.Context, c *client.Client, prefix string, readable []string, skip func(key string)) ([]Job, error) {
-	prefixes := lastruns.Within(prefix, readable) // the parts of prefix that the caller may read
+	prefixes := lastruns.NarrowPrefix(prefix, readable)
 	if len(prefixes) == 0 {
 		prefixes = []string{prefix} // try anyway: the cluster's refusal names the missing permission
 	}
@@ -42,7 +41,7 @@ func Find(ctx context.Context, c *client.Client, prefix string, readable []strin
 	s := &search{client: c, readable: readable, cancel: cancel}
 	candidates := make(chan Job, pageKeys)
 	var reading sync.WaitGroup
-	for range readers {
+	for range concurrentReads {
 		reading.Go(func() {
 			for job := range candidates {
 				s.failOn(s.read(ctx, job))
@@ -195,7 +194,7 @@ func retryRateLimited[T any](ctx context.Context, read func() (T, error)) (T, er
 			return result, err
 		}
 		select {
-		case <-time.After(ratePause):
+		case <-time.After(rateLimitBackoff):
 		case <-ctx.Done():
 			return result, err
 		}

@@ -18,20 +18,20 @@ type gauge struct {
 // gauges returns all metrics. Each help text says what its value means. j.Last is the job's last run, and j.Details has
 // the times and the exit status of that run's command, which are zero or nil if the record lacks them.
 func gauges(now time.Time) []gauge {
-	seconds := func(t time.Time) float64 { return float64(max(0, t.Unix())) } // Unix time; 0 for the zero time
+	unixSeconds := func(t time.Time) float64 { return float64(max(0, t.Unix())) } // 0 for the zero time
 	return []gauge{
 		{"fencepost_job_last_start_timestamp_seconds", "When the job's last run started, before any wait for its lease.",
-			func(j *Job) (float64, bool) { return seconds(j.Last.Started), true }},
+			func(j *Job) (float64, bool) { return unixSeconds(j.Last.Started), true }},
 		{"fencepost_job_last_success_timestamp_seconds", "When the job's last successful or at-most-once run started; 0 if there is none.",
-			func(j *Job) (float64, bool) { return seconds(j.Counted), true }},
+			func(j *Job) (float64, bool) { return unixSeconds(j.Counted), true }},
 		{"fencepost_job_last_begin_timestamp_seconds", "When the command of the job's last run began, after any wait for its lease.",
-			func(j *Job) (float64, bool) { return seconds(j.Details.Began), !j.Details.Began.IsZero() }},
+			func(j *Job) (float64, bool) { return unixSeconds(j.Details.Began), !j.Details.Began.IsZero() }},
 		{"fencepost_job_last_end_timestamp_seconds", "When the command of the job's last run ended.",
-			func(j *Job) (float64, bool) { return seconds(j.Details.Ended), !j.Details.Ended.IsZero() }},
+			func(j *Job) (float64, bool) { return unixSeconds(j.Details.Ended), !j.Details.Ended.IsZero() }},
 		{"fencepost_job_last_duration_seconds", "How long the command of the job's last run took, or has been running.",
 			func(j *Job) (float64, bool) {
 				d, known := j.Duration(now)
-				return inSeconds(d), known // with three decimals
+				return inSeconds(d), known
 			}},
 		{"fencepost_job_last_exit_code", "The exit code of the job's last run.",
 			func(j *Job) (float64, bool) {
@@ -47,7 +47,7 @@ func gauges(now time.Time) []gauge {
 		{"fencepost_job_record_damaged", "1 if the job can't run because its record is damaged.",
 			func(j *Job) (float64, bool) { return 1, j.Damaged }},
 		{"fencepost_job_late_timestamp_seconds", "From when the job is late, because a whole period has passed without a success. Only 'lock --once-per' records it.",
-			func(j *Job) (float64, bool) { return seconds(j.LateAt), !j.LateAt.IsZero() }},
+			func(j *Job) (float64, bool) { return unixSeconds(j.LateAt), !j.LateAt.IsZero() }},
 	}
 }
 

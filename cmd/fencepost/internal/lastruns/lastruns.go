@@ -43,7 +43,7 @@ type Run struct {
 func Read(ctx context.Context, c *client.Client, lease *wire.Lease, readable []string) ([]Run, error) {
 	var runs []Run
 	base := lease.Name + "/once"
-	for _, prefix := range Within(base, readable) { // the parts of base that the caller may read
+	for _, prefix := range NarrowPrefix(base, readable) {
 		err := eachKey(ctx, c, prefix, func(key *client.Key) {
 			// owner is the lease in the key's name. The prefix can also match other keys, and other leases' records.
 			owner, job, ok := JobOf(key)

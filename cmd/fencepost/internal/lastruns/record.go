@@ -31,10 +31,10 @@ func isJobName(name string) bool {
 	return len(name) <= maxJobNameBytes && strings.IndexAny(name, alphanumerics) == 0 && strings.Trim(name, alphanumerics+"._-") == ""
 }
 
-// Within narrows the prefix base to the parts that the given prefixes cover, such as those that the caller may read.
+// NarrowPrefix narrows base to the parts that the given prefixes cover, such as those that the caller may read.
 // The results are sorted, and don't overlap. For example, with base "a/", the prefixes "a/x", "a/xy" and "b" give
 // "a/x". The prefix "a" covers all of base, and gives "a/".
-func Within(base string, prefixes []string) (narrowed []string) {
+func NarrowPrefix(base string, prefixes []string) (narrowed []string) {
 	for _, prefix := range slices.Sorted(slices.Values(prefixes)) {
 		if strings.HasPrefix(base, prefix) {
 			return []string{base}
