@@ -64,13 +64,13 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 	if cfg.TLS == nil {
 		cfg.TLS = func() (*tls.Config, error) { return nil, nil }
 	}
-	run := "bench/" + rand.Text()[:8] // the prefix of all leases and keys of this run
-	setup := benchSetup{
-		base: cfg.Leader, options: cfg.Options, tls: cfg.TLS, bearer: cfg.AuthToken, shared: cfg.SharedClients, rate: cfg.Rate, duration: cfg.Duration, names: run + "/held",
+	runPrefix := "bench/" + rand.Text()[:8]
+	setup := cellSetup{
+		leaderURL: cfg.Leader, options: cfg.Options, tls: cfg.TLS, authToken: cfg.AuthToken, sharedClients: cfg.SharedClients, rate: cfg.Rate, duration: cfg.Duration, prefix: runPrefix + "/held",
 	}
 	if cfg.Held > 0 {
-		end, err := holdLeases(ctx, log, setup, cfg.Held) // end releases them
-		defer end()
+		releaseHeld, err := holdLeases(ctx, log, setup, cfg.Held)
+		defer releaseHeld()
 		if err != nil {
 			return err
 		}
@@ -78,18 +78,18 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 	cells := []Cell{}
 	for _, work := range cfg.Works {
 		for _, n := range cfg.Clients {
-			setup.work, setup.clients, setup.names = work, n, run+"/"+work+"/"+strconv.Itoa(n)
-			end, err := openStoppedReaders(ctx, setup, cfg.StoppedReaders) // end closes them
+			setup.work, setup.workers, setup.prefix = work, n, runPrefix+"/"+work+"/"+strconv.Itoa(n)
+			closeReaders, err := openStoppedReaders(ctx, setup, cfg.StoppedReaders)
 			if err != nil {
 				return err
 			}
 			cell, err := measure(ctx, setup)
-			end()
+			closeReaders()
 			if err != nil {
 				return err
 			}
 			if cell.cleanUpErr != nil {
-				fmt.Fprintf(log, "Some keys and leases under %s are left behind: %v\n", setup.names, cell.cleanUpErr)
+				fmt.Fprintf(log, "Some keys and leases under %s are left behind: %v\n", setup.prefix, cell.cleanUpErr)
 			}
 			if ctx.Err() != nil {
 				return fmt.Errorf("bench: %w", ctx.Err())
@@ -116,33 +116,32 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 	return nil
 }
 
-// A benchSetup holds the parameters of one cell. Most are copied from Config.
-type benchSetup struct {
-	base    string // the leader's URL
-	options []client.Option
-	// bearer and tls are Config.AuthToken and Config.TLS.
-	bearer   func() (string, error)
-	tls      func() (*tls.Config, error)
-	work     string
-	clients  int // the number of workers
-	shared   int // Config.SharedClients
-	rate     int
-	duration time.Duration
-	names    string // prefix of the leases and keys of this cell
+// A cellSetup holds the parameters of one cell. Most are copied from Config.
+type cellSetup struct {
+	leaderURL     string
+	options       []client.Option
+	authToken     func() (string, error)
+	tls           func() (*tls.Config, error)
+	work          string
+	workers       int
+	sharedClients int
+	rate          int
+	duration      time.Duration
+	prefix        string // prefix of the leases and keys of this cell
 }
 
 // connect creates a Go client. The client does not retry, so that each failure shows up as an error in the result.
-func (s benchSetup) connect() (*client.Client, error) {
-	return client.New([]string{s.base}, append(slices.Clone(s.options), client.WithoutRetry(), client.WithAttemptTimeout(callTimeout), client.WithLogger(slog.New(slog.DiscardHandler)))...)
+func (s cellSetup) connect() (*client.Client, error) {
+	return client.New([]string{s.leaderURL}, append(slices.Clone(s.options), client.WithoutRetry(), client.WithAttemptTimeout(callTimeout), client.WithLogger(slog.New(slog.DiscardHandler)))...)
 }
 
 // get sends a plain GET request to the leader, without the Go client, and returns the response's body.
-func (s benchSetup) get(ctx context.Context, t http.RoundTripper, path string) (io.ReadCloser, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+path, nil)
+func (s cellSetup) get(ctx context.Context, t http.RoundTripper, path string) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.leaderURL+path, nil)
 	if err != nil {
 		return nil, err
 	}
-	token, err := s.bearer()
+	token, err := s.authToken()
 	if err != nil {
 		return nil, err
 	}
@@ -162,23 +161,23 @@ func (s benchSetup) get(ctx context.Context, t http.RoundTripper, path string) (
 
 // measure runs one cell. All workers first prepare, and then start together. Each writes only to its own tally, so no
 // mutex is needed.
-func measure(ctx context.Context, s benchSetup) (Cell, error) {
-	// apis are the Go clients: s.shared of them, or one per worker if that is 0, but never more than there are workers.
-	apis := make([]*client.Client, min(cmp.Or(s.shared, s.clients), s.clients))
-	for i := range apis {
+func measure(ctx context.Context, s cellSetup) (Cell, error) {
+	// Without shared clients, each worker gets its own. There are never more clients than workers.
+	clients := make([]*client.Client, min(cmp.Or(s.sharedClients, s.workers), s.workers))
+	for i := range clients {
 		api, err := s.connect()
 		if err != nil {
 			return Cell{}, err
 		}
 		defer api.Close()
-		apis[i] = api
+		clients[i] = api
 	}
-	tallies := make([]benchTally, s.clients)
+	tallies := make([]workerTally, s.workers)
 	var ready, finished sync.WaitGroup
 	start := make(chan struct{})
 	var plan *schedule // says when operations are due; written before start is closed
-	for i := range s.clients {
-		w := newWorker(s, apis[i%len(apis)], s.names+"/"+strconv.Itoa(i))
+	for i := range s.workers {
+		w := newWorker(s, clients[i%len(clients)], s.prefix+"/"+strconv.Itoa(i))
 		ready.Add(1)
 		finished.Go(func() {
 			err := w.prepare(ctx)
@@ -199,48 +198,46 @@ func measure(ctx context.Context, s benchSetup) (Cell, error) {
 	return summarize(s, tallies), nil
 }
 
-// A benchTally is what one worker has measured.
-type benchTally struct {
-	micros     []uint32 // the latency of each successful operation after the warm-up, in microseconds
-	errors     int
-	first      error // the first error
-	cleanUpErr error // why the worker's key or lease could not be removed
+// A workerTally is what one worker has measured.
+type workerTally struct {
+	latencyMicros []uint32 // of each successful operation after the warm-up
+	errors        int
+	firstErr      error
+	cleanUpErr    error // why the worker's key or lease could not be removed
 }
 
-func (t *benchTally) fail(err error) {
+func (t *workerTally) fail(err error) {
 	t.errors++
-	t.first = cmp.Or(t.first, err)
+	t.firstErr = cmp.Or(t.firstErr, err)
 }
 
 // summarize combines the workers' tallies into a cell.
-func summarize(s benchSetup, tallies []benchTally) Cell {
-	cell := Cell{Work: s.work, Clients: s.clients, SharedClients: min(s.shared, s.clients), Rate: s.rate}
-	var all []uint32
+func summarize(s cellSetup, tallies []workerTally) Cell {
+	cell := Cell{Work: s.work, Clients: s.workers, SharedClients: min(s.sharedClients, s.workers), Rate: s.rate}
+	var latencies []uint32
 	for _, t := range tallies {
-		all = append(all, t.micros...)
+		latencies = append(latencies, t.latencyMicros...)
 		cell.Errors += t.errors
 		cell.cleanUpErr = cmp.Or(cell.cleanUpErr, t.cleanUpErr)
-		if t.first != nil && cell.Error == "" {
-			cell.Error = t.first.Error()
+		if t.firstErr != nil && cell.Error == "" {
+			cell.Error = t.firstErr.Error()
 		}
 	}
-	cell.Ops = len(all)
-	if len(all) == 0 {
+	cell.Ops = len(latencies)
+	if len(latencies) == 0 {
 		return cell
 	}
-	slices.Sort(all)
-	slowest := time.Duration(all[len(all)-1]) * time.Microsecond
-	// counted is the measured time: the cell's duration without its first fifth, which is warm-up.
-	counted := s.duration - s.duration/warmUpShare
-	// Throughput is operations divided by counted. If a single operation took longer than counted, divide by its
-	// latency instead. Don't do so at a fixed rate, where a latency also includes the time for which the operation was
-	// overdue.
+	slices.Sort(latencies)
+	slowest := time.Duration(latencies[len(latencies)-1]) * time.Microsecond
+	measured := s.duration - s.duration/warmUpShare
+	// If a single operation took longer than the measured time, divide by its latency instead. Don't do so at a fixed
+	// rate, where a latency also includes the time for which the operation was overdue.
 	if s.rate == 0 {
-		counted = max(counted, slowest)
+		measured = max(measured, slowest)
 	}
-	cell.OpsPerSec = float64(len(all)) / counted.Seconds()
-	cell.P50MS = float64(percentile(all, 50)) / 1000
-	cell.P99MS = float64(percentile(all, 99)) / 1000
+	cell.OpsPerSec = float64(len(latencies)) / measured.Seconds()
+	cell.P50MS = float64(percentile(latencies, 50)) / 1000
+	cell.P99MS = float64(percentile(latencies, 99)) / 1000
 	return cell
 }
 

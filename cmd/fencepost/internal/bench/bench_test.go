@@ -80,7 +80,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		json.NewEncoder(w).Encode(wire.Lease{Held: !over})
 	case r.Method == http.MethodPut:
-		if meanwhile := strings.Contains(path, "/held/"); meanwhile != (r.ContentLength == 0) || !meanwhile && r.ContentLength != benchValueBytes || r.Header.Get("Fencing-Token") == "" {
+		if meanwhile := strings.Contains(path, "/held/"); meanwhile != (r.ContentLength == 0) || !meanwhile && r.ContentLength != valueBytes || r.Header.Get("Fencing-Token") == "" {
 			fault("a write of %d bytes under %q", r.ContentLength, r.Header.Get("Fencing-Token"))
 		}
 		n.mu.Lock()
@@ -205,10 +205,10 @@ func TestP7_BenchSeesEarlyExpiry(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer api.Close()
-		s := benchSetup{work: workExpiry}
-		var tally benchTally
+		s := cellSetup{work: workExpiry}
+		var tally workerTally
 		newSchedule(time.Second, 0).run(t.Context(), newWorker(s, api, "bench/"+workExpiry+"/0").operate, &tally)
-		if cell := summarize(s, []benchTally{tally}); cell.Ops != 0 || !strings.Contains(cell.Error, "10ms early") {
+		if cell := summarize(s, []workerTally{tally}); cell.Ops != 0 || !strings.Contains(cell.Error, "10ms early") {
 			t.Errorf("leases that end %s early: %+v", early.early, cell)
 		}
 	})
@@ -273,8 +273,8 @@ func TestTimeBehindTheScheduleIsLatency(t *testing.T) {
 		{5, 500, 2500, 3500}, // half as fast: after the median 6 s, it is 3 s behind
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := benchSetup{clients: tt.clients, rate: 1000, duration: 10 * time.Second}
-			plan, tallies := newSchedule(s.duration, s.rate), make([]benchTally, s.clients)
+			s := cellSetup{workers: tt.clients, rate: 1000, duration: 10 * time.Second}
+			plan, tallies := newSchedule(s.duration, s.rate), make([]workerTally, s.workers)
 			var all sync.WaitGroup
 			for i := range tallies {
 				all.Go(func() {

@@ -11,8 +11,7 @@ import (
 // This file has the two works that measure a delay in the cluster, rather than the latency of one request: how late a
 // lease expires, and how long it takes to pass from one holder to the next.
 //
-// w.api is the worker's Go client, and w.name is its lease. w.grant(ctx, ttl, wait) acquires that lease without
-// renewing it, and returns the token. callTimeout, ten seconds, is the timeout of one request.
+// w.name is the worker's lease. w.grant(ctx, ttl, wait) acquires that lease without renewing it, and returns the token.
 
 const (
 	workExpiry = "expiry"
@@ -33,7 +32,7 @@ func (w *worker) expire(ctx context.Context) (late time.Duration, err error) {
 	}
 	// Sleep until shortly before the TTL ends, and then poll. sleep returns false if ctx is done.
 	for pause := time.Until(sent.Add(expiryTTL - expiryPollLead)); sleep(ctx, pause); pause = expiryPollInterval {
-		lease, err := w.api.GetLease(ctx, w.name)
+		lease, err := w.client.GetLease(ctx, w.name)
 		switch late := time.Since(sent) - expiryTTL; {
 		case err != nil:
 			return 0, err
@@ -94,7 +93,7 @@ func (w *worker) awaitWaiter(ctx context.Context, answered <-chan struct{}) (que
 			return false, nil
 		default:
 		}
-		if lease, err := w.api.GetLease(ctx, w.name); err != nil || lease.QueueLength > 0 {
+		if lease, err := w.client.GetLease(ctx, w.name); err != nil || lease.QueueLength > 0 {
 			return err == nil, err
 		}
 	}

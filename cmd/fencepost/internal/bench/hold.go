@@ -16,30 +16,29 @@ import (
 
 // This file implements Config.Held: extra leases, each with one key, that are held while the cells are measured.
 //
-// The type worker is used here only as a handle on one lease and its key, which share a name. Its method acquire sets
-// its token. Its method remove deletes the key, and releases the lease. s.names is the prefix of all these names.
+// The type worker is used here only as a handle on one lease and its key, which share a name.
 
 const (
-	benchHolders = 64 // how many goroutines acquire and release the extra leases
-	benchHeldTTL = time.Hour
+	holdGoroutines = 64 // how many goroutines acquire and release the extra leases
+	heldTTL        = time.Hour
 )
 
 // eachHeld calls do once for each extra lease, with a worker for that lease. tokens has each lease's token, or 0 if
-// it is not held, and is updated after each call. The calls are spread over benchHolders goroutines, each of which
+// it is not held, and is updated after each call. The calls are spread over holdGoroutines goroutines, each of which
 // stops at its first error.
-func eachHeld(ctx context.Context, s benchSetup, tokens []uint64, do func(*worker) error) error {
+func eachHeld(ctx context.Context, s cellSetup, tokens []uint64, do func(*worker) error) error {
 	api, err := s.connect()
 	if err != nil {
 		return err
 	}
 	defer api.Close()
-	errs := make([]error, benchHolders)
+	errs := make([]error, holdGoroutines)
 	var all sync.WaitGroup
-	for g := range benchHolders {
+	for g := range holdGoroutines {
 		all.Go(func() {
-			// Goroutine g handles the leases g, g+benchHolders, and so on.
-			for i := g; i < len(tokens) && errs[g] == nil && ctx.Err() == nil; i += benchHolders {
-				w := worker{api: api, name: s.names + "/" + strconv.Itoa(i), ttl: benchHeldTTL, token: tokens[i]}
+			// Goroutine g handles the leases g, g+holdGoroutines, and so on.
+			for i := g; i < len(tokens) && errs[g] == nil && ctx.Err() == nil; i += holdGoroutines {
+				w := worker{client: api, name: s.prefix + "/" + strconv.Itoa(i), ttl: heldTTL, token: tokens[i]}
 				errs[g] = do(&w)
 				tokens[i] = w.token
 			}
@@ -50,7 +49,7 @@ func eachHeld(ctx context.Context, s benchSetup, tokens []uint64, do func(*worke
 }
 
 // leaderMemory returns the resident memory of the leader's process, as its metrics report it.
-func leaderMemory(ctx context.Context, s benchSetup) (bytesUsed float64, err error) {
+func leaderMemory(ctx context.Context, s cellSetup) (bytesUsed float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	conf, err := s.tls()
@@ -73,12 +72,12 @@ func leaderMemory(ctx context.Context, s benchSetup) (bytesUsed float64, err err
 
 // holdLeases acquires n leases, writes a key for each, and logs the time taken and the leader's memory. Call cleanUp
 // even after an error. It deletes the keys and releases the leases, even if ctx is done.
-func holdLeases(ctx context.Context, log io.Writer, s benchSetup, n int) (cleanUp func(), err error) {
+func holdLeases(ctx context.Context, log io.Writer, s cellSetup, n int) (cleanUp func(), err error) {
 	start, tokens := time.Now(), make([]uint64, n)
 	err = eachHeld(ctx, s, tokens, func(w *worker) error {
 		err := w.acquire(ctx)
 		if err == nil {
-			_, err = w.api.Put(ctx, w.name, nil, client.Write{Token: w.token}) // an empty value
+			_, err = w.client.Put(ctx, w.name, nil, client.Write{Token: w.token}) // an empty value
 		}
 		return err
 	})
@@ -88,9 +87,9 @@ func holdLeases(ctx context.Context, log io.Writer, s benchSetup, n int) (cleanU
 			if w.token == 0 {
 				return nil
 			}
-			return w.remove(ctx)
+			return w.deleteAndRelease(ctx)
 		}); err != nil {
-			fmt.Fprintf(log, "Some keys and leases under %s are left behind: %v\n", s.names, err)
+			fmt.Fprintf(log, "Some keys and leases under %s are left behind: %v\n", s.prefix, err)
 		}
 	}
 	if err != nil {

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	warmUpShare  = 5                     // the first 1/warmUpShare of a cell's duration is warm-up, and is not counted
-	benchBackOff = 20 * time.Millisecond // how long a worker pauses after a failed operation
+	warmUpShare       = 5 // the first 1/warmUpShare of a cell's duration is warm-up, and is not counted
+	pauseAfterFailure = 20 * time.Millisecond
 )
 
 // A schedule says when the operations of a cell are due. Its workers share it.
 type schedule struct {
-	counted, end time.Time // the end of the warm-up, and of the cell; operations sent in between are counted
-	rate         int       // operations per second; if 0, an operation is due as soon as a worker is free
+	warmUpEnd, end time.Time // operations sent between these times are counted
+	rate           int       // operations per second; if 0, an operation is due as soon as a worker is free
 
 	mu   sync.Mutex // guards next
 	next time.Time  // when the next operation is due, if rate is not 0
@@ -23,35 +23,34 @@ type schedule struct {
 
 func newSchedule(duration time.Duration, rate int) *schedule {
 	now := time.Now()
-	return &schedule{counted: now.Add(duration / warmUpShare), end: now.Add(duration), rate: rate, next: now}
+	return &schedule{warmUpEnd: now.Add(duration / warmUpShare), end: now.Add(duration), rate: rate, next: now}
 }
 
-// arrival returns when the next operation is due, and advances the schedule. The gaps are random, with a mean of 1/rate
-// seconds (a Poisson process), and don't depend on when answers come. One operation is due exactly when the warm-up
-// ends, so that even a very low rate yields a measurement.
-func (s *schedule) arrival() time.Time {
+// takeNextDue returns when the next operation is due, and advances the schedule. The gaps are random, with a mean of
+// 1/rate seconds (a Poisson process), and don't depend on when answers come. One operation is due exactly when the
+// warm-up ends, so that even a very low rate yields a measurement.
+func (s *schedule) takeNextDue() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	due := s.next
 	s.next = due.Add(time.Duration(rand.ExpFloat64() * float64(time.Second) / float64(s.rate)))
-	if due.Before(s.counted) && s.next.After(s.counted) {
-		s.next = s.counted
+	if due.Before(s.warmUpEnd) && s.next.After(s.warmUpEnd) {
+		s.next = s.warmUpEnd
 	}
 	return due
 }
 
-// run calls operate repeatedly until the schedule ends. It adds the results to the worker's tally t: each error, and in
-// t.micros the latency of each counted operation, in microseconds. A latency includes the time for which the operation
-// was overdue.
+// run calls operate repeatedly until the schedule ends. It adds the results to the worker's tally t: each error, and
+// the latency of each counted operation. A latency includes the time for which the operation was overdue.
 //
 // Without a fixed rate, run continues past the end until one operation has been counted or has failed, so that even
 // very slow operations give a result.
-func (s *schedule) run(ctx context.Context, operate func(context.Context) (time.Duration, error), t *benchTally) {
-	for ctx.Err() == nil && (time.Now().Before(s.end) || len(t.micros)+t.errors == 0) {
+func (s *schedule) run(ctx context.Context, operate func(context.Context) (time.Duration, error), t *workerTally) {
+	for ctx.Err() == nil && (time.Now().Before(s.end) || len(t.latencyMicros)+t.errors == 0) {
 		due := time.Now()
 		if s.rate > 0 {
 			// Sleep until the next operation is due. Stop if that is after the end, or if ctx is done.
-			if due = s.arrival(); !due.Before(s.end) || !sleep(ctx, time.Until(due)) {
+			if due = s.takeNextDue(); !due.Before(s.end) || !sleep(ctx, time.Until(due)) {
 				return
 			}
 		}
@@ -60,14 +59,14 @@ func (s *schedule) run(ctx context.Context, operate func(context.Context) (time.
 		switch {
 		// Without a fixed rate, an answer after the end is dropped, provided that the worker has counted an earlier
 		// one.
-		case s.rate == 0 && len(t.micros) > 0 && time.Now().After(s.end):
+		case s.rate == 0 && len(t.latencyMicros) > 0 && time.Now().After(s.end):
 			return
 		case err != nil:
 			t.fail(err)
-			sleep(ctx, benchBackOff) // calls that fail immediately must not use up the CPU in a tight loop
-		case !start.Before(s.counted): // the operation was sent after the warm-up
+			sleep(ctx, pauseAfterFailure) // calls that fail immediately must not use up the CPU in a tight loop
+		case !start.Before(s.warmUpEnd):
 			// The latency is the delay in sending plus the operation's own time, capped to fit into a uint32.
-			t.micros = append(t.micros, uint32(min((start.Sub(due)+took).Microseconds(), 1<<32-1)))
+			t.latencyMicros = append(t.latencyMicros, uint32(min((start.Sub(due)+took).Microseconds(), 1<<32-1)))
 		}
 	}
 }

@@ -81,7 +81,7 @@ func (w *worker) writeAndAwaitEvent(ctx context.Context) error {
 const stoppedReadBytes = 4 << 10
 
 // openStoppedReaders opens n watches of all events, and reads only their response headers. closeAll closes them.
-func openStoppedReaders(ctx context.Context, s benchSetup, n int) (closeAll func(), err error) {
+func openStoppedReaders(ctx context.Context, s cellSetup, n int) (closeAll func(), err error) {
 	conf, err := s.tls()
 	if err != nil && n > 0 { // without readers, the TLS settings are not needed
 		return nil, err

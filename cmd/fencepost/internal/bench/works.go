@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	benchValueBytes = 256              // the size of each value that is written
-	benchTTL        = 10 * time.Minute // a worker's TTL is this plus the cell's duration, to outlast the cell
-	callTimeout     = 10 * time.Second // the timeout of one request
+	valueBytes  = 256              // the size of each value that is written
+	benchTTL    = 10 * time.Minute // a worker's TTL is this plus the cell's duration, to outlast the cell
+	callTimeout = 10 * time.Second // the timeout of one request
 
 	workAcquireRelease = "acquire-release"
 	workRenew          = "renew"
@@ -31,18 +31,18 @@ func Works() []string {
 
 // A worker does one operation at a time, on a lease and a key of its own.
 type worker struct {
-	api   *client.Client
-	work  string
-	name  string // the name of both the lease and the key
-	ttl   time.Duration
-	value []byte
-	token uint64    // 0 if the worker does not hold the lease
-	watch *ownWatch // a watch on the worker's key; nil except for workWatch
+	client *client.Client
+	work   string
+	name   string // the name of both the lease and the key
+	ttl    time.Duration
+	value  []byte
+	token  uint64    // 0 if the worker does not hold the lease
+	watch  *ownWatch // a watch on the worker's key; nil except for workWatch
 }
 
-func newWorker(s benchSetup, api *client.Client, name string) *worker {
+func newWorker(s cellSetup, api *client.Client, name string) *worker {
 	// The cluster allows no TTL above 24 hours.
-	return &worker{api: api, work: s.work, name: name, ttl: min(benchTTL+s.duration, 24*time.Hour), value: bytes.Repeat([]byte("v"), benchValueBytes)}
+	return &worker{client: api, work: s.work, name: name, ttl: min(benchTTL+s.duration, 24*time.Hour), value: bytes.Repeat([]byte("v"), valueBytes)}
 }
 
 // prepare sets up what the work needs before the measurement: the lease, and a key to read or a watch.
@@ -56,7 +56,7 @@ func (w *worker) prepare(ctx context.Context) error {
 	case w.work == workRead:
 		_, err = w.write(ctx)
 	case w.work == workWatch:
-		w.watch, err = openOwnWatch(ctx, w.api, w.name)
+		w.watch, err = openOwnWatch(ctx, w.client, w.name)
 	}
 	return err
 }
@@ -72,11 +72,11 @@ func (w *worker) operate(ctx context.Context) (took time.Duration, err error) {
 	case workWatch:
 		err = w.writeAndAwaitEvent(ctx)
 	case workRenew:
-		_, err = w.api.Renew(ctx, w.name, w.token, 0) // 0: keep the TTL
+		_, err = w.client.Renew(ctx, w.name, w.token, 0) // 0: keep the TTL
 	case workWrite:
 		_, err = w.write(ctx)
 	case workRead:
-		_, err = w.api.Get(ctx, w.name)
+		_, err = w.client.Get(ctx, w.name)
 	case workAcquireRelease:
 		if w.token == 0 { // otherwise the last release failed, and only the release is repeated
 			err = w.acquire(ctx)
@@ -90,7 +90,7 @@ func (w *worker) operate(ctx context.Context) (took time.Duration, err error) {
 
 // grant acquires the worker's lease without starting renewals, and returns the token. It doesn't change w.token.
 func (w *worker) grant(ctx context.Context, ttl, wait time.Duration) (token uint64, err error) {
-	g, err := w.api.Grant(ctx, w.name, client.Holder("bench"), client.TTL(ttl), client.Wait(wait))
+	g, err := w.client.Grant(ctx, w.name, client.Holder("bench"), client.TTL(ttl), client.Wait(wait))
 	if err != nil {
 		return 0, err
 	}
@@ -103,7 +103,7 @@ func (w *worker) acquire(ctx context.Context) (err error) {
 }
 
 func (w *worker) release(ctx context.Context) error {
-	_, err := w.api.Release(ctx, w.name, w.token)
+	_, err := w.client.Release(ctx, w.name, w.token)
 	if err == nil {
 		w.token = 0
 	}
@@ -111,7 +111,7 @@ func (w *worker) release(ctx context.Context) error {
 }
 
 func (w *worker) write(ctx context.Context) (version uint64, err error) {
-	put, err := w.api.Put(ctx, w.name, w.value, client.Write{Token: w.token})
+	put, err := w.client.Put(ctx, w.name, w.value, client.Write{Token: w.token})
 	if err != nil {
 		return 0, err
 	}
@@ -136,11 +136,11 @@ func (w *worker) cleanUp(ctx context.Context) error {
 	if err := w.acquire(ctx); err != nil {
 		return err
 	}
-	return w.remove(ctx)
+	return w.deleteAndRelease(ctx)
 }
 
-// remove deletes the key, and releases the lease.
-func (w *worker) remove(ctx context.Context) error {
-	_, err := w.api.Delete(ctx, w.name, client.Write{Token: w.token})
+// deleteAndRelease deletes the key, and releases the lease.
+func (w *worker) deleteAndRelease(ctx context.Context) error {
+	_, err := w.client.Delete(ctx, w.name, client.Write{Token: w.token})
 	return errors.Join(err, w.release(ctx))
 }
