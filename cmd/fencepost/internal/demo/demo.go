@@ -45,9 +45,9 @@ type Config struct {
 // A demo is one run of the story.
 type demo struct {
 	Config
-	cast     *cast // the processes of the servers and workers, and their temporary directory
-	findings []finding
-	steps    int // how many steps have been printed
+	processes *processes
+	findings  []finding
+	steps     int // how many steps have been printed
 }
 
 // Run performs the story, and then removes the processes and data that it has created. It fails if a promise was
@@ -56,66 +56,65 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeoutCause(ctx, demoTimeout, fmt.Errorf("it has taken longer than %s; if this machine is busy, try again later", demoTimeout))
 	defer cancel()
-	cast, err := newCast()
+	processes, err := newProcesses()
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, cast.close()) }()
-	d := &demo{Config: cfg, cast: cast}
-	d.line("A writer that wakes up too late, with real processes on this machine.")
-	tell := d.story // the story in which the workers write to a key
+	defer func() { err = errors.Join(err, processes.close()) }()
+	d := &demo{Config: cfg, processes: processes}
+	d.printLine("A writer that wakes up too late, with real processes on this machine.")
+	tell := d.keyStory
 	if cfg.Database != "" {
-		tell = d.sqlStory // the story in which they write to a table
+		tell = d.sqlStory
 	}
 	if err := tell(ctx); err != nil {
 		if ctx.Err() != nil {
 			err = fmt.Errorf("the demo was ended: %w", context.Cause(ctx))
 		}
-		return errors.Join(err, cast.exitedServerLogs()) // a server's log may explain the failure
+		return errors.Join(err, processes.exitedServerLogs()) // a server's log may explain the failure
 	}
 	return d.judge(time.Since(began))
 }
 
 // judge reports and prints the findings. It fails if a promise was broken.
 func (d *demo) judge(took time.Duration) error {
-	// kept is the number of kept promises.
-	kept := len(slices.DeleteFunc(slices.Clone(d.findings), func(f finding) bool { return !f.Kept }))
-	all := kept == len(d.findings)
+	keptCount := len(slices.DeleteFunc(slices.Clone(d.findings), func(f finding) bool { return !f.Kept }))
+	allKept := keptCount == len(d.findings)
 	if d.Report != nil {
-		if err := d.Report(map[string]any{"kept": all, "promises": d.findings, "took_ms": took.Milliseconds()}); err != nil {
+		if err := d.Report(map[string]any{"kept": allKept, "promises": d.findings, "took_ms": took.Milliseconds()}); err != nil {
 			return err
 		}
 	}
-	d.line("\nWhat was promised, and seen in this run:\n")
+	d.printLine("\nWhat was promised, and seen in this run:\n")
 	for _, f := range d.findings {
 		verdict := "kept  "
 		if !f.Kept {
 			verdict = "BROKEN"
 		}
-		d.line("  %s  %-3s %s", verdict, f.Promise, f.What)
+		d.printLine("  %s  %-3s %s", verdict, f.Promise, f.What)
 	}
-	d.line("\n%d of %d kept, in %s.", kept, len(d.findings), took.Round(100*time.Millisecond))
-	if !all {
-		return fmt.Errorf("%d promises were broken", len(d.findings)-kept)
+	d.printLine("\n%d of %d kept, in %s.", keptCount, len(d.findings), took.Round(100*time.Millisecond))
+	if !allKept {
+		return fmt.Errorf("%d promises were broken", len(d.findings)-keptCount)
 	}
 	return nil
 }
 
-func (d *demo) line(format string, args ...any) { fmt.Fprintf(d.Story, format+"\n", args...) }
+func (d *demo) printLine(format string, args ...any) { fmt.Fprintf(d.Story, format+"\n", args...) }
 
-// step prints the next numbered step of the story. Lines after the first are indented.
-func (d *demo) step(format string, args ...any) {
+// printStep prints the next numbered step of the story. Lines after the first are indented.
+func (d *demo) printStep(format string, args ...any) {
 	d.steps++
 	text := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "\n   ")
 	text = strings.ReplaceAll(text, "\n   \n", "\n\n") // don't indent empty lines
-	d.line("\n%d. %s", d.steps, text)
+	d.printLine("\n%d. %s", d.steps, text)
 }
 
 // compareOthers prints what other lock services would have done at this step. Its arguments alternate between a
 // service's name and the text about it.
 func (d *demo) compareOthers(pairs ...string) {
 	for i := 0; i+1 < len(pairs); i += 2 {
-		d.line("     | %-6s  %s", pairs[i], strings.ReplaceAll(pairs[i+1], "\n", "\n     |         "))
+		d.printLine("     | %-6s  %s", pairs[i], strings.ReplaceAll(pairs[i+1], "\n", "\n     |         "))
 	}
 }
 

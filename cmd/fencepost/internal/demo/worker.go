@@ -142,10 +142,10 @@ type worker struct {
 	keepsLease bool
 }
 
-// startWorker starts a worker process that connects to the demo's servers. The cast c owns all of the demo's processes.
-func (c *cast) startWorker(name string) (*worker, error) {
+// startWorker starts a worker process that connects to the demo's servers.
+func (ps *processes) startWorker(name string) (*worker, error) {
 	w := &worker{name: name}
-	cmd := exec.Command(c.program, "demo", "worker", name, "--endpoints", strings.Join(c.urls, ","))
+	cmd := exec.Command(ps.program, "demo", "worker", name, "--endpoints", strings.Join(ps.urls, ","))
 	cmd.Stderr = &w.errs
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -156,7 +156,7 @@ func (c *cast) startWorker(name string) (*worker, error) {
 		return nil, err
 	}
 	w.orders, w.replies = json.NewEncoder(in), json.NewDecoder(out)
-	w.child, err = c.start(cmd)
+	w.child, err = ps.start(cmd)
 	return w, err
 }
 
@@ -189,17 +189,17 @@ func (w *worker) wakeWith(ctx context.Context, o order) (reply, error) {
 	return w.receive(ctx)
 }
 
-// takeOver starts worker B, and waits until B has acquired the lease. B keeps it to the end of the story.
-func (c *cast) takeOver(ctx context.Context) (b *worker, got reply, err error) {
-	if b, err = c.startWorker("B"); err == nil {
+// startBAndAwaitLease starts worker B, and waits until B has acquired the lease. B keeps it to the end of the story.
+func (ps *processes) startBAndAwaitLease(ctx context.Context) (b *worker, got reply, err error) {
+	if b, err = ps.startWorker("B"); err == nil {
 		b.keepsLease = true
-		got, err = b.must(ctx, order{Do: doAcquire, TTL: demoLongTTL})
+		got, err = b.carryOut(ctx, order{Do: doAcquire, TTL: demoLongTTL})
 	}
 	return b, got, err
 }
 
-// must sends an order, and returns the reply. If the worker could not carry out the order, it also returns an error.
-func (w *worker) must(ctx context.Context, o order) (reply, error) {
+// carryOut sends an order, and returns the reply. If the order has failed, it also returns an error.
+func (w *worker) carryOut(ctx context.Context, o order) (reply, error) {
 	if err := w.send(o); err != nil {
 		return reply{}, err
 	}

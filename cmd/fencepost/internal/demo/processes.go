@@ -14,9 +14,9 @@ import (
 	"fencepost/cmd/fencepost/internal/server"
 )
 
-// A cast manages the processes of a demo, and the temporary directory that they write to. It is not safe for
-// concurrent use.
-type cast struct {
+// processes manages the servers and workers of a demo, and the temporary directory that they write to. It is not
+// safe for concurrent use.
+type processes struct {
 	program string // the path of this executable
 	dir     string
 	servers []*node
@@ -36,7 +36,7 @@ type node struct {
 	name, log string // the node's name, and the path of its log file
 }
 
-func newCast() (*cast, error) {
+func newProcesses() (*processes, error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
@@ -45,15 +45,15 @@ func newCast() (*cast, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make a directory for the data (TMPDIR says where): %w", err)
 	}
-	return &cast{program: program, dir: dir}, nil
+	return &processes{program: program, dir: dir}, nil
 }
 
 // close kills all processes, including stopped ones, and removes their directory.
-func (c *cast) close() error {
-	for _, p := range c.started {
+func (ps *processes) close() error {
+	for _, p := range ps.started {
 		p.kill()
 	}
-	if err := os.RemoveAll(c.dir); err != nil {
+	if err := os.RemoveAll(ps.dir); err != nil {
 		return fmt.Errorf("remove the demo's data: %w", err)
 	}
 	return nil
@@ -61,7 +61,7 @@ func (c *cast) close() error {
 
 // start starts cmd in a process group of its own. So Ctrl-C reaches only the demo, which then kills its children. On
 // Linux, the children also die if the demo is killed.
-func (c *cast) start(cmd *exec.Cmd) (*child, error) {
+func (ps *processes) start(cmd *exec.Cmd) (*child, error) {
 	// Remove the variables that would set the child's flags.
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "FENCEPOST_") })
 	cmd.SysProcAttr = ownGroup()
@@ -79,7 +79,7 @@ func (c *cast) start(cmd *exec.Cmd) (*child, error) {
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("start %s: %w", strings.Join(cmd.Args, " "), err)
 	}
-	c.started = append(c.started, p)
+	ps.started = append(ps.started, p)
 	return p, nil
 }
 
@@ -94,7 +94,7 @@ func (p *child) kill() {
 const demoServers = 3
 
 // startServers starts a cluster on free ports, and waits until it is ready.
-func (c *cast) startServers(ctx context.Context) error {
+func (ps *processes) startServers(ctx context.Context) error {
 	var addresses []string // two for each server: HTTP, and then Raft
 	for i := range 2 * demoServers {
 		address, err := server.ReserveAddress()
@@ -103,37 +103,37 @@ func (c *cast) startServers(ctx context.Context) error {
 		}
 		addresses = append(addresses, address)
 		if i%2 == 0 {
-			c.urls = append(c.urls, "http://"+address)
+			ps.urls = append(ps.urls, "http://"+address)
 		}
 	}
 	for i := range demoServers {
 		s := &node{name: fmt.Sprintf("n%d", i+1)}
-		s.log = filepath.Join(c.dir, s.name+".log")
+		s.log = filepath.Join(ps.dir, s.name+".log")
 		log, err := os.Create(s.log)
 		if err != nil {
 			return err
 		}
 		// --disk-bound is how long a write to the log may take before a node exits. TrialDiskBound is very long,
 		// because these nodes share one disk, so none of them could do better than another.
-		cmd := exec.Command(c.program, "server", "--name", s.name, "--data-dir", filepath.Join(c.dir, s.name),
+		cmd := exec.Command(ps.program, "server", "--name", s.name, "--data-dir", filepath.Join(ps.dir, s.name),
 			"--http-addr", addresses[2*i], "--raft-addr", addresses[2*i+1],
-			"--peers", strings.Join(c.urls, ","), "--expect", fmt.Sprint(demoServers), "--disk-bound", server.TrialDiskBound.String())
+			"--peers", strings.Join(ps.urls, ","), "--expect", fmt.Sprint(demoServers), "--disk-bound", server.TrialDiskBound.String())
 		cmd.Stdout, cmd.Stderr = log, log
-		s.child, err = c.start(cmd)
+		s.child, err = ps.start(cmd)
 		log.Close()
 		if err != nil {
 			return err
 		}
-		c.servers = append(c.servers, s)
+		ps.servers = append(ps.servers, s)
 	}
-	return c.awaitServers(ctx)
+	return ps.awaitServers(ctx)
 }
 
 // awaitServers waits until all servers are ready. It fails if one of them exits first.
-func (c *cast) awaitServers(ctx context.Context) error {
+func (ps *processes) awaitServers(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	for _, s := range c.servers {
+	for _, s := range ps.servers {
 		go func() {
 			select {
 			case <-s.exited:
@@ -142,16 +142,16 @@ func (c *cast) awaitServers(ctx context.Context) error {
 			}
 		}()
 	}
-	if !server.AwaitReady(ctx, c.urls) {
+	if !server.AwaitReady(ctx, ps.urls) {
 		return context.Cause(ctx)
 	}
 	return nil
 }
 
 // describeServers lists the servers' names and pids.
-func (c *cast) describeServers() string {
+func (ps *processes) describeServers() string {
 	var parts []string
-	for _, s := range c.servers {
+	for _, s := range ps.servers {
 		parts = append(parts, fmt.Sprintf("%s (pid %d)", s.name, s.pid()))
 	}
 	return strings.Join(parts, ", ")
@@ -159,10 +159,10 @@ func (c *cast) describeServers() string {
 
 // exitedServerLogs returns the end of the log of each server that has exited, as an error. That helps to explain why
 // the story failed.
-func (c *cast) exitedServerLogs() error {
+func (ps *processes) exitedServerLogs() error {
 	const tail = 800 // bytes
 	var errs []error
-	for _, s := range c.servers {
+	for _, s := range ps.servers {
 		select {
 		case <-s.exited:
 		default:
