@@ -18,18 +18,17 @@ import (
 // Entries that can't be decoded are printed too, but Print returns an error at the end.
 func Print(log *storage.StoredLog, from, to uint64, out io.Writer, asJSON bool) error {
 	w := bufio.NewWriter(out)
-	// head prints the header, and line prints one entry.
-	head, line := writeInfoText, writeEntryText
+	writeHeader, writeEntry := writeInfoText, writeEntryText
 	if asJSON {
-		head, line = writeInfoJSON, writeEntryJSON
+		writeHeader, writeEntry = writeInfoJSON, writeEntryJSON
 	}
-	head(w, log.Info(), log.Count(from, to)) // if this fails, w returns the error from the next write or Flush
-	bad := 0                                 // how many entries could not be decoded
+	writeHeader(w, log.Info(), log.Count(from, to)) // if this fails, w returns the error from the next write or Flush
+	undecodable := 0
 	err := log.Each(from, to, func(e storage.Entry) error {
 		if e.Err != nil {
-			bad++
+			undecodable++
 		}
-		if err := line(w, &e); err != nil {
+		if err := writeEntry(w, &e); err != nil {
 			return fmt.Errorf("print the log: %w", err)
 		}
 		return nil
@@ -40,8 +39,8 @@ func Print(log *storage.StoredLog, from, to uint64, out io.Writer, asJSON bool) 
 	if err := w.Flush(); err != nil {
 		return fmt.Errorf("print the log: %w", err)
 	}
-	if bad > 0 {
-		return fmt.Errorf("%d entries cannot be decoded: they are damaged, or of a newer version of fencepost", bad)
+	if undecodable > 0 {
+		return fmt.Errorf("%d entries cannot be decoded: they are damaged, or of a newer version of fencepost", undecodable)
 	}
 	return nil
 }

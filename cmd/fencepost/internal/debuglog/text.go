@@ -78,15 +78,15 @@ func writeEntryText(w *bufio.Writer, e *storage.Entry) error {
 // fields collects the parts of one line, most of them of the form name=value. Its methods append to it.
 type fields []string
 
-// add appends a formatted part if when is true.
-func (f *fields) add(when bool, format string, args ...any) {
+// addIf appends a formatted part if when is true.
+func (f *fields) addIf(when bool, format string, args ...any) {
 	if when {
 		*f = append(*f, fmt.Sprintf(format, args...))
 	}
 }
 
 // text appends name="value", unless value is empty.
-func (f *fields) text(name, value string) { f.add(value != "", "%s=%q", name, value) }
+func (f *fields) text(name, value string) { f.addIf(value != "", "%s=%q", name, value) }
 
 // request appends the principal and the idempotency key of a request, if they are set.
 func (f *fields) request(principal string, r *fsmpb.Request) {
@@ -94,29 +94,29 @@ func (f *fields) request(principal string, r *fsmpb.Request) {
 	if r == nil {
 		return
 	}
-	made := ""
+	origin := ""
 	if r.UntilMs > 0 { // the idempotency key has an expiry time
-		made = " (made by the server)"
+		origin = " (made by the server)"
 	}
-	f.add(r.Key != "", "key=%s%s", r.Key, made)
+	f.addIf(r.Key != "", "key=%s%s", r.Key, origin)
 }
 
 func (f *fields) release(r *fsmpb.Release) {
-	f.add(true, "%s token=%d", r.Name, r.Token)
-	f.add(r.Forced, "forced")
+	f.addIf(true, "%s token=%d", r.Name, r.Token)
+	f.addIf(r.Forced, "forced")
 	f.request(r.Principal, r.Request)
 }
 
-// several appends the beginning of the list all: it calls add for each of the first shownItems items, and then says how
+// addList appends the beginning of the list all: it calls add for each of the first shownItems items, and then says how
 // many items it has omitted.
-func several[T any](f *fields, all []T, add func(T)) {
+func addList[T any](f *fields, all []T, add func(T)) {
 	for i, one := range all[:min(shownItems, len(all))] {
 		add(one)
 		if i < len(all)-1 {
 			(*f)[len(*f)-1] += ";" // end this item's last part with a separator
 		}
 	}
-	f.add(len(all) > shownItems, "and %d more", len(all)-shownItems)
+	f.addIf(len(all) > shownItems, "and %d more", len(all)-shownItems)
 }
 
 // summary returns the name of a command's operation, and a human-readable line with its arguments.
@@ -135,93 +135,93 @@ func summary(c *fsmpb.Command) (kind, what string) {
 	case *fsmpb.Command_Release:
 		f.release(op.Release)
 	case *fsmpb.Command_Releases:
-		several(&f, op.Releases.Releases, f.release)
+		addList(&f, op.Releases.Releases, f.release)
 	case *fsmpb.Command_Cancel: // cancels an acquire: removes its waiter, or releases its grant
-		f.add(true, "%s", op.Cancel.Name)
-		f.add(op.Cancel.Attempt > 0, "attempt=%d", op.Cancel.Attempt)
+		f.addIf(true, "%s", op.Cancel.Name)
+		f.addIf(op.Cancel.Attempt > 0, "attempt=%d", op.Cancel.Attempt)
 		f.request(op.Cancel.Principal, op.Cancel.Request)
 	case *fsmpb.Command_Write:
 		f.write(op.Write)
 	case *fsmpb.Command_Writes:
-		several(&f, op.Writes.Writes, f.write)
+		addList(&f, op.Writes.Writes, f.write)
 		// The writes without an idempotency key derive theirs from this key of the entry. It has no principal.
 		f.request("", &fsmpb.Request{Key: op.Writes.Key, UntilMs: op.Writes.UntilMs})
 	case *fsmpb.Command_SetNode:
 		n := op.SetNode.Node
-		f.add(true, "%s id=%s raft=%s http=%s voter=%t", n.GetName(), n.GetId(), n.GetRaftAddr(), n.GetHttpAddr(), n.GetVoter())
-		f.add(op.SetNode.ClusterId != "", "cluster=%s", op.SetNode.ClusterId)
+		f.addIf(true, "%s id=%s raft=%s http=%s voter=%t", n.GetName(), n.GetId(), n.GetRaftAddr(), n.GetHttpAddr(), n.GetVoter())
+		f.addIf(op.SetNode.ClusterId != "", "cluster=%s", op.SetNode.ClusterId)
 	case *fsmpb.Command_RemoveNode:
-		f.add(true, "%s id=%s", op.RemoveNode.Name, op.RemoveNode.Id)
+		f.addIf(true, "%s id=%s", op.RemoveNode.Name, op.RemoveNode.Id)
 	case *fsmpb.Command_RestoreBegin:
-		f.add(true, "id=%s backup_index=%d ttl=%s", op.RestoreBegin.Id, op.RestoreBegin.BackupIndex, display.Millis(op.RestoreBegin.TtlMs))
+		f.addIf(true, "id=%s backup_index=%d ttl=%s", op.RestoreBegin.Id, op.RestoreBegin.BackupIndex, display.Millis(op.RestoreBegin.TtlMs))
 	case *fsmpb.Command_RestoreChunk: // a part of a backup's keys; First is how many keys came before it
-		f.add(true, "id=%s %d keys after %d", op.RestoreChunk.Id, len(op.RestoreChunk.Keys), op.RestoreChunk.First)
+		f.addIf(true, "id=%s %d keys after %d", op.RestoreChunk.Id, len(op.RestoreChunk.Keys), op.RestoreChunk.First)
 	case *fsmpb.Command_RestoreCommit:
 		// A restore makes the index jump. Base is the offset that earlier jumps had added, and Above is the operator's
 		// lower bound for the new index.
 		r := op.RestoreCommit
-		f.add(true, "id=%s keys=%d checksum=%016x base=%d backup_index=%d", r.Id, r.Keys, r.Checksum, r.Base, r.BackupIndex)
-		f.add(r.Above > 0, "above=%d", r.Above)
+		f.addIf(true, "id=%s keys=%d checksum=%016x base=%d backup_index=%d", r.Id, r.Keys, r.Checksum, r.Base, r.BackupIndex)
+		f.addIf(r.Above > 0, "above=%d", r.Above)
 	case *fsmpb.Command_Unblock: // frees lease names that holders from before a restore or recovery still block
-		several(&f, op.Unblock.Names, func(name string) { f.add(true, "%s", name) })
-		f.add(true, "restore_floor=%d", op.Unblock.RestoreFloor)
+		addList(&f, op.Unblock.Names, func(name string) { f.addIf(true, "%s", name) })
+		f.addIf(true, "restore_floor=%d", op.Unblock.RestoreFloor)
 	case *fsmpb.Command_DeletePrefix: // deletes keys with the prefix that sort after After, and are no newer than AsOf
 		d := op.DeletePrefix
-		f.add(true, "%q after=%q as_of=%d", d.Prefix, d.After, d.AsOf)
-		f.add(d.Principal != "", "principal=%s", d.Principal)
+		f.addIf(true, "%q after=%q as_of=%d", d.Prefix, d.After, d.AsOf)
+		f.addIf(d.Principal != "", "principal=%s", d.Principal)
 	case *fsmpb.Command_BackupSaved:
-		f.add(true, "unix_ms=%d", op.BackupSaved.UnixMs)
+		f.addIf(true, "unix_ms=%d", op.BackupSaved.UnixMs)
 	case *fsmpb.Command_UseFormat: // sets the log format that the cluster uses from now on
-		f.add(true, "%d", op.UseFormat.Format)
+		f.addIf(true, "%d", op.UseFormat.Format)
 	case *fsmpb.Command_Tick: // advances the cluster clock, and may carry a digest of the state for comparison
-		f.add(op.Tick.DigestIndex > 0, "digest=%016x at=%d", op.Tick.Digest, op.Tick.DigestIndex)
+		f.addIf(op.Tick.DigestIndex > 0, "digest=%016x at=%d", op.Tick.Digest, op.Tick.DigestIndex)
 	}
-	f.add(c.NowMs > 0, "now=%s", display.Millis(c.NowMs)) // the cluster clock
+	f.addIf(c.NowMs > 0, "now=%s", display.Millis(c.NowMs)) // the cluster clock
 	return kind, strings.Join(f, " ")
 }
 
 func (f *fields) acquire(a *fsmpb.Acquire) {
-	f.add(true, "%s", a.Name)
+	f.addIf(true, "%s", a.Name)
 	f.text("holder", a.Holder)
-	f.add(true, "ttl=%s", display.Millis(a.TtlMs))
-	f.add(a.WaitMs > 0, "wait=%s", display.Millis(a.WaitMs))
-	f.add(a.Slots > 1, "slots=%d take=%d", a.Slots, max(a.Take, 1)) // Take is how many slots this holder wants; 0 means 1
-	f.add(a.GraceMs > 0, "grace=%s", display.Millis(a.GraceMs))
+	f.addIf(true, "ttl=%s", display.Millis(a.TtlMs))
+	f.addIf(a.WaitMs > 0, "wait=%s", display.Millis(a.WaitMs))
+	f.addIf(a.Slots > 1, "slots=%d take=%d", a.Slots, max(a.Take, 1)) // Take is how many slots this holder wants; 0 means 1
+	f.addIf(a.GraceMs > 0, "grace=%s", display.Millis(a.GraceMs))
 	for _, p := range a.Metadata {
-		f.add(true, "%q:%q", p.Key, p.Value)
+		f.addIf(true, "%q:%q", p.Key, p.Value)
 	}
 	f.request(a.Principal, a.Request)
 }
 
 func (f *fields) renew(renewals []*fsmpb.Renewal) {
 	for _, r := range renewals[:min(shownItems, len(renewals))] {
-		f.add(true, "%s token=%d", r.Name, r.Token)
-		f.add(r.TtlMs > 0, "ttl=%s", display.Millis(r.TtlMs))
+		f.addIf(true, "%s token=%d", r.Name, r.Token)
+		f.addIf(r.TtlMs > 0, "ttl=%s", display.Millis(r.TtlMs))
 		f.text("principal", r.Principal)
 	}
-	f.add(len(renewals) > shownItems, "and %d more", len(renewals)-shownItems)
+	f.addIf(len(renewals) > shownItems, "and %d more", len(renewals)-shownItems)
 }
 
 func (f *fields) write(w *fsmpb.Write) {
 	for _, op := range w.Ops[:min(shownItems, len(w.Ops))] {
-		f.add(true, "%s %s", strings.ToLower(strings.TrimPrefix(op.Kind.String(), "KIND_")), op.Key)
-		f.add(op.Kind == fsmpb.WriteOp_KIND_PUT, "%s", shortBytes(op.Value))
+		f.addIf(true, "%s %s", strings.ToLower(strings.TrimPrefix(op.Kind.String(), "KIND_")), op.Key)
+		f.addIf(op.Kind == fsmpb.WriteOp_KIND_PUT, "%s", shortBytes(op.Value))
 		f.text("type", op.ContentType)
-		f.add(op.IfVersion != nil, "if_version=%d", op.GetIfVersion())
+		f.addIf(op.IfVersion != nil, "if_version=%d", op.GetIfVersion())
 		// op.By and op.To are positions in w.Tokens: of the token that acts on the key, and of the token whose lease
 		// gets a moved key. The acting token is shown only if there are several, and not for a check, which changes
 		// nothing.
-		f.add(len(w.Tokens) > 1 && op.Kind != fsmpb.WriteOp_KIND_CHECK, "by=%d", fsm.TokenAt(w, op.By))
-		f.add(op.To != nil, "to=%d", fsm.TokenAt(w, op.GetTo()))
-		f.add(op.Open, "open")
-		f.add(op.Force, "force")
+		f.addIf(len(w.Tokens) > 1 && op.Kind != fsmpb.WriteOp_KIND_CHECK, "by=%d", fsm.TokenAt(w, op.By))
+		f.addIf(op.To != nil, "to=%d", fsm.TokenAt(w, op.GetTo()))
+		f.addIf(op.Open, "open")
+		f.addIf(op.Force, "force")
 	}
-	f.add(len(w.Ops) > shownItems, "and %d more", len(w.Ops)-shownItems)
+	f.addIf(len(w.Ops) > shownItems, "and %d more", len(w.Ops)-shownItems)
 	for _, t := range w.Tokens {
-		f.add(true, "token=%d", t.Token)
-		f.add(t.Lease != "", "lease=%s", t.Lease)
+		f.addIf(true, "token=%d", t.Token)
+		f.addIf(t.Lease != "", "lease=%s", t.Lease)
 	}
-	f.add(w.Guard == fsmpb.Guard_GUARD_HELD, "guard=held")
+	f.addIf(w.Guard == fsmpb.Guard_GUARD_HELD, "guard=held")
 	f.request(w.Principal, w.Request)
 }
 
