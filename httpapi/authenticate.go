@@ -55,7 +55,7 @@ func (a authenticator) identify(r *http.Request, caller *service.Caller) error {
 			Method: r.Method, Host: r.Host, Target: path + query, Principal: r.Header.Get(wire.HeaderPrincipal),
 		}, cmp.Or[io.ReadCloser](r.Body, http.NoBody))
 		if err != nil {
-			return caller.Deny(err.Error()) // Deny writes a refusal to the audit log, and returns it
+			return caller.Deny(err.Error())
 		}
 		// A request on behalf of a principal must be addressed to this node, if this node knows its own address. The
 		// signature covers the host, so an eavesdropper can't replay such a request at another node.
@@ -88,7 +88,7 @@ func (a authenticator) identify(r *http.Request, caller *service.Caller) error {
 			return caller.Deny("the token of " + caller.Token.Principal + " expired at " + caller.Token.Expires.Format(time.RFC3339))
 		}
 		caller.Principal = caller.Token.Principal
-		caller.AuditOldToken() // logs the use of an auth token that is being replaced by a new one
+		caller.AuditOldToken()
 	case scheme == "" && r.TLS != nil && len(r.TLS.PeerCertificates) > 0: // a client certificate
 		caller.Certificate = r.TLS.PeerCertificates[0].Subject.CommonName
 		caller.Principal = policy.ByCertificate(caller.Certificate)
@@ -117,10 +117,10 @@ type permission func(c *service.Caller, name string) error
 //	releasing  admins, and principals that may acquire the named lease
 
 func everybody(*service.Caller, string) error        { return nil }
-func known(c *service.Caller, _ string) error        { return c.Known() }
-func admin(c *service.Caller, _ string) error        { return c.Admin() }
+func known(c *service.Caller, _ string) error        { return c.RequireAuthenticated() }
+func admin(c *service.Caller, _ string) error        { return c.RequireAdmin() }
 func backingUp(c *service.Caller, _ string) error    { return c.MayBackUp() }
-func nodes(c *service.Caller, _ string) error        { return c.NodeOrAdmin() }
+func nodes(c *service.Caller, _ string) error        { return c.RequireNodeOrAdmin() }
 func releasing(c *service.Caller, name string) error { return c.MayRelease(name) }
 
 // lookingBack is the permission for reading the history of leases and refused writes. The caller must be allowed to
@@ -129,7 +129,7 @@ func lookingBack(c *service.Caller, name string) error { return c.MayLookBack(na
 
 // each is the permission for a route with many names, which come in the body or on a stream. It only requires an
 // authenticated caller, because package service checks the permission for each name later.
-func each(c *service.Caller, _ string) error { return c.Known() }
+func each(c *service.Caller, _ string) error { return c.RequireAuthenticated() }
 
 // may returns the permission that requires action a on the name.
 func may(a access.Action) permission {

@@ -37,11 +37,11 @@ func TestP13_EveryKindOfEventIsKnown(t *testing.T) {
 		if !explained[string(kind)] {
 			t.Errorf("%s has no constant with a comment in wire/watch.go", kind)
 		}
-		switch kindsOf(kind) {
-		case leaseEvents, keyEvents, refusals:
+		switch categoriesOf(kind) {
+		case leaseEvents, keyEvents, refusalEvents:
 		default:
 			if kind != fsm.EventRestored {
-				t.Errorf("%s is in no set: add it to kindsOf", kind)
+				t.Errorf("%s is in no set: add it to categoriesOf", kind)
 			}
 		}
 	}

@@ -19,8 +19,8 @@ import (
 // keys has the handlers of /v1/kv, /v1/txn and /v1/delete-prefix. In them, x.name is the key in the path, and x.fence
 // holds the fencing token and the conditions from the headers of a write.
 type keys struct {
-	service *service.Service
-	arrays  json.Options // decoding options that limit the length of arrays
+	service     *service.Service
+	arrayLimits json.Options // bounds the length of arrays during decoding
 }
 
 func (ks keys) put(x *exchange) error {
@@ -45,7 +45,7 @@ func (ks keys) txn(x *exchange) error {
 	// A transaction takes its tokens and conditions from its body. The service still gets the fencing headers, to
 	// refuse any that asks for a check which the body doesn't make.
 	request := service.Txn{Attempt: x.attempt(), Headers: fenceHeaders(x.r.Header), Body: x.body}
-	if err := document.DecodeTxn(x.body, &request.Txn, ks.arrays); err != nil {
+	if err := document.DecodeTxn(x.body, &request.Txn, ks.arrayLimits); err != nil {
 		return err
 	}
 	r, err := ks.service.Txn(x.r.Context(), &x.caller, request)

@@ -86,7 +86,7 @@ func TestWhatIsOpenEndsWithItsClientCertificate(t *testing.T) {
 					t.Errorf("the wait got %d %s", w.Code, w.Body)
 				}
 				(&api{t, node, h, nil}).unchecked("POST", "/v1/leases/secret/acquire", strings.NewReader(`{"holder":"x"}`), "all", 200)
-				time.Sleep(watchBeat)
+				time.Sleep(watchHeartbeat)
 				if synctest.Wait(); len(watches) == 0 || strings.Contains((<-watches).Body.String(), "secret") {
 					t.Error("the watch goes on")
 				}

@@ -23,9 +23,9 @@ import (
 
 // leases has the handlers of /v1/leases and /v1/renew.
 type leases struct {
-	service   *service.Service
-	arrays    json.Options // decoding options that limit the length of arrays
-	forwarder *forward.Forwarder
+	service     *service.Service
+	arrayLimits json.Options // bounds the length of arrays during decoding
+	forwarder   *forward.Forwarder
 }
 
 func (l leases) acquire(x *exchange) error {
@@ -33,7 +33,7 @@ func (l leases) acquire(x *exchange) error {
 	if err := document.Decode(x.body, &request.AcquireRequest); err != nil {
 		return err
 	}
-	if isClaim(x) {
+	if isClaimOrUnclaim(x) {
 		return l.claim(x, request)
 	}
 	// A valid acquire that may wait counts against the client's limit of open requests. An invalid acquire skips this
@@ -55,8 +55,8 @@ func disconnectCheck(r *http.Request) func() bool {
 	return func() bool { return connection.Gone(r.Context()) }
 }
 
-// isClaim reports whether a request is a forwarding node's claim or unclaim, and not a new acquire.
-func isClaim(x *exchange) bool {
+// isClaimOrUnclaim reports whether a request is a forwarding node's claim or unclaim, and not a new acquire.
+func isClaimOrUnclaim(x *exchange) bool {
 	return x.forwarded() && (x.r.Header.Get(wire.HeaderClaim) != "" || x.r.Header.Get(wire.HeaderUnclaim) != "")
 }
 
@@ -64,14 +64,13 @@ func isClaim(x *exchange) bool {
 // needs no permission, because the principal may just have lost its permission.
 func isUnclaim(x *exchange) bool {
 	// route.stream, the operation's name on a stream, only serves to recognize the acquire route here.
-	return x.caller.Node && x.route.stream == wire.StreamOpAcquire && isClaim(x) && x.r.Header.Get(wire.HeaderUnclaim) != ""
+	return x.caller.Node && x.route.stream == wire.StreamOpAcquire && isClaimOrUnclaim(x) && x.r.Header.Get(wire.HeaderUnclaim) != ""
 }
 
 // forwardWait forwards an acquire that may wait for the lease called name. If the caller's credentials or permission
 // are revoked meanwhile, it aborts the request, and withdraws the waiter at the leader. This node has to do that:
 // only it knows the caller's credentials, and the leader may not have loaded the changed permissions yet.
 func forwardWait(f *forward.Forwarder, x *exchange, request *forward.Request, name string) error {
-	// From Begin to End, wait monitors the caller's access. If that is revoked, it cancels wait.Context.
 	wait := x.caller.Waiting(x.r.Context(), name)
 	wait.Begin()
 	request.Request = x.r.WithContext(wait.Context)
@@ -83,7 +82,7 @@ func forwardWait(f *forward.Forwarder, x *exchange, request *forward.Request, na
 		if refusal := wait.Refusal(); refusal != nil && f.Withdraw(request) {
 			return refusal
 		}
-		err = wait.Explain(err) // says so if the cause is a client certificate that is no longer valid
+		err = wait.Explain(err)
 	}
 	return err
 }
@@ -131,7 +130,7 @@ func (l leases) renew(x *exchange) error {
 
 func (l leases) renewMany(x *exchange) error {
 	request := service.RenewMany{Attempt: x.attempt()}
-	if err := document.Decode(x.body, &request.RenewMany, l.arrays); err != nil {
+	if err := document.Decode(x.body, &request.RenewMany, l.arrayLimits); err != nil {
 		return err
 	}
 	request.Options = renewOptions(x)

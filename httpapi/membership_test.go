@@ -124,7 +124,7 @@ func TestTransferIsAnsweredThroughAFollower(t *testing.T) {
 		p.follower.mu.Lock()
 		p.follower.status.LeaderURL = "http://n3.test"
 		p.follower.mu.Unlock()
-		time.Sleep(4 * forward.LeaderLook) // it looks meanwhile; a node that breaks off fails the test
+		time.Sleep(4 * forward.LeaderCheckInterval) // it looks meanwhile; a node that breaks off fails the test
 		close(seen)
 	}()
 	p.do("POST", "/v1/cluster/transfer", "").is(200, "").has("leader", "n3")

@@ -33,7 +33,7 @@ type query struct {
 
 	// Parameters of the Terraform backend. For each name, it keeps the last Terraform state of each recent run.
 	ttlMS   uint64 // the TTL of the lock
-	lock    string // the parameter ID, which identifies the lock that the client holds
+	lockID  string // the parameter ID, which identifies the lock that the client holds
 	back    int    // which state to read: 0 is the newest, 1 that of the run before, and so on
 	all     bool   // delete all states
 	earlier bool   // delete all states but the newest
@@ -89,7 +89,7 @@ func (q *query) set(name, value string, limits *service.Limits) error {
 		}
 		return problem.Invalid(name, detail)
 	}
-	n, isNumber := document.WholeNumber(value) // accepts 0 to 2^53-1
+	n, isNumber := document.WholeNumber(value)
 	switch name {
 	case "consistency":
 		q.stale = value == "stale"
@@ -117,9 +117,9 @@ func (q *query) set(name, value string, limits *service.Limits) error {
 		return must(err == nil, "must be a duration such as 12h, or a time such as 2026-12-24T22:00:00Z")
 	case "kind": // a comma-separated list of the categories of events to watch
 		for part := range strings.SplitSeq(strings.ReplaceAll(value, ", ", ","), ",") {
-			kind := eventKindsOf(part) // the category's bit, or 0 if it is unknown
-			q.watch.kinds |= kind
-			if kind == 0 {
+			category := parseCategory(part)
+			q.watch.categories |= category
+			if category == 0 {
 				return problem.Invalid(name, `must be "lease", "kv" or "refused"`)
 			}
 		}
@@ -129,7 +129,7 @@ func (q *query) set(name, value string, limits *service.Limits) error {
 		q.ttlMS = document.Milliseconds(ttl)
 		return must(err == nil && q.ttlMS >= limits.MinTTLMS && q.ttlMS <= limits.MaxTTLMS, "must be a duration up to 24h, such as 90m")
 	case "ID":
-		q.lock = value
+		q.lockID = value
 		return nil
 	case "back":
 		q.back = int(n)

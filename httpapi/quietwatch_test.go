@@ -47,8 +47,8 @@ func TestP15_QuietWatchesSendTheirPositionsAFewAtATime(t *testing.T) {
 			t.Fatalf("%d watches are open, want %d", got, watches)
 		}
 		got := beats.MostInOneRound()
-		if got > admission.StepItems || time.Since(began) != watchBeat {
-			t.Errorf("after %s, %d watches ran ahead of a heartbeat; want a few, after %s", time.Since(began), got, watchBeat)
+		if got > admission.StepItems || time.Since(began) != watchHeartbeat {
+			t.Errorf("after %s, %d watches ran ahead of a heartbeat; want a few, after %s", time.Since(began), got, watchHeartbeat)
 		}
 	})
 }

@@ -15,11 +15,11 @@ const (
 	readHeaderBound = 10 * time.Second // the timeout for a request's header
 	idleBound       = 2 * time.Minute  // how long an idle connection stays open
 	maxHeaderBytes  = 64 << 10
-	// A body must arrive at an average rate of at least leastBytesPerSecond. The first seconds (bodyHeadStart) don't
+	// A body must arrive at an average rate of at least minBytesPerSecond. The first seconds (bodyHeadStart) don't
 	// count towards that average. The body must also never stall for longer than bodyPause.
-	leastBytesPerSecond = 1 << 10
-	bodyHeadStart       = 10 * time.Second
-	bodyPause           = 15 * time.Second
+	minBytesPerSecond = 1 << 10
+	bodyHeadStart     = 10 * time.Second
+	bodyPause         = 15 * time.Second
 )
 
 // NewServer returns an http.Server for h that slow or greedy clients can't tie up. A request's header must arrive
@@ -30,7 +30,7 @@ func NewServer(h http.Handler) *http.Server {
 	pool := connection.NewPool(connection.SystemLimit())
 	s := &http.Server{
 		ConnState: pool.Changed, Handler: paced{h, pool}, ReadHeaderTimeout: readHeaderBound, IdleTimeout: idleBound, MaxHeaderBytes: maxHeaderBytes,
-		ConnContext: connection.With, // puts the connection into the context of its requests
+		ConnContext: connection.With,
 	}
 	if api, ok := h.(*Handler); ok {
 		s.ErrorLog = errorLog(api.log)
@@ -82,11 +82,10 @@ type pacedBody struct {
 // long, whichever comes first.
 func (b *pacedBody) setDeadline() {
 	// For the minimum rate, the body gets the head start, plus one second for each KiB that has arrived.
-	deadline, pauseDeadline := b.began.Add(bodyHeadStart+time.Duration(b.bytesRead)*time.Second/leastBytesPerSecond), time.Now().Add(bodyPause)
+	deadline, pauseDeadline := b.began.Add(bodyHeadStart+time.Duration(b.bytesRead)*time.Second/minBytesPerSecond), time.Now().Add(bodyPause)
 	if pauseDeadline.Before(deadline) {
 		deadline = pauseDeadline
 	}
-	// This skips the call of SetReadDeadline if the current deadline is close enough.
 	moveDeadline(&b.deadline, deadline, b.control.SetReadDeadline)
 }
 

@@ -37,7 +37,7 @@ func (bs backups) take(x *exchange) error {
 	if !x.query.stale {
 		// A node that is cut off from the leader can't catch up, so it tries to forward the request through a peer.
 		// The argument true requires an up-to-date answer. done says whether the request was dealt with that way.
-		if done, err := bs.forwarder.IfCutOff(&x.w, request, true); done {
+		if handled, err := bs.forwarder.ForwardIfCutOff(&x.w, request, true); handled {
 			return err
 		}
 	}
@@ -130,7 +130,7 @@ func (bs backups) restore(x *exchange) error {
 	if err := x.caller.Recheck(); err != nil {
 		return err
 	}
-	if err := x.caller.Admin(); err != nil {
+	if err := x.caller.RequireAdmin(); err != nil {
 		return err
 	}
 	// Add the backup's checksum to the digest. Also add the backup's index and the query parameter "above", because
@@ -211,12 +211,12 @@ func restoreError(x *exchange, err error, key service.IdempotencyKey) error {
 	switch {
 	case errors.Is(err, cluster.ErrOutcomeUnknown):
 		return err
-	case errors.Is(err, cluster.ErrForeignBackup): // it is from another cluster; Excerpt shortens an overlong text
+	case errors.Is(err, cluster.ErrForeignBackup):
 		return problem.New(wire.CodeOtherCluster, problem.Excerpt(err.Error(), problem.MaxEcho)+"; force=true restores it nevertheless")
 	case errors.Is(err, cluster.ErrKeyReused):
 		return problem.New(wire.CodeKeyReused, err.Error()+": make a new one for this request")
 	case errors.Is(err, cluster.ErrKeyExpired):
-		return key.Expired() // the refusal for an expired idempotency key
+		return key.Expired()
 	case errors.Is(err, fsm.ErrClockWrong): // the jump depends on the wall clock, which is too far ahead
 		return &problem.Error{
 			Code: wire.CodeInvalidRequest, Field: "clock",

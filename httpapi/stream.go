@@ -30,8 +30,8 @@ import (
 // streams holds what all streams of a node share.
 type streams struct {
 	*multiplex.Server
-	arrays   json.Options  // decoding options that limit the length of arrays
-	warnings *rate.Limiter // limits log warnings, so that clients can't fill the log
+	arrayLimits json.Options  // decoding options that limit the length of arrays
+	warnings    *rate.Limiter // limits log warnings, so that clients can't fill the log
 }
 
 // openStream upgrades the request's connection to a stream, and serves the stream until it is closed.

@@ -55,7 +55,7 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 		b = s.appendAnswer(b, o.ID, o.index, `,"problem":`, p)
 	}
 	h.metrics.streamed.Inc()
-	route.observe(route.method, status, time.Since(o.received)) // records the duration in the metrics
+	route.observe(route.method, status, time.Since(o.received))
 	return b
 }
 
@@ -133,7 +133,7 @@ func (o *streamedOperation) call(ctx context.Context, h *Handler, a service.Atte
 		return o.result(r.Meta, r.Value, err)
 	case wire.StreamOpTxn:
 		q := service.Txn{Attempt: a, Body: o.Body}
-		if err := document.DecodeTxn(o.Body, &q.Txn, h.streams.arrays); err != nil {
+		if err := document.DecodeTxn(o.Body, &q.Txn, h.streams.arrayLimits); err != nil {
 			return nil, err
 		}
 		r, err := h.service.Txn(ctx, &o.caller, q)

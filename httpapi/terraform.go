@@ -71,10 +71,10 @@ func acceptsGzip(h http.Header) bool {
 	return slices.Contains(strings.Split(strings.ReplaceAll(strings.Join(h["Accept-Encoding"], ","), " ", ""), ","), "gzip")
 }
 
-// put saves the uploaded state. x.query.lock is the ID of the lock that the client holds.
+// put saves the uploaded state.
 func (s states) put(x *exchange) error {
 	x.status = s.node.Status() // the leader may have changed during the upload
-	r, err := s.backend.Put(x.r.Context(), &x.caller, terraformRequest(x), x.query.lock, x.body)
+	r, err := s.backend.Put(x.r.Context(), &x.caller, terraformRequest(x), x.query.lockID, x.body)
 	return respond(x, r, err)
 }
 
@@ -114,7 +114,7 @@ func (s states) remove(x *exchange) error {
 	if x.query.all && x.query.earlier {
 		return problem.Invalid("all", "does not go with earlier: give one of them")
 	}
-	r, err := s.backend.Delete(x.r.Context(), &x.caller, terraformRequest(x), x.query.lock, x.query.earlier)
+	r, err := s.backend.Delete(x.r.Context(), &x.caller, terraformRequest(x), x.query.lockID, x.query.earlier)
 	return respond(x, r, err)
 }
 
@@ -126,7 +126,7 @@ func (s states) lock(x *exchange) error {
 		return err
 	}
 	request := terraformRequest(x)
-	request.Disconnected = disconnectCheck(x.r) // reports whether the client has disconnected before it gets the lock
+	request.Disconnected = disconnectCheck(x.r)
 	r, err := s.backend.Lock(x.r.Context(), &x.caller, request, lock, x.body, x.query.ttlMS)
 	if locked, ok := errors.AsType[*terraform.LockedError](err); ok {
 		x.applyMeta(r.Meta)

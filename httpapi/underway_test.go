@@ -170,7 +170,7 @@ func TestP10_WaitingRequestsEndWithTheirLeader(t *testing.T) {
 			var wg sync.WaitGroup
 			for range 100 {
 				wg.Go(func() {
-					if status, after := f.forward(t.Context(), 5*time.Minute); status != 504 || after > time.Minute+forward.LeaderLook {
+					if status, after := f.forward(t.Context(), 5*time.Minute); status != 504 || after > time.Minute+forward.LeaderCheckInterval {
 						t.Errorf("%s: got %d after %s", name, status, after)
 					}
 				})

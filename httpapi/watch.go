@@ -31,27 +31,27 @@ import (
 // returns a CompactedError.
 
 const (
-	// watchBeat is how often a watch without events sends its position, as a heartbeat.
-	watchBeat = 10 * time.Second
+	// watchHeartbeat is how often a watch without events sends its position, as a heartbeat.
+	watchHeartbeat = 10 * time.Second
 	// watchWriteBound is how long writing one chunk may block. After that, the client is disconnected.
 	watchWriteBound = 10 * time.Second
-	// watchChunk is about how many bytes are written at a time.
-	watchChunk = 8 << 10
+	// watchChunkBytes is about how many bytes are written at a time.
+	watchChunkBytes = 8 << 10
 	// watchIdleBytes is the largest buffer that a watch keeps while it waits for events.
 	watchIdleBytes = 1 << 10
 	// watchSendBuffer is the size of the kernel's send buffer for a watch, in bytes. By default, the kernel would
 	// buffer megabytes for each client that has stopped reading.
 	watchSendBuffer = 128 << 10
-	// watchRetry tells browsers to reconnect after 1000 ms.
-	watchRetry = "retry: 1000\n"
+	// watchRetryLine tells browsers after how many milliseconds to reconnect.
+	watchRetryLine = "retry: 1000\n"
 )
 
 // watchQuery holds the query parameters that only watches have.
 type watchQuery struct {
-	kinds    eventKinds // the categories of events to send; 0 means all
-	from     uint64     // the first index to send; 0 if not given
-	renewals bool       // whether to include renewals
-	follow   bool       // whether to wait for new events; if false, the watch ends after the past ones
+	categories eventCategories // which events to send; 0 means all
+	from       uint64          // the first index to send; 0 if not given
+	renewals   bool            // whether to include renewals
+	follow     bool            // whether to wait for new events; if false, the watch ends after the past ones
 }
 
 // watches has the handler of /v1/watch.
@@ -74,15 +74,14 @@ func (ws watches) watch(x *exchange) error {
 			return problem.Invalid(wire.HeaderLastEventID, "must be one index")
 		}
 	}
-	// Count the watch against the client's limit of open requests.
 	if err := x.admitLongLived(); err != nil {
 		return err
 	}
 	request := x.forwarding()
-	// If this node is cut off, IfCutOff forwards the watch, and reports done. It calls Begin to start the answer, and
+	// If this node is cut off, ForwardIfCutOff forwards the watch, and reports done. It calls Begin to start the answer, and
 	// to get the writer for the events. Its last argument requires an up-to-date answer, for a watch of past events.
 	request.Begin = func() io.Writer { beginWatch(x); return forwardedWatch{x} }
-	if done, err := ws.forwarder.IfCutOff(&x.w, request, !params.follow); done {
+	if handled, err := ws.forwarder.ForwardIfCutOff(&x.w, request, !params.follow); handled {
 		return err
 	}
 	// This node must first catch up with the leader in two cases: if the watch is only for past events, so that none
@@ -95,7 +94,7 @@ func (ws watches) watch(x *exchange) error {
 		x.setIndex(x.status.Index)
 	}
 	// Include renewals if the client asks for them, and the watch selects all events or those of leases.
-	renewals := params.renewals && (params.kinds == 0 || params.kinds&leaseEvents != 0)
+	renewals := params.renewals && (params.categories == 0 || params.categories&leaseEvents != 0)
 	gap, err := ws.seek(x, renewals)
 	if err != nil {
 		return err
@@ -199,13 +198,13 @@ type watchStream struct {
 func (s *watchStream) run(ctx context.Context) error {
 	// Send the position first. A client that is disconnected before its first event then resumes from here, and not
 	// from the later time at which it reconnects.
-	s.buf = appendPosition(append(s.buf, watchRetry...), s.watcher.Reached())
+	s.buf = appendPosition(append(s.buf, watchRetryLine...), s.watcher.Reached())
 	for {
 		if err := s.flush(); err != nil {
 			return err
 		}
 		// Wait for events until the next heartbeat is due. A watch of past events doesn't wait.
-		timeout := max(0, watchBeat-time.Since(s.lastWrite))
+		timeout := max(0, watchHeartbeat-time.Since(s.lastWrite))
 		if !s.x.query.watch.follow {
 			timeout = 0
 		}
@@ -213,7 +212,7 @@ func (s *watchStream) run(ctx context.Context) error {
 		// Thousands of watches that wake together would starve Raft of processor time. The feed already staggers the
 		// watches that it wakes for an event. A watch that woke for an error, or to send its own heartbeat, waits in
 		// Pass, which lets only a few through at a time.
-		if err != nil || time.Since(s.lastWrite) >= watchBeat {
+		if err != nil || time.Since(s.lastWrite) >= watchHeartbeat {
 			s.x.ticket.Control.Watches.Pass()
 		}
 		if err != nil {
@@ -232,7 +231,7 @@ func (s *watchStream) run(ctx context.Context) error {
 			s.buf = appendPosition(s.buf, s.watcher.Reached())
 			return s.flush()
 		}
-		if len(s.buf) == 0 && time.Since(s.lastWrite) >= watchBeat {
+		if len(s.buf) == 0 && time.Since(s.lastWrite) >= watchHeartbeat {
 			s.buf = appendPosition(s.buf, s.watcher.Reached())
 		}
 	}
@@ -255,7 +254,7 @@ func (s *watchStream) appendEntry(e *feed.Entry) error {
 			continue
 		}
 		s.appendEvent(&events[i], timestamp, i == last)
-		if len(s.buf) >= watchChunk {
+		if len(s.buf) >= watchChunkBytes {
 			if err := s.write(); err != nil {
 				return err
 			}
@@ -271,10 +270,10 @@ func (s *watchStream) shows(e *fsm.Event) bool {
 	}
 	// The caller may watch the prefix. But the keys that store a Terraform state need a permission for that state's
 	// name, so their events may still be hidden.
-	switch kindsOf(e.Kind) {
+	switch categoriesOf(e.Kind) {
 	case keyEvents:
 		return !s.x.caller.KeyHidden(access.Watch, e.Name)
-	case refusals:
+	case refusalEvents:
 		refusal := eventDocument(e)
 		return !s.x.caller.RefusalHidden(&refusal)
 	}
@@ -285,13 +284,13 @@ func (s *watchStream) shows(e *fsm.Event) bool {
 // restore, always matches. A refused write matches the prefix by its key, by the key's owner, or by the writer's
 // lease.
 func (q *query) selects(e *fsm.Event) bool {
-	kinds := kindsOf(e.Kind)
-	all := leaseEvents | keyEvents | refusals
-	nameMatches := kinds == all || strings.HasPrefix(e.Name, q.prefix)
-	if kinds == refusals && !nameMatches {
+	categories := categoriesOf(e.Kind)
+	all := leaseEvents | keyEvents | refusalEvents
+	nameMatches := categories == all || strings.HasPrefix(e.Name, q.prefix)
+	if categories == refusalEvents && !nameMatches {
 		nameMatches = strings.HasPrefix(e.Lease, q.prefix) || e.Writer != nil && strings.HasPrefix(e.Writer.Lease, q.prefix)
 	}
-	return nameMatches && (q.watch.kinds == 0 || q.watch.kinds&kinds != 0)
+	return nameMatches && (q.watch.categories == 0 || q.watch.categories&categories != 0)
 }
 
 // end tells the client why the watch ends, in two cases: events were dropped, or the client should resume at another
@@ -329,32 +328,32 @@ func (s *watchStream) write() error {
 	return err
 }
 
-// eventKinds is a bit set of the categories of events that a watch can select. In a query, 0 selects all of them.
-type eventKinds uint8
+// eventCategories is a bit set of the categories of events that a watch can select. In a query, 0 selects all of them.
+type eventCategories uint8
 
 const (
-	leaseEvents eventKinds = 1 << iota
+	leaseEvents eventCategories = 1 << iota
 	keyEvents
-	refusals
+	refusalEvents
 )
 
-// eventKindsOf returns the category for a value of the parameter kind, or 0 if the value is unknown.
-func eventKindsOf(name string) eventKinds {
-	return map[string]eventKinds{wire.WatchLease: leaseEvents, wire.WatchKV: keyEvents, wire.WatchRefused: refusals}[name]
+// parseCategory returns the category for a value of the parameter kind, or 0 if the value is unknown.
+func parseCategory(name string) eventCategories {
+	return map[string]eventCategories{wire.WatchLease: leaseEvents, wire.WatchKV: keyEvents, wire.WatchRefused: refusalEvents}[name]
 }
 
-// kindsOf returns the category of a kind of event. An event that concerns everything, such as a restore, is in all
+// categoriesOf returns the category of a kind of event. An event that concerns everything, such as a restore, is in all
 // categories.
-func kindsOf(k fsm.EventKind) eventKinds {
+func categoriesOf(k fsm.EventKind) eventCategories {
 	switch k {
 	case fsm.EventGranted, fsm.EventRenewed, fsm.EventQueued, fsm.EventDequeued, fsm.EventReleased, fsm.EventExpired:
 		return leaseEvents
 	case fsm.EventPut, fsm.EventDeleted, fsm.EventFenced, fsm.EventMoved:
 		return keyEvents
 	case fsm.EventRefused:
-		return refusals
+		return refusalEvents
 	}
-	return leaseEvents | keyEvents | refusals
+	return leaseEvents | keyEvents | refusalEvents
 }
 
 // appendEvent appends one event. Only the last event of a log entry carries the position, so a client that resumes
@@ -363,7 +362,7 @@ func (s *watchStream) appendEvent(e *fsm.Event, timestamp string, lastOfEntry bo
 	s.event = eventDocument(e)
 	s.event.Time = timestamp
 	if e.Kind == fsm.EventRefused {
-		s.x.caller.Redact(&s.event) // clears the fields about names that the caller may not see
+		s.x.caller.Redact(&s.event)
 	}
 	s.appendMessage(string(e.Kind), &s.event)
 	if lastOfEntry {
@@ -390,12 +389,12 @@ func eventDocument(e *fsm.Event) wire.Event {
 		Ticket: e.Ticket, Slots: e.Slots, Take: e.Take, TTLMS: e.TTLMS, GraceMS: e.GraceMS, QueueLength: uint64(max(0, e.QueueLength)), Metadata: service.Metadata(e.Metadata),
 		Lease: e.Lease, Watermark: e.Watermark, Version: e.Version, Reason: service.ReasonOf(e.Reason), Principal: e.Principal,
 	}
-	switch kindsOf(e.Kind) {
+	switch categoriesOf(e.Kind) {
 	case leaseEvents:
 		doc.Name = e.Name
 	case keyEvents:
 		doc.Key = e.Name
-	case refusals:
+	case refusalEvents:
 		// The refusal of a token that was never issued has no reason, so its error code stands in.
 		doc.Key, doc.Reason = e.Name, cmp.Or(doc.Reason, string(wire.CodeTokenNotIssued))
 		if w := e.Writer; w != nil { // what is known about the lease of the client whose write was refused

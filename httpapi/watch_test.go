@@ -486,8 +486,8 @@ func TestP13_QuietWatchersAreMovedOn(t *testing.T) {
 		s.node.tick()
 		s.node.tick()
 		begin := time.Now()
-		if b := w.mustNext(); b != (block{id: token10(now + 2)}) || time.Since(begin) != watchBeat {
-			t.Errorf("got %+v after %s, want id %d after %s", b, time.Since(begin), now+2, watchBeat)
+		if b := w.mustNext(); b != (block{id: token10(now + 2)}) || time.Since(begin) != watchHeartbeat {
+			t.Errorf("got %+v after %s, want id %d after %s", b, time.Since(begin), now+2, watchHeartbeat)
 		}
 		if b := ahead.mustNext(); b != (block{id: token10(now + 7)}) {
 			t.Errorf("a watch from %d on got %+v", now+8, b)

@@ -61,7 +61,7 @@ func DecodeOptional(document []byte, into any) error {
 // number of operations.
 func DecodeTxn(document []byte, into *Txn, bounds json.Options) error {
 	into.Guard = wire.GuardLatest
-	if len(document) <= admission.SmallBytes { // up to 4 KiB, the operations can't take much memory
+	if len(document) <= admission.SmallBytes { // the operations of a small body can't take much memory
 		return Decode(document, into)
 	}
 	return Decode(document, into, bounds)

@@ -72,7 +72,7 @@ func (f *Forwarder) askIndex(ctx context.Context, req *Request, to peers.Route) 
 	if err != nil {
 		return 0, err
 	}
-	to.Mark(out.Header, req.Status.Name) // marks the request as forwarded by this node, or as one to relay
+	to.Mark(out.Header, req.Status.Name)
 	out.Header.Set(wire.HeaderRequestID, req.ID)
 	if f.access != nil { // the cluster has permissions
 		SignNode(f.access, out) // sign as this node, because the caller may lack the permission to read

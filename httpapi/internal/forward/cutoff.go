@@ -14,25 +14,24 @@ const (
 	// cutOffAfter is how long a node must have been cut off before it closes connections. That is longer than it needs
 	// to find a detour, or to see that an election is in progress.
 	cutOffAfter = time.Second
-	// maxKept is the longest time for which a cut-off node spares a new connection.
-	maxKept = 5 * time.Second
-	// closesPerSecond and closesAtOnce are the rate and the burst of the limit on closes (Forwarder.closes). At that
-	// rate, the TLS handshakes of the new connections take about a tenth of a core.
+	// maxKeepOpen is the longest time for which a cut-off node spares a new connection.
+	maxKeepOpen = 5 * time.Second
+	// closesPerSecond and closesBurst configure Forwarder.closeLimiter. At that rate, the TLS handshakes of the new
+	// connections take about a tenth of a core.
 	closesPerSecond = 100
-	closesAtOnce    = 1000
+	closesBurst     = 1000
 )
 
 // ShouldClose reports whether to close a connection after a 503, so that its client may reach another node. opened is
 // when the connection was opened.
 func (f *Forwarder) ShouldClose(opened time.Time) bool {
 	since, cutOff := f.monitor.CutOffSince()
-	// Close nothing if the monitor is not running, or unless this node has been cut off for long enough.
-	if !f.monitored || !cutOff || time.Since(since) < cutOffAfter {
+	if !f.monitorRunning || !cutOff || time.Since(since) < cutOffAfter {
 		return false
 	}
 	// This node began to close connections at since+cutOffAfter. The later a connection was opened after that, the
 	// longer it is kept: one that was opened 4 s later is kept for 2 s. For an older connection, keep is negative, so
 	// it can be closed immediately.
-	keep := min(opened.Sub(since.Add(cutOffAfter))/2, maxKept)
-	return time.Since(opened) >= keep && f.closes.Allow()
+	keep := min(opened.Sub(since.Add(cutOffAfter))/2, maxKeepOpen)
+	return time.Since(opened) >= keep && f.closeLimiter.Allow()
 }

@@ -93,14 +93,14 @@ func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, req *Request, to peer
 // That resending is safe. The transport resends a request that may have been written only if it has an Idempotency-Key
 // header, which it keeps, and its body is empty or can be rewound.
 func (f *Forwarder) forwardTo(w http.ResponseWriter, req *Request, to peers.Route) error {
-	f.makeIdempotencyKey(req, to) // only if the client sent none and the request needs one (req.KeyLife > 0)
-	var connections atomic.Int32  // incremented by the transport's goroutine
+	f.generateKeyIfNeeded(req, to)
+	var connections atomic.Int32 // incremented by the transport's goroutine
 	// The forwarded request is cancelled if the client disconnects, if another node becomes the leader (inFlight), or
 	// if the leader does not answer in time (answerTimer).
 	cancelCtx, cancel := context.WithCancel(req.Context())
 	defer cancel()
 	leader := to.URL
-	if req.Moves { // the request itself may change the leader, so that change must not cancel it
+	if req.ChangesLeader { // that change must not cancel the request
 		leader = anyLeader
 	}
 	defer f.inFlight.add(leader, cancel)()
@@ -115,13 +115,12 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, req *Request, to peers.Rout
 	if err != nil {
 		return err // the hop's address is not a valid URL, so nothing was sent
 	}
-	defer f.limitLingering(out.Header)() // limits the renewals that the leader may delay in order to batch them
+	defer f.limitLingering(out.Header)()
 	transport := f.transport
 	if req.staysOpen() { // a wait, a watch or an upload
-		transport = f.long
+		transport = f.longTransport
 	}
-	// The leader gets the usual time (AnswerBound), plus the time that the request may wait there (Patience).
-	answerTimer := time.AfterFunc(AnswerBound+req.Patience, cancel)
+	answerTimer := time.AfterFunc(AnswerBound+req.MaxWait, cancel)
 	resp, err := transport.RoundTrip(out)
 	answerTimer.Stop()
 	if err != nil {
@@ -132,9 +131,9 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, req *Request, to peers.Rout
 		return forwardingError(!upload.incomplete()) // the outcome is unknown, unless the leader lacks part of the body
 	}
 	defer resp.Body.Close()
-	// 410 means that the idempotency key has expired. If this node made it (KeyLife > 0), the client knows nothing of
-	// it, and gets an error that it can retry instead (TooLateToAsk).
-	keyExpired := resp.StatusCode == http.StatusGone && req.KeyLife > 0
+	// 410 means that the idempotency key has expired. If this node made it (KeyLifetime > 0), the client knows nothing
+	// of it, and gets an error that it can retry instead (TooLateToAsk).
+	keyExpired := resp.StatusCode == http.StatusGone && req.KeyLifetime > 0
 	notAccepted := resp.StatusCode == http.StatusServiceUnavailable || resp.StatusCode == http.StatusTooManyRequests || keyExpired
 	switch {
 	case resp.Header.Get(wire.HeaderNode) == "": // not a fencepost node: its answer, such as a 404, says nothing about leases

@@ -29,7 +29,7 @@ import (
 )
 
 const (
-	// AnswerBound is how long the leader gets to send the header of its answer, in addition to Request.Patience.
+	// AnswerBound is how long the leader gets to send the header of its answer, in addition to Request.MaxWait.
 	AnswerBound = 30 * time.Second
 	// maxAnswerBytes limits the answer to a mutation, which is a JSON body without any stored values.
 	maxAnswerBytes = 4 << 20
@@ -45,16 +45,16 @@ type Node interface {
 
 // A Forwarder forwards the requests of one node. It is safe for concurrent use, and must be closed.
 type Forwarder struct {
-	node      Node
-	transport http.RoundTripper
-	long      http.RoundTripper // the transport for requests that stay open: waits, watches and uploads
-	access    *access.Source    // the permissions; nil if the cluster has none
-	log       hclog.Logger
-	inFlight  *inFlight     // cancels forwarded requests when the leader changes
-	lingering atomic.Int32  // the forwarded renewals in flight that the leader may delay, to batch them
-	closes    *rate.Limiter // limits how fast a cut-off node closes its clients' connections
-	monitor   *peers.Monitor
-	monitored bool // whether monitor is running; false without Options.Peers
+	node           Node
+	transport      http.RoundTripper
+	longTransport  http.RoundTripper // for requests that stay open: waits, watches and uploads
+	access         *access.Source    // the permissions; nil if the cluster has none
+	log            hclog.Logger
+	inFlight       *inFlight     // cancels forwarded requests when the leader changes
+	lingering      atomic.Int32  // the forwarded renewals in flight that the leader may delay, to batch them
+	closeLimiter   *rate.Limiter // limits how fast a cut-off node closes its clients' connections
+	monitor        *peers.Monitor
+	monitorRunning bool // false without Options.Peers
 }
 
 // Peers is a node that monitors the other nodes, such as a *cluster.Node.
@@ -74,20 +74,19 @@ type Options struct {
 // New returns a Forwarder, which shares the monitor and the connections of o.Peers. Without o.Peers, it finds no
 // detours.
 func New(node Node, o Options) *Forwarder {
-	f := &Forwarder{node: node, access: o.Access, log: o.Log, monitored: o.Peers != nil}
-	if f.monitored {
+	f := &Forwarder{node: node, access: o.Access, log: o.Log, monitorRunning: o.Peers != nil}
+	if f.monitorRunning {
 		f.monitor = o.Peers.PeerMonitor()
 	} else {
 		f.monitor = idleMonitor(node, o)
 	}
 	f.transport = o.Nodes
-	f.long = o.Nodes
+	f.longTransport = o.Nodes
 	if f.transport == nil {
 		f.transport = f.monitor.Client()
-		f.long = f.monitor.Client().ForLongRequests()
+		f.longTransport = f.monitor.Client().ForLongRequests()
 	}
-	f.closes = rate.NewLimiter(closesPerSecond, closesAtOnce)
-	// hopInUse returns the URL of the current hop. Requests that were sent to any other are cancelled.
+	f.closeLimiter = rate.NewLimiter(closesPerSecond, closesBurst)
 	f.inFlight = newInFlight(f.hopInUse)
 	return f
 }
@@ -134,14 +133,14 @@ type Request struct {
 	Status    cluster.Status // this node's status; methods that wait for a leader or a route refresh it
 	Content   []byte         // the body, already read, unless Streamed is true
 	Streamed  bool           // whether the body is passed on as it arrives, like the upload of a backup
-	// Patience is how long the request may wait at the leader, such as for a lease. It is added to AnswerBound.
-	Patience time.Duration
-	// Moves is true if the request itself may change the leader. It is then not cancelled when the leader changes.
-	Moves bool
-	// KeyLife is not 0 if the request needs an idempotency key. Forwarding then makes one that lasts this long.
-	KeyLife time.Duration
-	// Key is the idempotency key that was made because of KeyLife.
-	Key string
+	// MaxWait is how long the request may wait at the leader, such as for a lease. It is added to AnswerBound.
+	MaxWait time.Duration
+	// ChangesLeader is true if the request itself may change the leader. That change then doesn't cancel it.
+	ChangesLeader bool
+	// KeyLifetime is not 0 if the request needs an idempotency key. Forwarding then makes one that lasts this long.
+	KeyLifetime time.Duration
+	// GeneratedKey is the idempotency key that was made because of KeyLifetime.
+	GeneratedKey string
 	// Begin, if not nil, is called when a read has succeeded. It writes the header of the answer, and returns the
 	// writer for the body. Watches use it.
 	Begin func() io.Writer
@@ -154,4 +153,4 @@ func (req *Request) isMutation() bool {
 }
 
 // staysOpen reports whether the request may take long: a wait, a watch or a streamed upload.
-func (req *Request) staysOpen() bool { return req.Patience > 0 || req.Begin != nil || req.Streamed }
+func (req *Request) staysOpen() bool { return req.MaxWait > 0 || req.Begin != nil || req.Streamed }

@@ -83,11 +83,11 @@ func (f *Forwarder) outgoing(ctx context.Context, req *Request, to peers.Route, 
 	// This node has checked the browser's origin. The check would fail at the leader, which has another address.
 	header.Del("Origin")
 	header.Del("Sec-Fetch-Site")
-	to.Mark(header, req.Status.Name) // marks the request as forwarded by this node, or as one to relay
+	to.Mark(header, req.Status.Name)
 	header[wire.HeaderCluster] = []string{req.Status.ClusterID}
 	header["X-Request-Id"] = []string{req.ID}
-	if req.Key != "" { // this node has made an idempotency key for the request
-		header[wire.HeaderIdempotencyKey] = []string{req.Key}
+	if req.GeneratedKey != "" {
+		header[wire.HeaderIdempotencyKey] = []string{req.GeneratedKey}
 	}
 	if _, ok := header["User-Agent"]; !ok {
 		header["User-Agent"] = nil // keeps Go from adding its default

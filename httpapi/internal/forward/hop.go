@@ -61,7 +61,7 @@ func (f *Forwarder) nextHop(req *Request) peers.Route {
 // It returns no route if there is no other, if this node has become the leader, or if the request was forwarded
 // already.
 func (f *Forwarder) otherHop(req *Request, failed peers.Route) peers.Route {
-	if Forwarded(req.Header) || !f.monitored { // without a running monitor, no other hop can be found
+	if Forwarded(req.Header) || !f.monitorRunning {
 		return peers.Route{}
 	}
 	// Reroute makes the monitor probe again, and waits until the callback returns true, or waiting is pointless.
@@ -83,11 +83,11 @@ func (f *Forwarder) hopInUse() string {
 	return f.route(f.node.Status()).URL
 }
 
-// IfCutOff forwards a read that this node normally answers itself, such as a watch or a backup, if this node knows no
-// leader but has a route to one. If done is false, nothing was forwarded, and the caller must serve the read.
+// ForwardIfCutOff forwards a read that this node normally answers itself, such as a watch or a backup, if this node
+// knows no leader but has a route to one. If handled is false, the caller must serve the read.
 //
 // If mustBeCurrent is true, the answer must reflect every change that was acknowledged before the request arrived.
-func (f *Forwarder) IfCutOff(w http.ResponseWriter, req *Request, mustBeCurrent bool) (done bool, err error) {
+func (f *Forwarder) ForwardIfCutOff(w http.ResponseWriter, req *Request, mustBeCurrent bool) (handled bool, err error) {
 	// Serve the read here if this node knows a leader, if another node sent it, or if the client forbids forwarding.
 	if req.Status.LeaderURL != "" || Forwarded(req.Header) || len(req.Header[wire.HeaderRoute]) > 0 {
 		return false, nil
@@ -109,19 +109,19 @@ func (f *Forwarder) IfCutOff(w http.ResponseWriter, req *Request, mustBeCurrent 
 	return true, f.forwardOrDetour(w, req, next)
 }
 
-// makeIdempotencyKey sets req.Key to a new idempotency key, which expires after req.KeyLife on the cluster clock. If
-// KeyLife is 0, the request needs none.
+// generateKeyIfNeeded sets req.GeneratedKey to a new idempotency key, which expires after req.KeyLifetime on the
+// cluster clock. If KeyLifetime is 0, the request needs none.
 //
 // While this node has no leader, its own reading of the cluster clock stands still, so a deadline based on it could
 // already have passed. The route may have a newer reading: the leader's (to.ClockMS), taken at the local time
 // to.ClockAt. The later of the two is used.
-func (f *Forwarder) makeIdempotencyKey(req *Request, to peers.Route) {
-	if req.KeyLife == 0 {
+func (f *Forwarder) generateKeyIfNeeded(req *Request, to peers.Route) {
+	if req.KeyLifetime == 0 {
 		return
 	}
 	nowMS := f.node.Status().ClockMS
 	if to.ClockMS > 0 {
 		nowMS = max(nowMS, to.ClockMS+document.Milliseconds(time.Since(to.ClockAt)))
 	}
-	req.Key = wire.NewExpiringKey(nowMS + document.Milliseconds(req.KeyLife))
+	req.GeneratedKey = wire.NewExpiringKey(nowMS + document.Milliseconds(req.KeyLifetime))
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// LeaderLook is how often a node with forwarded requests in flight checks whether the leader has changed.
-const LeaderLook = 50 * time.Millisecond
+// LeaderCheckInterval is how often a node with forwarded requests in flight checks whether the leader has changed.
+const LeaderCheckInterval = 50 * time.Millisecond
 
 // anyLeader is used in place of a URL for requests that must continue when the leader changes.
 const anyLeader = "*"
@@ -46,9 +46,9 @@ func (u *inFlight) add(leader string, cancel context.CancelFunc) (done func()) {
 	// Start the timer for the first call. While there are other calls, it is running already.
 	switch {
 	case u.timer == nil:
-		u.timer = time.AfterFunc(LeaderLook, u.check)
+		u.timer = time.AfterFunc(LeaderCheckInterval, u.check)
 	case len(u.calls) == 0:
-		u.timer.Reset(LeaderLook)
+		u.timer.Reset(LeaderCheckInterval)
 	}
 	c := &call{cancel}
 	if u.calls[leader] == nil {
@@ -80,7 +80,7 @@ func (u *inFlight) check() {
 	u.mu.Lock()
 	outdated := u.takeAllBut(leader)
 	if len(u.calls) > 0 {
-		u.timer.Reset(LeaderLook)
+		u.timer.Reset(LeaderCheckInterval)
 	} else {
 		u.timer.Stop() // a call that was added just before may have restarted it
 	}

@@ -28,7 +28,7 @@ func TestForwardedRequestsShareOneLook(t *testing.T) {
 		for range each {
 			done = append(done, u.add("a", func() { ended.Add(1) }))
 		}
-		time.Sleep(100*LeaderLook + time.Millisecond)
+		time.Sleep(100*LeaderCheckInterval + time.Millisecond)
 		if looks.Load() != 100 || ended.Load() != 0 {
 			t.Fatalf("%d looks in 100 intervals, %d ended", looks.Load(), ended.Load())
 		}
@@ -36,7 +36,7 @@ func TestForwardedRequestsShareOneLook(t *testing.T) {
 		for range each {
 			done = append(done, u.add("b", func() { t.Error("ended though its leader leads") }))
 		}
-		time.Sleep(LeaderLook)
+		time.Sleep(LeaderCheckInterval)
 		if ended.Load() != each {
 			t.Fatalf("%d ended, want the %d to the former leader", ended.Load(), each)
 		}
@@ -50,7 +50,7 @@ func TestForwardedRequestsShareOneLook(t *testing.T) {
 		}
 		u.add("b", func() { ended.Add(1) }) // and it begins again
 		leader.Store("")
-		time.Sleep(LeaderLook + time.Millisecond)
+		time.Sleep(LeaderCheckInterval + time.Millisecond)
 		if ended.Load() != each+1 {
 			t.Fatal("the later request did not end with its leader")
 		}

@@ -81,7 +81,7 @@ func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 	// yet. So close only the sending side, and discard the input for a while.
 	if half, ok := c.socket.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		_ = c.socket.SetReadDeadline(time.Now().Add(lingerBound))
-		c.server.low.Drain(c.socket) // reads and discards, at low priority
+		c.server.low.Drain(c.socket)
 	}
 	return why
 }

@@ -146,9 +146,9 @@ func (s *Server) start(j job) {
 func (s *Server) worker(j job) {
 	var b []byte // the buffer for answers, which is reused unless it has grown large
 	for {
-		<-s.starting                 // the job is running now, so it no longer counts towards MaxStarting
-		b = j.conn.run(j.run, b[:0]) // runs the operation, and recovers from a panic
-		j.conn.answer(b, j.units)    // writes or queues the answer; the units are freed once it is written
+		<-s.starting // the job is running now, so it no longer counts towards MaxStarting
+		b = j.conn.run(j.run, b[:0])
+		j.conn.answer(b, j.units) // writes or queues the answer; the units are freed once it is written
 		if cap(b) > UnitBytes {
 			b = nil
 		}

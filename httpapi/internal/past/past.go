@@ -75,11 +75,11 @@ func Read(ctx context.Context, node Node, c *service.Caller, query Query) (r ser
 		query.AskPeers(ctx, query.path(), func(body []byte, index uint64) {
 			var other wire.History
 			if json.Unmarshal(body, &other) == nil && other.Gaps != nil { // every history has a list of gaps, if only an empty one
-				join(h, &other, index) // merges other into h
+				join(h, &other, index)
 			}
 		})
 	}
-	current.addTo(h) // marks which tenures are still held
+	current.addTo(h)
 	// A tenure with an unknown end has ended in some gap. If none of this answer's gaps comes after its grant, it
 	// must have ended before Since, so drop it.
 	if !query.Since.IsZero() {

@@ -45,17 +45,16 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, req Acquire) (r Result
 	if err != nil {
 		// This node is a follower. Tell the code that forwards the request for which lease it may wait.
 		if follower, ok := errors.AsType[*NotLeaderError](err); ok && req.WaitMS > 0 {
-			follower.Waits = req.Name
+			follower.AwaitedLease = req.Name
 		}
 		return r, err
 	}
 	reply, err := s.acquireWhileAllowed(ctx, c, req.Received, command, req.Options)
 	r.Meta = Meta{Index: reply.Index, Key: key.text, Claim: reply.Claim}
-	// errorOf returns the proposal's error or, if the state machine refused the acquire, that refusal.
 	if err := (requestInfo{c, req.Name, key}).errorOf(reply, err); err != nil {
-		return r, s.explainBlock(ctx, req.Name, err) // if the name is blocked, the refusal now says so
+		return r, s.explainBlock(ctx, req.Name, err)
 	}
-	s.warnIfAmbiguous(c, req.Name) // logs a name that is not in Unicode's normal form
+	s.warnIfAmbiguous(c, req.Name)
 	o := reply.Outcome
 	r.Value = &wire.Acquired{
 		Name: o.Name, Holder: o.Holder, Token: o.Token, TTLMS: o.TtlMs, ExpiresInMS: o.ExpiresInMs, WaitedMS: document.Milliseconds(reply.Waited),
@@ -72,7 +71,6 @@ func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received t
 	if !c.revocable() { // no permissions and no client certificate, so nothing can be revoked
 		return s.node.Acquire(ctx, received, command, options)
 	}
-	// Between Begin and End, wait monitors the caller's access, and cancels wait.Context if it is revoked.
 	wait := c.Waiting(ctx, command.Name)
 	// Wrap the callbacks: watch for a revocation once the request is queued, and check once more just before the grant
 	// is delivered.
@@ -93,7 +91,7 @@ func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received t
 		if refusal := wait.Refusal(); refusal != nil && s.withdraw(ctx, command) {
 			return reply, refusal
 		}
-		err = wait.Explain(err) // if the client's certificate is no longer valid, the error now says so
+		err = wait.Explain(err)
 	}
 	return reply, err
 }
@@ -117,7 +115,6 @@ func (s *Service) acquireCommand(c *Caller, req *Acquire) (*fsmpb.Acquire, Idemp
 	if err := s.limits.CheckAcquire(&req.AcquireRequest); err != nil {
 		return nil, IdempotencyKey{}, err
 	}
-	// KeyAtLeader returns the request's idempotency key, or makes one that outlasts the wait. It fails on a follower.
 	key, err := s.KeyAtLeader(req.Attempt, time.Duration(req.WaitMS)*time.Millisecond)
 	if err != nil {
 		return nil, key, err

@@ -20,7 +20,6 @@ func (c *Caller) auditFields(more ...any) []any {
 	if c.Via != "" {
 		fields = append(fields, "via", c.Via) // the node that forwarded the request
 	}
-	// Excerpt shortens a path of more than MaxEcho bytes.
 	return append(append(fields, "method", c.Method, "path", problem.Excerpt(c.Path, problem.MaxEcho)), more...)
 }
 
@@ -31,8 +30,7 @@ func (c *Caller) AuditOldToken() {
 		return
 	}
 	minute := time.Now().Unix() / 60
-	// oldTokens maps each principal to the minute in which it last used its old auth token.
-	if last, _ := c.Authorizer.oldTokens.Swap(c.Principal, minute); last != minute {
+	if last, _ := c.Authorizer.oldTokenMinutes.Swap(c.Principal, minute); last != minute {
 		c.Authorizer.audit.Info("old token used", c.auditFields()...)
 	}
 }
@@ -49,9 +47,8 @@ func (c *Caller) auditCall(permission string) {
 // auditRefusal logs a refusal. So that nobody can fill the disk with refusals, it skips those above refusalsPerSecond.
 // The next line that it writes says how many were skipped.
 func (c *Caller) auditRefusal(why string) {
-	// more is the number of refusals that were skipped since the last line.
-	if more, ok := c.Authorizer.refusals.next(time.Now()); ok {
-		c.Authorizer.audit.Warn("refused", c.auditFields("why", why, "left_out_before", more)...)
+	if leftOut, ok := c.Authorizer.refusals.next(time.Now()); ok {
+		c.Authorizer.audit.Warn("refused", c.auditFields("why", why, "left_out_before", leftOut)...)
 	}
 }
 

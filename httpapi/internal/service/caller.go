@@ -17,10 +17,10 @@ import (
 
 // An Authorizer holds the permissions and the audit log, which all Callers share. It is safe for concurrent use.
 type Authorizer struct {
-	access    *access.Source // the permissions; nil if everybody may do everything
-	audit     hclog.Logger   // logs refusals for lack of permission, and what admins do
-	refusals  refusalLimit   // limits how many refusals are logged in a second
-	oldTokens sync.Map       // maps a principal to the minute in which it last used its old auth token
+	access          *access.Source // the permissions; nil if everybody may do everything
+	audit           hclog.Logger   // logs refusals for lack of permission, and what admins do
+	refusals        refusalLimit   // limits how many refusals are logged in a second
+	oldTokenMinutes sync.Map       // maps a principal to the minute in which it last used its old auth token
 }
 
 // NewAuthorizer returns an Authorizer. source is nil if the cluster has no permissions.
@@ -71,8 +71,8 @@ func (c *Caller) allowed(a access.Action, name string) bool {
 // isAdmin reports whether the caller has the admin permission. That applies to no particular name, so the name is "".
 func (c *Caller) isAdmin() bool { return c.allowed(access.Admin, "") }
 
-// Known checks that the caller has authenticated, or does not need to. Its refusal, unauthenticated, gives no reason.
-func (c *Caller) Known() error {
+// RequireAuthenticated checks that the caller has authenticated, or does not need to. Its refusal, unauthenticated, gives no reason.
+func (c *Caller) RequireAuthenticated() error {
 	if c.unrestricted() || c.Principal != "" {
 		return nil
 	}
@@ -96,9 +96,9 @@ func (c *Caller) May(a access.Action, name string) error {
 	return c.Deny(c.Principal + " may not " + string(a) + " " + name)
 }
 
-// Admin checks that the caller is an admin, and writes the call to the audit log. Operations that affect the whole
+// RequireAdmin checks that the caller is an admin, and writes the call to the audit log. Operations that affect the whole
 // cluster require it.
-func (c *Caller) Admin() error {
+func (c *Caller) RequireAdmin() error {
 	if err := c.May(access.Admin, ""); err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (c *Caller) Admin() error {
 // An admin's call is logged as "admin", and that of a principal with only the backup permission as "backup".
 func (c *Caller) MayBackUp() error {
 	if c.unrestricted() || c.isAdmin() {
-		return c.Admin()
+		return c.RequireAdmin()
 	}
 	if err := c.May(access.Backup, ""); err != nil {
 		return err
@@ -119,20 +119,20 @@ func (c *Caller) MayBackUp() error {
 	return nil
 }
 
-// NodeOrAdmin checks that the caller is an admin, or a node that asks for itself. The calls by which nodes find each
+// RequireNodeOrAdmin checks that the caller is an admin, or a node that asks for itself. The calls by which nodes find each
 // other require it.
-func (c *Caller) NodeOrAdmin() error {
+func (c *Caller) RequireNodeOrAdmin() error {
 	if c.Node && c.Principal == "" {
 		return nil
 	}
-	return c.Admin()
+	return c.RequireAdmin()
 }
 
 // MayRelease checks that the caller may acquire the lease, or is an admin. Admins may release any lease, so that a
 // lease is not stuck when its principal is gone.
 func (c *Caller) MayRelease(name string) error {
 	if c.isAdmin() {
-		return c.Admin()
+		return c.RequireAdmin()
 	}
 	return c.May(access.Acquire, name)
 }

@@ -44,7 +44,6 @@ func (l *Limits) ParseFence(h FenceHeaders) (f Fence, err error) {
 		return f, problem.New(wire.CodeTokenRequired, "every write names the token of its lease in "+wire.HeaderFencingToken)
 	}
 	var ok bool
-	// WholeNumber accepts plain decimal digits, up to 2^53-1.
 	if f.token, ok = document.WholeNumber(h.Token[0]); !ok || len(h.Token) > 1 || f.token == 0 {
 		return f, problem.Invalid(wire.HeaderFencingToken, "must be one whole number from 1 to 2^53-1")
 	}

@@ -27,14 +27,14 @@ import (
 const (
 	// MaxRounds is the most rounds that a write gets. After that, it fails with cluster.ErrOverloaded.
 	MaxRounds = 16
-	// turnTimeout is how long a write waits for the in-memory lock of a key (see keyTurns).
-	turnTimeout = 5 * time.Second
+	// keyLockTimeout is how long a write waits for the in-memory lock of a key (see keyLocks).
+	keyLockTimeout = 5 * time.Second
 )
 
 // proposeIfExists proposes a write of one key, on the condition that the key has a value.
 func (s *Service) proposeIfExists(ctx context.Context, received time.Time, command *fsmpb.Write) (reply cluster.Reply[*fsmpb.Outcome], err error) {
 	key := command.Ops[0].Key
-	unlock, ok := s.turns.take(ctx, key)
+	unlock, ok := s.keyLocks.lock(ctx, key)
 	if !ok {
 		return reply, cluster.ErrOverloaded
 	}
@@ -46,7 +46,7 @@ func (s *Service) proposeIfExists(ctx context.Context, received time.Time, comma
 		_, err = s.node.Read(ctx, round > 0, func(s *fsm.State) {
 			// If the key has no value, demand a version that can't match. The write is still proposed, because the
 			// state machine must check its token first.
-			version = wire.MaxNumber // 2^53-1, which no key reaches
+			version = wire.MaxNumber // no key reaches it
 			if k, ok := s.Key(key); ok && k.Present {
 				version = k.Version
 			}
@@ -83,29 +83,29 @@ func requestOfRound(r *fsmpb.Request, round int) *fsmpb.Request {
 	return r
 }
 
-// keyTurns has an in-memory lock for each stored key. A write that holds the lock is said to have the turn. A write
-// with "If-Match: *" keeps the turn during all its rounds, and other writes of the key wait. Otherwise, on a busy key,
-// they would change the version in every round. Safety does not depend on these locks.
-type keyTurns struct {
-	users atomic.Int64 // the writes that have or await a turn at any key; while it is 0, ordinary writes skip the locking
-	mu    sync.Mutex   // guards keys, and each keyTurn's users
-	keys  map[string]*keyTurn
+// keyLocks has an in-memory lock for each stored key. A write with "If-Match: *" holds the lock during all its rounds,
+// and other writes of the key wait. Otherwise, on a busy key, they would change the version in every round. Safety does
+// not depend on these locks.
+type keyLocks struct {
+	users atomic.Int64 // the writes that hold or await any lock; while it is 0, ordinary writes skip the locking
+	mu    sync.Mutex   // guards keys, and each keyLock's users
+	keys  map[string]*keyLock
 }
 
-// A keyTurn is the lock of one key.
-type keyTurn struct {
-	taken chan struct{} // holds an element while a write has the turn
-	users int           // how many writes have the turn or wait for it
+// A keyLock is the lock of one key.
+type keyLock struct {
+	held  chan struct{} // holds an element while a write holds the lock
+	users int           // how many writes hold the lock or wait for it
 }
 
-// take waits for the turn at a key, for at most turnTimeout. If ok is true, the caller must call unlock.
-func (t *keyTurns) take(ctx context.Context, key string) (unlock func(), ok bool) {
-	turn := t.addUsers(key, 1)
-	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
+// lock waits for a key's lock, for at most keyLockTimeout. If ok is true, the caller must call unlock.
+func (t *keyLocks) lock(ctx context.Context, key string) (unlock func(), ok bool) {
+	lock := t.addUsers(key, 1)
+	ctx, cancel := context.WithTimeout(ctx, keyLockTimeout)
 	defer cancel()
 	select {
-	case turn.taken <- struct{}{}:
-		return func() { <-turn.taken; t.addUsers(key, -1) }, true
+	case lock.held <- struct{}{}:
+		return func() { <-lock.held; t.addUsers(key, -1) }, true
 	case <-ctx.Done():
 		t.addUsers(key, -1)
 		return nil, false
@@ -114,31 +114,31 @@ func (t *keyTurns) take(ctx context.Context, key string) (unlock func(), ok bool
 
 // addUsers changes the number of a key's users by delta, and returns the key's lock. It creates the lock if necessary,
 // and removes it from the map when no user is left.
-func (t *keyTurns) addUsers(key string, delta int) *keyTurn {
+func (t *keyLocks) addUsers(key string, delta int) *keyLock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	turn := t.keys[key]
-	if turn == nil {
-		turn = &keyTurn{taken: make(chan struct{}, 1)}
-		t.keys[key] = turn
+	lock := t.keys[key]
+	if lock == nil {
+		lock = &keyLock{held: make(chan struct{}, 1)}
+		t.keys[key] = lock
 	}
 	t.users.Add(int64(delta))
-	if turn.users += delta; turn.users == 0 {
+	if lock.users += delta; lock.users == 0 {
 		delete(t.keys, key)
 	}
-	return turn
+	return lock
 }
 
-// yield makes an ordinary write (one without "If-Match: *") wait for the writes that are ahead of it at its keys. It
-// takes each key's turn, and gives it up immediately. It waits for at most turnTimeout in total.
-func (t *keyTurns) yield(ctx context.Context, ops []*fsmpb.WriteOp) {
+// awaitEarlierWrites makes an ordinary write (one without "If-Match: *") wait for the writes that are ahead of it at
+// its keys. It takes each key's lock, and releases it immediately. It waits for at most keyLockTimeout in total.
+func (t *keyLocks) awaitEarlierWrites(ctx context.Context, ops []*fsmpb.WriteOp) {
 	if t.users.Load() == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
+	ctx, cancel := context.WithTimeout(ctx, keyLockTimeout)
 	defer cancel()
 	for _, op := range ops {
-		if unlock, ok := t.take(ctx, op.Key); ok {
+		if unlock, ok := t.lock(ctx, op.Key); ok {
 			unlock()
 		}
 	}

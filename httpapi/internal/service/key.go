@@ -33,7 +33,7 @@ const (
 type IdempotencyKey struct {
 	text         string
 	untilMS      uint64 // the cluster time at which it expires; 0 for a client-chosen one, which has no deadline
-	made         bool   // whether this node made it for the current attempt
+	generated    bool   // by this node, for the current attempt
 	unremembered bool   // if true, the request has no idempotency key, and the node must not make one
 }
 
@@ -52,7 +52,7 @@ func ParseIdempotencyKey(text string) (IdempotencyKey, error) {
 	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return IdempotencyKey{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have visible ASCII characters only")
 	}
-	// ServerKeyMark is ".fencepost-until-". In an expiring idempotency key, the deadline follows it.
+	// In an expiring idempotency key, the deadline follows the mark.
 	_, until, _ := strings.Cut(text, fsm.ServerKeyMark)
 	untilMS, _ := document.WholeNumber(until) // 0 if the text has no deadline
 	return IdempotencyKey{text: text, untilMS: untilMS}, nil
@@ -64,21 +64,21 @@ func (k IdempotencyKey) String() string { return k.text }
 // KeyAtLeader makes an expiring one. It is made now, and not when the request arrives, because a slow body would use up
 // its lifetime. maxWait is how long the request may wait at the leader, such as for a lease.
 //
-// On a follower, it returns a *NotLeaderError. Its KeyLife, if not 0, tells the forwarding node to make an idempotency
-// key with that lifetime.
+// On a follower, it returns a *NotLeaderError. Its KeyLifetime, if not 0, tells the forwarding node to make an
+// idempotency key with that lifetime.
 func (s *Service) KeyAtLeader(a Attempt, maxWait time.Duration) (IdempotencyKey, error) {
 	var lifetime time.Duration // how long a new idempotency key must last; 0 if the request has one
 	if a.Key == (IdempotencyKey{}) {
 		lifetime = maxWait + answerTimeout + KeyUsable
 	}
 	switch {
-	case !a.AtLeader: // this node was a follower when the request arrived
-		return IdempotencyKey{}, &NotLeaderError{Patience: maxWait, KeyLife: lifetime}
+	case !a.AtLeader:
+		return IdempotencyKey{}, &NotLeaderError{MaxWait: maxWait, KeyLifetime: lifetime}
 	case lifetime == 0:
 		return a.Key, nil
 	}
 	untilMS := s.node.Status().ClockMS + document.Milliseconds(lifetime)
-	return IdempotencyKey{text: wire.NewExpiringKey(untilMS), untilMS: untilMS, made: true}, nil
+	return IdempotencyKey{text: wire.NewExpiringKey(untilMS), untilMS: untilMS, generated: true}, nil
 }
 
 // A Digest collects the parts of a mutation that a retry must repeat exactly. The state machine compares their hash,

@@ -16,9 +16,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// This file serves the API's operations on the cluster itself. A Caller is the sender of a request. Its methods Admin,
-// NodeOrAdmin and Known refuse it unless it is an admin, a node or an admin, or authenticated. Attempt.NeedLeader
-// returns an error on a follower, which makes package httpapi forward the request to the leader.
+// This file serves the API's operations on the cluster itself. On a follower, Attempt.NeedLeader returns an error,
+// which makes package httpapi forward the request to the leader.
 //
 // A member's condition (cluster.Condition) is its own report on its limits, configuration files and problems.
 
@@ -68,7 +67,7 @@ type Members struct {
 // Join adds a node to the cluster. If the node says that it is a member already, Join corrects its member record.
 func (m *Members) Join(ctx context.Context, c *Caller, a Attempt, req *wire.JoinRequest) (r Result[*wire.Joined], err error) {
 	if err := cmp.Or(
-		c.NodeOrAdmin(), m.Limits.CheckName("name", req.Name), checkID("id", req.ID), checkAddress("raft_addr", req.RaftAddr), checkAddress("http_addr", req.HTTPAddr),
+		c.RequireNodeOrAdmin(), m.Limits.CheckName("name", req.Name), checkID("id", req.ID), checkAddress("raft_addr", req.RaftAddr), checkAddress("http_addr", req.HTTPAddr),
 		checkIDLength("cluster_id", req.ClusterID), checkIDLength("version", req.Version), a.NeedLeader(),
 	); err != nil {
 		return r, err
@@ -89,7 +88,7 @@ func (m *Members) Join(ctx context.Context, c *Caller, a Attempt, req *wire.Join
 // Remove removes a member. If that member is this node, the leader, it hands over leadership and returns
 // cluster.ErrHandedOver. The caller must then forward the request to the new leader.
 func (m *Members) Remove(ctx context.Context, c *Caller, a Attempt, name string, force bool) (r Result[*wire.MemberRemoved], err error) {
-	if err := cmp.Or(c.Admin(), a.NeedLeader()); err != nil {
+	if err := cmp.Or(c.RequireAdmin(), a.NeedLeader()); err != nil {
 		return r, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberChangeTimeout)
@@ -108,7 +107,7 @@ func (m *Members) Remove(ctx context.Context, c *Caller, a Attempt, name string,
 
 // Transfer hands leadership over to the member named to. If to is nil, it picks the most up-to-date voter.
 func (m *Members) Transfer(ctx context.Context, c *Caller, a Attempt, to *string) (r Result[*wire.Transferred], err error) {
-	if err := cmp.Or(c.Admin(), m.Limits.checkOptionalName("to", to), a.NeedLeader()); err != nil {
+	if err := cmp.Or(c.RequireAdmin(), m.Limits.checkOptionalName("to", to), a.NeedLeader()); err != nil {
 		return r, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberChangeTimeout)
@@ -140,7 +139,7 @@ func checkAddress(field, s string) error {
 // ctx comes from cluster.WithoutProbes. It always reads this node's own state, without asking the leader. stale says
 // whether the client asked for a stale read, and is only reported back in the result.
 func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*wire.Cluster], err error) {
-	if err := c.Known(); err != nil {
+	if err := c.RequireAuthenticated(); err != nil {
 		return r, err
 	}
 	self := m.Node.Status()

@@ -23,8 +23,8 @@ import (
 //   - Reason says why the command was refused. For a stale token, Ended also says how its lease ended.
 //   - Attempt counts how often the request has been received.
 
-// nameOf returns the API's name for a value of a protobuf enum. For example, CODE_LEASE_HELD becomes "lease_held".
-func nameOf[E ~int32](names map[int32]string, value E, prefix string) string {
+// enumName returns the API's name for a value of a protobuf enum. For example, CODE_LEASE_HELD becomes "lease_held".
+func enumName[E ~int32](names map[int32]string, value E, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(names[int32(value)], prefix))
 }
 
@@ -33,7 +33,7 @@ func codeOf(c fsmpb.Code) wire.Code {
 	if c == fsmpb.Code_CODE_OK {
 		return ""
 	}
-	code := wire.Code(nameOf(fsmpb.Code_name, c, "CODE_"))
+	code := wire.Code(enumName(fsmpb.Code_name, c, "CODE_"))
 	if status, _ := code.HTTP(); status == 500 { // HTTP returns 500 for a code that the API lacks, such as "queued"
 		return wire.CodeInternal
 	}
@@ -45,7 +45,7 @@ func ReasonOf(r fsmpb.Reason) string {
 	if r == fsmpb.Reason_REASON_NONE {
 		return ""
 	}
-	return nameOf(fsmpb.Reason_name, r, "REASON_")
+	return enumName(fsmpb.Reason_name, r, "REASON_")
 }
 
 // requestInfo holds the facts about a request that are needed to word its refusal.
@@ -70,7 +70,7 @@ func (info requestInfo) errorOf(reply cluster.Reply[*fsmpb.Outcome], err error) 
 // Expired returns the refusal of a request whose idempotency key has expired. If this node made the idempotency key
 // for the current attempt, no earlier attempt can have used it, so the refusal says that nothing was changed.
 func (k IdempotencyKey) Expired() *problem.Error {
-	if k.made {
+	if k.generated {
 		return problem.TooLateToAsk() // a 503, which the client can safely retry
 	}
 	return &problem.Error{Code: wire.CodeKeyExpired, Detail: "this attempt changed nothing, and whether an earlier one did is not on record any more: look before you make a new request"}

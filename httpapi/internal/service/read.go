@@ -45,7 +45,6 @@ func (s *Service) GetKey(ctx context.Context, c *Caller, q Read) (r Result[*fsm.
 	if err := s.limits.CheckName("key", q.Name); err != nil {
 		return r, err
 	}
-	// A key that stores a Terraform state has the permissions of that state's name. Other keys have their own.
 	if err := c.May(access.Read, PermissionName(q.Name)); err != nil {
 		return r, err
 	}

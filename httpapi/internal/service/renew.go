@@ -44,8 +44,6 @@ func (s *Service) Renew(ctx context.Context, c *Caller, req Renew) (r Result[*wi
 	}
 	o := reply.Outcome[0]
 	r.Index, r.Value = reply.Index, &wire.Renewed{Name: o.Name, Token: o.Token, TTLMS: o.TtlMs, ExpiresInMS: o.ExpiresInMs}
-	// errorOf returns the refusal in the outcome, if any. Its second argument is the proposal's error, and there was
-	// none.
 	return r, requestInfo{c, req.Name, req.Key}.errorOf(cluster.Reply[*fsmpb.Outcome]{Outcome: o}, nil)
 }
 
@@ -114,9 +112,9 @@ func (s *Service) renew(ctx context.Context, c *Caller, a Attempt, name string, 
 	return reply, err
 }
 
-// urgentMS is the least value of Urgency. All leases with this much time left, or less, are equally urgent, so a
+// minUrgencyMS is the least value of Urgency. All leases with this much time left, or less, are equally urgent, so a
 // client with very short leases is not always ahead of the others.
-const urgentMS = 4000
+const minUrgencyMS = 4000
 
 // Urgency returns the priority of a renewal in admission control, where the lowest value goes first. It is the time
 // that the lease has left, in milliseconds. A malformed request, or a token that holds no lease, goes last. A lease
@@ -127,7 +125,7 @@ const urgentMS = 4000
 // because decoding all of them is the very work that is waiting for admission.
 func (s *Service) Urgency(ctx context.Context, name string, body []byte) uint64 {
 	first := wire.Renewal{Name: name}
-	// Decode at most the first 4 KiB (SmallBytes) of the body.
+	// Decode at most the first SmallBytes of the body.
 	d := jsontext.NewDecoder(bytes.NewReader(body[:min(len(body), admission.SmallBytes)]))
 	if name == "" {
 		for range 3 { // skip the JSON tokens {, "leases" and [
@@ -144,5 +142,5 @@ func (s *Service) Urgency(ctx context.Context, name string, body []byte) uint64 
 	if err != nil || leftMS == 0 {
 		return math.MaxUint64
 	}
-	return max(leftMS, urgentMS)
+	return max(leftMS, minUrgencyMS)
 }

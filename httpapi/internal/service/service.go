@@ -74,14 +74,14 @@ type Service struct {
 	node         Node
 	limits       *Limits
 	log          hclog.Logger
-	turns        keyTurns      // a lock for each key, so that other writes can't starve a write with "If-Match: *"
+	keyLocks     keyLocks      // a lock for each key, so that other writes can't starve a write with "If-Match: *"
 	nameWarnings *rate.Limiter // limits the warnings of warnIfAmbiguous, so that clients can't fill the log
 }
 
 // New returns a Service that works on the given node.
 func New(node Node, limits *Limits, log hclog.Logger) *Service {
 	// Allow a burst of ten warnings about names, and then one a minute.
-	return &Service{node: node, limits: limits, log: log, turns: keyTurns{keys: map[string]*keyTurn{}}, nameWarnings: rate.NewLimiter(rate.Every(time.Minute), 10)}
+	return &Service{node: node, limits: limits, log: log, keyLocks: keyLocks{keys: map[string]*keyLock{}}, nameWarnings: rate.NewLimiter(rate.Every(time.Minute), 10)}
 }
 
 // An Attempt holds what every request carries in addition to its arguments.
@@ -109,9 +109,9 @@ type Result[T any] struct {
 // NotLeaderError reports that a request is valid and permitted, but that only the leader can answer it. Its fields
 // tell package httpapi how to forward the request.
 type NotLeaderError struct {
-	Patience time.Duration // how long the request may wait at the leader, beyond the usual timeout
-	KeyLife  time.Duration // if not 0, the request has no idempotency key, and needs one that lasts this long
-	Waits    string        // the name of the lease that the request may wait for; "" if it does not wait
+	MaxWait      time.Duration // how long the request may wait at the leader, beyond the usual timeout
+	KeyLifetime  time.Duration // if not 0, the request has no idempotency key, and needs one that lasts this long
+	AwaitedLease string        // the name of the lease that the request may wait for; "" if it does not wait
 }
 
 func (*NotLeaderError) Error() string { return "this node does not lead" }

@@ -109,22 +109,22 @@ func TestAFollowerSaysWhichRequestsNeedAKey(t *testing.T) {
 			continue // any node is asked first
 		}
 		needsKey := op != "cancel" && !strings.HasPrefix(op, "get") && !strings.HasPrefix(op, "list")
-		if e, ok := errors.AsType[*NotLeaderError](err); !ok || e.KeyLife > 0 != needsKey {
+		if e, ok := errors.AsType[*NotLeaderError](err); !ok || e.KeyLifetime > 0 != needsKey {
 			t.Errorf("%s: got %#v", op, err)
 		}
 	}
 }
 
 func TestATurnAtAKeyLeavesNothingBehind(t *testing.T) {
-	turns := keyTurns{keys: map[string]*keyTurn{}}
-	end, _ := turns.take(t.Context(), "k")
+	locks := keyLocks{keys: map[string]*keyLock{}}
+	end, _ := locks.lock(t.Context(), "k")
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, ok := turns.take(over, "k"); ok {
+	if _, ok := locks.lock(over, "k"); ok {
 		t.Error("two have the turn")
 	}
 	end()
-	if turns.yield(t.Context(), []*fsmpb.WriteOp{{Key: "k"}}); len(turns.keys) > 0 || turns.users.Load() != 0 {
-		t.Errorf("turns are left: %v", turns.keys)
+	if locks.awaitEarlierWrites(t.Context(), []*fsmpb.WriteOp{{Key: "k"}}); len(locks.keys) > 0 || locks.users.Load() != 0 {
+		t.Errorf("turns are left: %v", locks.keys)
 	}
 }

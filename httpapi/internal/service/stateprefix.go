@@ -16,13 +16,13 @@ import (
 // The Terraform state tf/net is stored in keys such as tf/net/0 (statekeys.go). An admin who deletes the prefix
 // tf/net/ means the states below it, such as tf/net/prod, but that prefix matches the keys of tf/net, too.
 
-// spareTerraformState checks one step of a deletion at the leader, before the step is proposed. It refuses a new step
+// protectTerraformState checks one step of a deletion at the leader, before the step is proposed. It refuses a new step
 // whose prefix matches keys of a Terraform state without covering its name. If the step has been decided before, it
 // returns that outcome, and the caller must not propose the step again.
 //
 // If the step has no AsOf, it gets the index of the check. So it keeps a Terraform state that is saved between the
 // check and the step.
-func (s *Service) spareTerraformState(ctx context.Context, a Attempt, step *fsmpb.DeletePrefix) (decided *fsmpb.Outcome, err error) {
+func (s *Service) protectTerraformState(ctx context.Context, a Attempt, step *fsmpb.DeletePrefix) (decided *fsmpb.Outcome, err error) {
 	if _, ok := uncoveredName(step.Prefix); !ok {
 		return nil, nil
 	}

@@ -42,8 +42,7 @@ func (s *Service) Txn(ctx context.Context, c *Caller, req Txn) (r Result[*wire.T
 	}
 	r.Value = &wire.Txn{Version: written.Value.Version, Results: make([]wire.TxnResult, len(written.Value.Ops))}
 	for i, op := range written.Value.Ops {
-		// nameOf turns the enum value KIND_PUT into "put", and so on.
-		r.Value.Results[i] = wire.TxnResult{Op: nameOf(fsmpb.WriteOp_Kind_name, op.Kind, "KIND_"), Key: op.Key, Version: op.Version, Deleted: op.Deleted, Watermark: op.Watermark}
+		r.Value.Results[i] = wire.TxnResult{Op: enumName(fsmpb.WriteOp_Kind_name, op.Kind, "KIND_"), Key: op.Key, Version: op.Version, Deleted: op.Deleted, Watermark: op.Watermark}
 	}
 	return r, nil
 }

@@ -27,7 +27,7 @@ const unblockedShown = 1000
 // Unblock ends the block of one name, or of all names. It never ends a lease that was granted after the restore or
 // recovery. Many names take several log entries. A dry run only lists the blocked names.
 func (s *Service) Unblock(ctx context.Context, c *Caller, a Attempt, req wire.UnblockRequest) (r Result[*wire.Unblocked], err error) {
-	if err := cmp.Or(c.Admin(), s.checkUnblock(req)); err != nil {
+	if err := cmp.Or(c.RequireAdmin(), s.checkUnblock(req)); err != nil {
 		return r, err
 	}
 	var key IdempotencyKey

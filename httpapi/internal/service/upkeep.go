@@ -33,7 +33,7 @@ type DeletePrefix struct {
 // dry run lists the keys that the step would delete. Both refuse a prefix that would destroy a Terraform state without
 // covering its name (stateprefix.go).
 func (s *Service) DeletePrefix(ctx context.Context, c *Caller, req DeletePrefix) (r Result[*wire.DeletedPrefix], err error) {
-	if err := cmp.Or(c.Admin(), s.limits.checkDeletePrefix(req)); err != nil {
+	if err := cmp.Or(c.RequireAdmin(), s.limits.checkDeletePrefix(req)); err != nil {
 		return r, err
 	}
 	command := &fsmpb.DeletePrefix{Prefix: req.Prefix, After: req.After, AsOf: req.AsOf, Principal: c.Principal, Limit: fsm.MaxDeletionLimit}
@@ -56,7 +56,7 @@ func (s *Service) DeletePrefix(ctx context.Context, c *Caller, req DeletePrefix)
 		return r, err
 	}
 	command.Request = NewDigest("POST /v1/delete-prefix").Text(req.Prefix).Text(req.After).Number(req.AsOf).Request(key)
-	decided, err := s.spareTerraformState(ctx, req.Attempt, command)
+	decided, err := s.protectTerraformState(ctx, req.Attempt, command)
 	if err != nil {
 		c.auditDeletion(req, nil, err)
 		return r, err
@@ -145,6 +145,5 @@ func (s *Service) BackupSaved(ctx context.Context, c *Caller, a Attempt, req wir
 	reply, err := s.node.RecordBackup(ctx, a.Received, &fsmpb.BackupSaved{Principal: c.Principal, Request: id})
 	r.Meta = Meta{Index: reply.Index, Key: key.text}
 	r.Value = &wire.BackupSaved{Recorded: true}
-	// errorOf returns the proposal's error or, if the state machine refused the command, that refusal.
 	return r, requestInfo{caller: c, key: key}.errorOf(reply, err)
 }

@@ -115,14 +115,14 @@ func (s *Service) Write(ctx context.Context, c *Caller, req Write) (r Result[*fs
 	if req.ifExists {
 		reply, err = s.proposeIfExists(ctx, req.Received, command)
 	} else {
-		if key.made {
-			// The client sent no idempotency key, so KeyAtLeader made one. Drop it: the write then gets one from its
-			// log entry, which takes less space. reply.Key returns that one.
+		if key.generated {
+			// Drop the generated idempotency key: the write then gets one from its log entry, which takes less space.
+			// reply.Key returns that one.
 			command.Request.Key = ""
 		}
-		s.turns.yield(ctx, command.Ops) // wait for writes with "If-Match: *" on the same keys, so as not to starve them
+		s.keyLocks.awaitEarlierWrites(ctx, command.Ops) // so as not to starve writes with "If-Match: *"
 		reply, err = s.node.Write(ctx, req.Received, command)
-		if key.made {
+		if key.generated {
 			r.Key = reply.Key
 		}
 	}
@@ -130,7 +130,6 @@ func (s *Service) Write(ctx context.Context, c *Caller, req Write) (r Result[*fs
 		return r, err
 	}
 	r.Index = reply.Index
-	// refusal returns nil if the state machine has accepted the write.
 	if p := (requestInfo{c, req.Name, key}).refusal(reply.Outcome, reply.Waited); p != nil {
 		// A wrong_lease refusal that names a lease, but no key, means that a token was sent for the wrong lease.
 		// Find that token, and replace the default detail, which is about a key's owner.
@@ -145,7 +144,7 @@ func (s *Service) Write(ctx context.Context, c *Caller, req Write) (r Result[*fs
 		return r, errors.New("the outcome of a write lacks operations")
 	}
 	for _, op := range reply.Outcome.Ops {
-		s.warnIfAmbiguous(c, op.Key) // logs a name that is not in Unicode's normal form
+		s.warnIfAmbiguous(c, op.Key)
 	}
 	r.Value = reply.Outcome
 	return r, nil
@@ -157,7 +156,7 @@ func (s *Service) Write(ctx context.Context, c *Caller, req Write) (r Result[*fs
 // The caller must also be allowed to know of each lease that the write names, because the state machine's refusal could
 // reveal facts about it. That is so if it may read or acquire the lease, or if the lease is called name.
 func mayWrite(c *Caller, name string, command *fsmpb.Write) error {
-	if err := c.Known(); err != nil { // refuses a caller that has yet to authenticate
+	if err := c.RequireAuthenticated(); err != nil {
 		return err
 	}
 	for _, t := range command.Tokens {
@@ -170,7 +169,6 @@ func mayWrite(c *Caller, name string, command *fsmpb.Write) error {
 		if op.Kind == fsmpb.WriteOp_KIND_CHECK {
 			action = access.Read
 		}
-		// A key that stores a Terraform state has the permissions of that state's name. Other keys have their own.
 		err := c.May(action, PermissionName(op.Key))
 		if err == nil && op.Force { // a forced move needs the admin permission, which applies to no particular name ("")
 			err = c.May(access.Admin, "")

@@ -40,8 +40,7 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, req Request, lo
 	if _, err := b.service.KeyAtLeader(req.Attempt, 0); err != nil {
 		return r, err
 	}
-	// Take the name's in-memory mutex, which is unrelated to Terraform's locks.
-	unlock, err := b.names.lock(ctx, req.Name)
+	unlock, err := b.nameLocks.lock(ctx, req.Name)
 	if err != nil {
 		return r, err
 	}

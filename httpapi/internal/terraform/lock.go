@@ -54,11 +54,11 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, req Request, l
 	var (
 		record      lockRecord
 		last        *fsm.Holder    // the last holder, or nil
-		held        *problem.Error // the refusal that an acquire would get now, if any
+		heldRefusal *problem.Error // what an acquire would get now, if any
 		alreadyHeld bool           // the caller already holds a live lock with this ID
 	)
 	meta, err := b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) {
-		record, last, held = findLock(s, c, req.Name, lock.ID, body), s.LastHolder(req.Name), service.Held(s, c, req.Name)
+		record, last, heldRefusal = findLock(s, c, req.Name, lock.ID, body), s.LastHolder(req.Name), service.Held(s, c, req.Name)
 		alreadyHeld = checkLock(last, lock.ID) == nil && last.Principal == c.Principal && s.TimeLeftMS(req.Name, last.Token) > 0
 	})
 	req.Key = record.unusedKey
@@ -74,8 +74,8 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, req Request, l
 		if req.Key, ok = grantKey(last, lock.ID); !ok { // a leader of an older version granted it, without a derived idempotency key
 			return b.confirm(ctx, c, req, last.Token)
 		}
-	case held != nil:
-		return meta, lockedBy(last, held)
+	case heldRefusal != nil:
+		return meta, lockedBy(last, heldRefusal)
 	}
 	acquire := service.Acquire{Attempt: req.Attempt, Name: req.Name, AcquireRequest: acquireRequest}
 	acquire.Options.Disconnected = req.Disconnected
@@ -90,24 +90,23 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, req Request, l
 // reached its client, so the leader does not cancel it.
 func (b *Backend) confirm(ctx context.Context, c *service.Caller, req Request, token uint64) (service.Meta, error) {
 	renewal := document.Renew{RenewRequest: wire.RenewRequest{Token: token}}
-	// unremembered gives the call no idempotency key, which a renewal does not need.
 	result, err := b.service.Renew(ctx, c, service.Renew{Attempt: req.unremembered(), Name: req.Name, Renew: renewal})
 	return service.Meta{Index: result.Index}, err
 }
 
-// lockedBy returns the *LockedError for a lease that is not free. last is its last holder, or nil, and held is the
-// refusal that an acquire would get.
-func lockedBy(last *fsm.Holder, held *problem.Error) error {
+// lockedBy returns the *LockedError for a lease that is not free. last is its last holder, or nil, and heldRefusal
+// is what an acquire would get.
+func lockedBy(last *fsm.Holder, heldRefusal *problem.Error) error {
 	var other wire.TerraformLock
-	if held.Holder != nil {
-		other.Who = *held.Holder
+	if heldRefusal.Holder != nil {
+		other.Who = *heldRefusal.Holder
 	}
-	if last != nil && last.Token == held.HolderToken {
+	if last != nil && last.Token == heldRefusal.HolderToken {
 		other.ID, other.Operation = metadataOf(last, lockID), metadataOf(last, lockOperation)
 	}
 	// Of this answer, Terraform shows its user only the ID, so append the explanation to it. The ID comes first,
 	// because people copy it.
-	other.ID = cmp.Or(other.ID, "none") + " (" + held.Detail + ")"
+	other.ID = cmp.Or(other.ID, "none") + " (" + heldRefusal.Detail + ")"
 	return &LockedError{other}
 }
 
@@ -121,60 +120,60 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, req Request, id
 		return notReleased, err
 	}
 	var (
-		h               *fsm.Holder // the last holder, or nil
+		holder          *fsm.Holder // the last holder, or nil
 		record          lockRecord
 		alreadyUnlocked bool // an earlier UNLOCK by the caller has released this lock
 	)
 	if _, err := b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) {
-		h, record = s.LastHolder(req.Name), findLock(s, c, req.Name, id, body)
+		holder, record = s.LastHolder(req.Name), findLock(s, c, req.Name, id, body)
 		token := record.token
 		// An UNLOCK's body may contain only the ID, and then findLock finds no grant. If the last holder does not have
 		// this ID either, take the token of the caller's latest remembered lock with this ID.
-		if token == 0 && checkLock(h, id) != nil {
+		if token == 0 && checkLock(holder, id) != nil {
 			token = newestToken(s, c, req.Name, id)
 		}
 		alreadyUnlocked = token != 0 && service.ReleasedUnder(s, c, req.Name, unlockKey(token))
 	}); err != nil {
 		return notReleased, err
 	}
-	if h == nil { // nothing to release; that is an error only if a lease from before a restore or recovery blocks the name
+	if holder == nil { // nothing to release; that is an error only if a lease from before a restore or recovery blocks the name
 		return notReleased, b.service.CheckNotBlocked(ctx, req.Name)
 	}
-	req.Key = unlockKey(h.Token)
+	req.Key = unlockKey(holder.Token)
 	if id != "" {
 		// hasGrantKey is true if the last holder acquired the lease under an idempotency key that was derived from this
 		// ID.
-		_, hasGrantKey := grantKey(h, id)
+		_, hasGrantKey := grantKey(holder, id)
 		// The lock is superseded if the last holder has another ID. It is also superseded if the ID is the same, but
 		// the lock with this body was granted another token than the last holder's.
-		superseded := checkLock(h, id) != nil || hasGrantKey && record.token != 0 && record.token != h.Token
+		superseded := checkLock(holder, id) != nil || hasGrantKey && record.token != 0 && record.token != holder.Token
 		switch {
 		case superseded && (alreadyUnlocked || record.unlocked): // this is a retry of an UNLOCK that succeeded
 			return notReleased, nil
 		case superseded:
-			return notReleased, lockEnded(h, id)
+			return notReleased, lockEnded(holder, id)
 		case !hasGrantKey && !record.unlocked: // a leader of an older version granted the lock
 			// Such a grant can't be looked up. So release it under an idempotency key that is derived from the body.
 			// The remembered release (record.unlocked) then shows that this lock has ended.
 			req.Key = record.firstUnlock
 		}
 	}
-	return b.service.Release(ctx, c, service.Release{Attempt: req.Attempt, Name: req.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}, Forced: id == ""})
+	return b.service.Release(ctx, c, service.Release{Attempt: req.Attempt, Name: req.Name, ReleaseRequest: wire.ReleaseRequest{Token: holder.Token}, Forced: id == ""})
 }
 
-// checkLock returns nil if the last holder h has the lock with the given ID, and a refusal otherwise. h may be nil.
-func checkLock(h *fsm.Holder, id string) error {
-	if h != nil && metadataOf(h, lockID) == id {
+// checkLock returns nil if the last holder has the lock with the given ID, and a refusal otherwise. holder may be nil.
+func checkLock(holder *fsm.Holder, id string) error {
+	if holder != nil && metadataOf(holder, lockID) == id {
 		return nil
 	}
-	return lockEnded(h, id)
+	return lockEnded(holder, id)
 }
 
-// lockEnded returns the lease_lost refusal for a lock ID that is not that of the last holder h. h may be nil.
-func lockEnded(h *fsm.Holder, id string) error {
+// lockEnded returns the lease_lost refusal for a lock ID that is not that of the last holder. holder may be nil.
+func lockEnded(holder *fsm.Holder, id string) error {
 	p := &problem.Error{Code: wire.CodeLeaseLost, Reason: wire.ReasonEnded, LastToken: new(uint64), Detail: "lock " + shownID(id) + " has ended"}
-	if h != nil {
-		p.Reason, *p.LastToken, p.Detail = wire.ReasonSuperseded, h.Token, p.Detail+"; "+h.Holder+" has locked the state since"
+	if holder != nil {
+		p.Reason, *p.LastToken, p.Detail = wire.ReasonSuperseded, holder.Token, p.Detail+"; "+holder.Holder+" has locked the state since"
 	}
 	return p
 }
@@ -182,4 +181,4 @@ func lockEnded(h *fsm.Holder, id string) error {
 // shownID returns a lock ID for use in a message. It shortens an ID that is too long to fit into the body of a LOCK.
 func shownID(id string) string { return problem.Excerpt(id, service.DefaultLimits().MetadataBytes) }
 
-func metadataOf(h *fsm.Holder, key string) string { return service.Metadata(h.Metadata)[key] }
+func metadataOf(holder *fsm.Holder, key string) string { return service.Metadata(holder.Metadata)[key] }

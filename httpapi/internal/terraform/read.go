@@ -178,7 +178,7 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 		if _, err := w.Write(step); err != nil || left == 0 {
 			return err
 		}
-		b.yield() // let other goroutines run
+		b.yield()
 		if !reserved && !b.stillStored(ctx, s) {
 			if err := reserve(SendBytes + s.StoredBytes); err != nil {
 				return err

@@ -45,9 +45,9 @@ func (b *Backend) Put(ctx context.Context, c *service.Caller, req Request, lock 
 		return r, err
 	}
 	if !req.AtLeader {
-		return r, &service.NotLeaderError{Patience: forwardedTimeout} // makes package httpapi forward the request
+		return r, &service.NotLeaderError{MaxWait: forwardedTimeout} // makes package httpapi forward the request
 	}
-	unlock, err := b.names.lock(ctx, req.Name)
+	unlock, err := b.nameLocks.lock(ctx, req.Name)
 	if err != nil {
 		return r, err
 	}
@@ -108,7 +108,7 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 	}); err != nil {
 		return r, err
 	}
-	lockErr := checkLock(holder, s.lock) // nil if the last holder has this lock ID
+	lockErr := checkLock(holder, s.lock)
 	if s.lockValid = lockErr == nil; s.lockValid {
 		s.token = holder.Token
 	}

@@ -10,8 +10,8 @@ import (
 	"fencepost/httpapi/internal/service"
 )
 
-// sweepEvery is how often the leader looks for abandoned uploads.
-const sweepEvery = time.Minute
+// sweepInterval is how often the leader looks for abandoned uploads.
+const sweepInterval = time.Minute
 
 // A sweeper periodically deletes the parts of abandoned uploads: those that were interrupted and never retried.
 type sweeper struct {
@@ -21,18 +21,18 @@ type sweeper struct {
 	timer *time.Timer
 }
 
-// start runs b.sweep every sweepEvery, as a caller that needs no permissions.
+// start runs b.sweep every sweepInterval, as a caller that needs no permissions.
 func (s *sweeper) start(b *Backend, authorizer *service.Authorizer) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cancel, s.timer = cancel, time.AfterFunc(sweepEvery, func() {
+	s.cancel, s.timer = cancel, time.AfterFunc(sweepInterval, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if ctx.Err() == nil {
 			// A caller that is a node and has no principal may do everything.
 			b.sweep(ctx, &service.Caller{Authorizer: authorizer, Node: true})
-			s.timer.Reset(sweepEvery)
+			s.timer.Reset(sweepInterval)
 		}
 	})
 }

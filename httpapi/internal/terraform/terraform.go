@@ -54,10 +54,10 @@ type Backend struct {
 	log     hclog.Logger
 	yield   func() // called between the steps of long work, to let other goroutines run
 
-	names   nameLocks     // lets one request at a time change the states of a name
-	writing chan struct{} // a semaphore that limits the writes in flight to partsInFlight
-	sizes   sizeCache     // caches the size of the largest state, for the status
-	sweeper sweeper       // the background cleanup, which deletes the parts of abandoned uploads
+	nameLocks nameLocks     // lets one request at a time change the states of a name
+	writing   chan struct{} // a semaphore that limits the writes in flight to partsInFlight
+	sizes     sizeCache     // caches the size of the largest state, for the status
+	sweeper   sweeper       // the background cleanup, which deletes the parts of abandoned uploads
 }
 
 // New returns a Backend, and starts its background cleanup. The Backend calls yield between the steps of long work.

@@ -148,7 +148,7 @@ func TestAbandonedPartsAreSwept(t *testing.T) {
 			t.Fatalf("while its holder could still save: the lock is %v, and %d keys are left over", h, l.leftovers())
 		}
 		pass(2 * time.Second)
-		pass(sweepEvery)
+		pass(sweepInterval)
 		if held, _ := l.Held(); l.leftovers() != 0 || held != 0 {
 			t.Errorf("%d keys are left over, and %d leases held", l.leftovers(), held)
 		}

@@ -104,7 +104,7 @@ func (u *upload) addCompressed(ctx context.Context, state []byte) error {
 		if err := u.addFullParts(ctx, &compressed); err != nil {
 			return err
 		}
-		u.backend.yield() // let other goroutines run
+		u.backend.yield()
 	}
 	_ = z.Close()
 	if err := u.addFullParts(ctx, &compressed); err != nil {
