@@ -53,14 +53,15 @@ func whyRefused(e *wire.Event) string {
 // lease or key. The result begins with two spaces, or is empty if there are no details.
 func EventDetails(e *wire.Event) string {
 	var parts []string
+	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
 	addIf := func(condition bool, format string, args ...any) {
 		if condition {
-			parts = append(parts, fmt.Sprintf(format, args...))
+			add(format, args...)
 		}
 	}
 	switch e.Kind {
 	case wire.EventGranted, wire.EventRenewed:
-		addIf(true, "to %q, token %d", e.Holder, e.Token)
+		add("to %q, token %d", e.Holder, e.Token)
 		addIf(e.TTLMS > 0, "for %s", Millis(e.TTLMS))
 		addIf(e.Slots > 1, "%d of %d slots", e.Take, e.Slots)
 		addIf(e.PreviousToken > 0, "before: %q, token %d", e.PreviousHolder, e.PreviousToken)
@@ -71,20 +72,20 @@ func EventDetails(e *wire.Event) string {
 		addIf(e.Reason == wire.ReasonRestored, "no longer blocked for %q, token %d, whose lease a restore had ended", e.PreviousHolder, e.PreviousToken)
 		addIf(e.GraceMS > 0, "nobody is granted it for %s", Millis(e.GraceMS))
 	case wire.EventQueued, wire.EventDequeued:
-		addIf(true, "%q, ticket %d", e.Holder, e.Ticket)
+		add("%q, ticket %d", e.Holder, e.Ticket)
 		addIf(e.Reason == wire.ReasonRestored, "because of a restore")
 	case wire.EventRestored:
-		addIf(true, "a backup has replaced all keys, and all leases have ended")
+		add("a backup has replaced all keys, and all leases have ended")
 	case wire.EventRefused:
-		addIf(true, "a write with token %d", e.Token)
+		add("a write with token %d", e.Token)
 		addIf(e.Holder != "", "of %q", e.Holder)
 		addIf(e.WriterLease != "", "of lease %s", e.WriterLease)
 		addIf(e.Principal != "", "by %s", e.Principal)
-		addIf(true, "%s", whyRefused(e))
+		add("%s", whyRefused(e))
 	case wire.EventMoved:
 		addIf(e.Lease != "", "to lease %s", e.Lease)
 		addIf(e.Lease == "", "open to all leases")
-		addIf(true, "token %d", e.Token)
+		add("token %d", e.Token)
 	case wire.EventPut, wire.EventDeleted, wire.EventFenced:
 		addIf(e.Token > 0, "token %d", e.Token)
 		addIf(e.Token == 0, "by prefix") // only an admin's deletion by prefix has no token
