@@ -71,7 +71,7 @@ func adviceOnUnknown(cmd *cobra.Command, idempotencyKey string) string {
 		}
 	}
 	where := ""
-	if cmd.ArgsLenAtDash() >= 0 { // the command line has a "--", after which flags are not read
+	if hasDash := cmd.ArgsLenAtDash() >= 0; hasDash { // flags after a "--" are not read
 		where = " before the -- separator"
 	}
 	// The flags come last, on a line of their own, so that nobody copies punctuation as part of the idempotency key.
@@ -128,9 +128,9 @@ func adviceOnRefusal(cmd *cobra.Command, e *client.Error) string {
 		{e.Code == wire.CodeOtherCluster, "Nothing was changed. If that is what you want, add --force to replace the keys of this cluster with the other one's."},
 		{e.Code == wire.CodeTokenRequired, "Every write needs --token with the number that 'fencepost acquire NAME -o token' prints."},
 		{e.Code == wire.CodeQuotaReached, "This request changed nothing. Make room or raise the limit, and try again; 'fencepost cluster status' shows what is full."},
-		{e.Status == 429, "This request changed nothing. Wait a little and try again; 'fencepost cluster status' and the metrics show what is full."},
-		{e.Status == 401, "Set FENCEPOST_AUTH_TOKEN to your token, --auth-token-file to a file with it, or --tls-cert to your client certificate."},
-		{e.Status == 403, "An operator can allow it: 'fencepost auth --help'."},
+		{e.Status == http.StatusTooManyRequests, "This request changed nothing. Wait a little and try again; 'fencepost cluster status' and the metrics show what is full."},
+		{e.Status == http.StatusUnauthorized, "Set FENCEPOST_AUTH_TOKEN to your token, --auth-token-file to a file with it, or --tls-cert to your client certificate."},
+		{e.Status == http.StatusForbidden, "An operator can allow it: 'fencepost auth --help'."},
 		// e.Field names the invalid part of the request. FieldConfirmJump: a restore would skip over half of all
 		// tokens. HeaderFencingGuard: the guard mode does not suit a shared lease.
 		{e.Code == wire.CodeInvalidRequest && e.Field == wire.FieldConfirmJump, "If that is right, add --confirm-jump to go on: those tokens are gone for good."},

@@ -41,7 +41,7 @@ func UsageError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &codeError{Usage, err, true} // true: the advice points to --help
+	return &codeError{code: Usage, err: err, pointsToHelp: true}
 }
 
 // A codeError is an error with an explicit exit code.
@@ -62,7 +62,7 @@ func (e *codeError) Unwrap() error { return e.err }
 
 // With returns an error that wraps err and has the given exit code. If err is nil, the result is still an error, and
 // the program exits with that code without printing a message.
-func With(code int, err error) error { return &codeError{code, err, false} } // false: no pointer to --help
+func With(code int, err error) error { return &codeError{code: code, err: err} }
 
 // Code returns the exit code for a subcommand's error, which may be nil.
 func Code(err error) int {
