@@ -19,10 +19,12 @@ const Stdio = "-"
 // RefersTo reports whether path is a name for stream, which is stdin or stdout. That is so if path is "-", or leads to
 // the same file as stream, as /dev/stdout does for stdout.
 func RefersTo(path string, stream any) bool {
-	f, ok := stream.(*os.File)
-	// "-" always matches. Any other path can match only a stream that is a real file.
-	if path == Stdio || !ok {
-		return path == Stdio
+	if path == Stdio {
+		return true
+	}
+	f, isFile := stream.(*os.File)
+	if !isFile {
+		return false
 	}
 	streamInfo, err := f.Stat()
 	pathInfo, pathErr := os.Stat(path)
