@@ -27,7 +27,7 @@ const (
 // so expire fails if it is free earlier.
 func (w *worker) expire(ctx context.Context) (late time.Duration, err error) {
 	sent := time.Now()
-	if _, err := w.grant(ctx, expiryTTL, 0); err != nil {
+	if _, err := w.grant(ctx, expiryTTL, noWait); err != nil {
 		return 0, err
 	}
 	// Sleep until shortly before the TTL ends, and then poll. sleep returns false if ctx is done.
@@ -78,7 +78,8 @@ func (w *worker) handOff(ctx context.Context) (time.Duration, error) {
 	}
 	<-answered
 	w.token = cmp.Or(next.token, w.token) // keep the old token if the second acquire failed
-	if err = cmp.Or(err, next.err); err == nil && !queued {
+	err = cmp.Or(err, next.err)
+	if err == nil && !queued {
 		err = errors.New("no hand-off to measure: the lease was free already")
 	}
 	return next.at.Sub(sent), err

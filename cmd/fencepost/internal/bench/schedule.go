@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -49,8 +50,11 @@ func (s *schedule) run(ctx context.Context, operate func(context.Context) (time.
 	for ctx.Err() == nil && (time.Now().Before(s.end) || len(t.latencyMicros)+t.errors == 0) {
 		due := time.Now()
 		if s.rate > 0 {
-			// Sleep until the next operation is due. Stop if that is after the end, or if ctx is done.
-			if due = s.takeNextDue(); !due.Before(s.end) || !sleep(ctx, time.Until(due)) {
+			due = s.takeNextDue()
+			if !due.Before(s.end) {
+				return
+			}
+			if !sleep(ctx, time.Until(due)) {
 				return
 			}
 		}
@@ -65,8 +69,8 @@ func (s *schedule) run(ctx context.Context, operate func(context.Context) (time.
 			t.fail(err)
 			sleep(ctx, pauseAfterFailure) // calls that fail immediately must not use up the CPU in a tight loop
 		case !start.Before(s.warmUpEnd):
-			// The latency is the delay in sending plus the operation's own time, capped to fit into a uint32.
-			t.latencyMicros = append(t.latencyMicros, uint32(min((start.Sub(due)+took).Microseconds(), 1<<32-1)))
+			latency := start.Sub(due) + took
+			t.latencyMicros = append(t.latencyMicros, uint32(min(latency.Microseconds(), math.MaxUint32)))
 		}
 	}
 }

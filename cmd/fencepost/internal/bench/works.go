@@ -21,6 +21,12 @@ const (
 	workRead           = "read"
 )
 
+// These are arguments of requests.
+const (
+	noWait  time.Duration = 0 // an acquire fails at once if the lease is held
+	keepTTL time.Duration = 0 // a renewal uses the lease's current TTL
+)
+
 // Works returns the names of all works. The last three measure delays:
 //   - watch: from sending a write until its event arrives;
 //   - hand-off: from sending a release until the next waiter has the lease;
@@ -72,7 +78,7 @@ func (w *worker) operate(ctx context.Context) (took time.Duration, err error) {
 	case workWatch:
 		err = w.writeAndAwaitEvent(ctx)
 	case workRenew:
-		_, err = w.client.Renew(ctx, w.name, w.token, 0) // 0: keep the TTL
+		_, err = w.client.Renew(ctx, w.name, w.token, keepTTL)
 	case workWrite:
 		_, err = w.write(ctx)
 	case workRead:
@@ -98,7 +104,7 @@ func (w *worker) grant(ctx context.Context, ttl, wait time.Duration) (token uint
 }
 
 func (w *worker) acquire(ctx context.Context) (err error) {
-	w.token, err = w.grant(ctx, w.ttl, 0) // 0: don't wait
+	w.token, err = w.grant(ctx, w.ttl, noWait)
 	return err
 }
 
@@ -129,8 +135,8 @@ func (w *worker) cleanUp(ctx context.Context) error {
 		return nil
 	}
 	ctx = context.WithoutCancel(ctx)
-	// Only these three works write a key. For the others, the release is all.
-	if err := w.release(ctx); err != nil || !slices.Contains([]string{workWrite, workRead, workWatch}, w.work) {
+	wroteKey := slices.Contains([]string{workWrite, workRead, workWatch}, w.work)
+	if err := w.release(ctx); err != nil || !wroteKey {
 		return err
 	}
 	if err := w.acquire(ctx); err != nil {
