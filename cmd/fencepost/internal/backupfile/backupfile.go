@@ -114,7 +114,8 @@ func (files Files) keepAccess(f *datadir.Replacement, path string) {
 	if err := f.KeepAccess(); err != nil { // a failure is not worth losing the backup
 		files.Warn("%v; only its owner can read the new backup", err)
 	}
-	if info, err := f.Stat(); err == nil && info.Mode().Perm()&0o004 != 0 { // readable by all users
+	const readableByAll = 0o004
+	if info, err := f.Stat(); err == nil && info.Mode().Perm()&readableByAll != 0 {
 		files.Warn("%s keeps its mode %o, so all users can read the values in it", path, info.Mode().Perm())
 	}
 }
@@ -132,7 +133,7 @@ func (files Files) download(ctx context.Context, c *client.Client, to io.Writer,
 		return nil, exit.ExplainTimeout(request, err)
 	}
 	defer b.Close()
-	p := newProgress(files.Stderr, "received", 0) // counts and prints the bytes written to it; 0: the total is unknown
+	p := newProgress(files.Stderr, "received", unknownTotal)
 	defer p.stop()
 	// The timer is stopped during each write, so that a slow reader of our output is not mistaken for an unresponsive
 	// node.

@@ -112,8 +112,8 @@ func Prune(path string, b *fsm.Backup, keep int) error {
 		}
 	}
 	slices.SortFunc(older, byAge)
-	// Keep the newest keep-1 of the older backups, since b is kept too. Delete the rest.
-	for _, s := range older[:max(0, len(older)-(keep-1))] {
+	keepOlder := keep - 1 // b is kept too
+	for _, s := range older[:max(0, len(older)-keepOlder)] {
 		if e := os.Remove(filepath.Join(dir, s.name)); !errors.Is(e, fs.ErrNotExist) {
 			err = errors.Join(err, e)
 		}

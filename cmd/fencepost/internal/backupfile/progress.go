@@ -12,6 +12,9 @@ import (
 // progressEvery is how often progress is printed. Work that finishes sooner prints nothing.
 const progressEvery = 2 * time.Second
 
+// unknownTotal is the total of a transfer whose size is not known in advance.
+const unknownTotal = 0
+
 // A progress counts the bytes of one transfer, and prints the count at intervals.
 type progress struct {
 	transferred atomic.Int64  // in bytes
@@ -20,7 +23,7 @@ type progress struct {
 }
 
 // newProgress starts printing lines that begin with verb, such as "sent", until stop is called. total is the expected
-// number of bytes, or 0 if that is unknown.
+// number of bytes, or unknownTotal.
 func newProgress(to io.Writer, verb string, total int64) *progress {
 	p := &progress{quit: make(chan struct{}), stopped: make(chan struct{})}
 	go func() {
