@@ -78,10 +78,11 @@ func writeEntryText(w *bufio.Writer, e *storage.Entry) error {
 // fields collects the parts of one line, most of them of the form name=value. Its methods append to it.
 type fields []string
 
-// addIf appends a formatted part if when is true.
+func (f *fields) add(format string, args ...any) { *f = append(*f, fmt.Sprintf(format, args...)) }
+
 func (f *fields) addIf(when bool, format string, args ...any) {
 	if when {
-		*f = append(*f, fmt.Sprintf(format, args...))
+		f.add(format, args...)
 	}
 }
 
@@ -102,7 +103,7 @@ func (f *fields) request(principal string, r *fsmpb.Request) {
 }
 
 func (f *fields) release(r *fsmpb.Release) {
-	f.addIf(true, "%s token=%d", r.Name, r.Token)
+	f.add("%s token=%d", r.Name, r.Token)
 	f.addIf(r.Forced, "forced")
 	f.request(r.Principal, r.Request)
 }
@@ -137,7 +138,7 @@ func summary(c *fsmpb.Command) (kind, what string) {
 	case *fsmpb.Command_Releases:
 		addList(&f, op.Releases.Releases, f.release)
 	case *fsmpb.Command_Cancel: // cancels an acquire: removes its waiter, or releases its grant
-		f.addIf(true, "%s", op.Cancel.Name)
+		f.add("%s", op.Cancel.Name)
 		f.addIf(op.Cancel.Attempt > 0, "attempt=%d", op.Cancel.Attempt)
 		f.request(op.Cancel.Principal, op.Cancel.Request)
 	case *fsmpb.Command_Write:
@@ -148,31 +149,31 @@ func summary(c *fsmpb.Command) (kind, what string) {
 		f.request("", &fsmpb.Request{Key: op.Writes.Key, UntilMs: op.Writes.UntilMs})
 	case *fsmpb.Command_SetNode:
 		n := op.SetNode.Node
-		f.addIf(true, "%s id=%s raft=%s http=%s voter=%t", n.GetName(), n.GetId(), n.GetRaftAddr(), n.GetHttpAddr(), n.GetVoter())
+		f.add("%s id=%s raft=%s http=%s voter=%t", n.GetName(), n.GetId(), n.GetRaftAddr(), n.GetHttpAddr(), n.GetVoter())
 		f.addIf(op.SetNode.ClusterId != "", "cluster=%s", op.SetNode.ClusterId)
 	case *fsmpb.Command_RemoveNode:
-		f.addIf(true, "%s id=%s", op.RemoveNode.Name, op.RemoveNode.Id)
+		f.add("%s id=%s", op.RemoveNode.Name, op.RemoveNode.Id)
 	case *fsmpb.Command_RestoreBegin:
-		f.addIf(true, "id=%s backup_index=%d ttl=%s", op.RestoreBegin.Id, op.RestoreBegin.BackupIndex, display.Millis(op.RestoreBegin.TtlMs))
+		f.add("id=%s backup_index=%d ttl=%s", op.RestoreBegin.Id, op.RestoreBegin.BackupIndex, display.Millis(op.RestoreBegin.TtlMs))
 	case *fsmpb.Command_RestoreChunk: // a part of a backup's keys; First is how many keys came before it
-		f.addIf(true, "id=%s %d keys after %d", op.RestoreChunk.Id, len(op.RestoreChunk.Keys), op.RestoreChunk.First)
+		f.add("id=%s %d keys after %d", op.RestoreChunk.Id, len(op.RestoreChunk.Keys), op.RestoreChunk.First)
 	case *fsmpb.Command_RestoreCommit:
 		// A restore makes the index jump. Base is the offset that earlier jumps had added, and Above is the operator's
 		// lower bound for the new index.
 		r := op.RestoreCommit
-		f.addIf(true, "id=%s keys=%d checksum=%016x base=%d backup_index=%d", r.Id, r.Keys, r.Checksum, r.Base, r.BackupIndex)
+		f.add("id=%s keys=%d checksum=%016x base=%d backup_index=%d", r.Id, r.Keys, r.Checksum, r.Base, r.BackupIndex)
 		f.addIf(r.Above > 0, "above=%d", r.Above)
 	case *fsmpb.Command_Unblock: // frees lease names that holders from before a restore or recovery still block
-		addList(&f, op.Unblock.Names, func(name string) { f.addIf(true, "%s", name) })
-		f.addIf(true, "restore_floor=%d", op.Unblock.RestoreFloor)
+		addList(&f, op.Unblock.Names, func(name string) { f.add("%s", name) })
+		f.add("restore_floor=%d", op.Unblock.RestoreFloor)
 	case *fsmpb.Command_DeletePrefix: // deletes keys with the prefix that sort after After, and are no newer than AsOf
 		d := op.DeletePrefix
-		f.addIf(true, "%q after=%q as_of=%d", d.Prefix, d.After, d.AsOf)
+		f.add("%q after=%q as_of=%d", d.Prefix, d.After, d.AsOf)
 		f.addIf(d.Principal != "", "principal=%s", d.Principal)
 	case *fsmpb.Command_BackupSaved:
-		f.addIf(true, "unix_ms=%d", op.BackupSaved.UnixMs)
+		f.add("unix_ms=%d", op.BackupSaved.UnixMs)
 	case *fsmpb.Command_UseFormat: // sets the log format that the cluster uses from now on
-		f.addIf(true, "%d", op.UseFormat.Format)
+		f.add("%d", op.UseFormat.Format)
 	case *fsmpb.Command_Tick: // advances the cluster clock, and may carry a digest of the state for comparison
 		f.addIf(op.Tick.DigestIndex > 0, "digest=%016x at=%d", op.Tick.Digest, op.Tick.DigestIndex)
 	}
@@ -181,21 +182,21 @@ func summary(c *fsmpb.Command) (kind, what string) {
 }
 
 func (f *fields) acquire(a *fsmpb.Acquire) {
-	f.addIf(true, "%s", a.Name)
+	f.add("%s", a.Name)
 	f.text("holder", a.Holder)
-	f.addIf(true, "ttl=%s", display.Millis(a.TtlMs))
+	f.add("ttl=%s", display.Millis(a.TtlMs))
 	f.addIf(a.WaitMs > 0, "wait=%s", display.Millis(a.WaitMs))
 	f.addIf(a.Slots > 1, "slots=%d take=%d", a.Slots, max(a.Take, 1)) // Take is how many slots this holder wants; 0 means 1
 	f.addIf(a.GraceMs > 0, "grace=%s", display.Millis(a.GraceMs))
 	for _, p := range a.Metadata {
-		f.addIf(true, "%q:%q", p.Key, p.Value)
+		f.add("%q:%q", p.Key, p.Value)
 	}
 	f.request(a.Principal, a.Request)
 }
 
 func (f *fields) renew(renewals []*fsmpb.Renewal) {
 	for _, r := range renewals[:min(shownItems, len(renewals))] {
-		f.addIf(true, "%s token=%d", r.Name, r.Token)
+		f.add("%s token=%d", r.Name, r.Token)
 		f.addIf(r.TtlMs > 0, "ttl=%s", display.Millis(r.TtlMs))
 		f.text("principal", r.Principal)
 	}
@@ -204,7 +205,7 @@ func (f *fields) renew(renewals []*fsmpb.Renewal) {
 
 func (f *fields) write(w *fsmpb.Write) {
 	for _, op := range w.Ops[:min(shownItems, len(w.Ops))] {
-		f.addIf(true, "%s %s", strings.ToLower(strings.TrimPrefix(op.Kind.String(), "KIND_")), op.Key)
+		f.add("%s %s", strings.ToLower(strings.TrimPrefix(op.Kind.String(), "KIND_")), op.Key)
 		f.addIf(op.Kind == fsmpb.WriteOp_KIND_PUT, "%s", shortBytes(op.Value))
 		f.text("type", op.ContentType)
 		f.addIf(op.IfVersion != nil, "if_version=%d", op.GetIfVersion())
@@ -218,7 +219,7 @@ func (f *fields) write(w *fsmpb.Write) {
 	}
 	f.addIf(len(w.Ops) > shownItems, "and %d more", len(w.Ops)-shownItems)
 	for _, t := range w.Tokens {
-		f.addIf(true, "token=%d", t.Token)
+		f.add("token=%d", t.Token)
 		f.addIf(t.Lease != "", "lease=%s", t.Lease)
 	}
 	f.addIf(w.Guard == fsmpb.Guard_GUARD_HELD, "guard=held")
