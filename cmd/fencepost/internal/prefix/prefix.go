@@ -22,6 +22,12 @@ import (
 // previewKeys is how many keys Preview shows before the user is asked to confirm the deletion.
 const previewKeys = 10
 
+// These name the argument dryRun of Deletion.run.
+const (
+	listOnly   = true
+	deleteKeys = false
+)
+
 // A Deletion holds the settings of one run of 'kv delete-prefix'.
 type Deletion struct {
 	Client  *client.Client
@@ -61,7 +67,7 @@ func countKeys(count uint64) string {
 // Collect performs a dry run, and returns a report that lists all matching keys.
 func (d Deletion) Collect(ctx context.Context) (Report, error) {
 	var all []wire.MatchedKey
-	r, err := d.run(ctx, true, func(keys []wire.MatchedKey) error { // true: a dry run
+	r, err := d.run(ctx, listOnly, func(keys []wire.MatchedKey) error {
 		all = append(all, keys...)
 		return nil
 	})
@@ -72,7 +78,7 @@ func (d Deletion) Collect(ctx context.Context) (Report, error) {
 // List performs a dry run, and prints the matching keys as each step returns them.
 func (d Deletion) List(ctx context.Context, w io.Writer) (Report, error) {
 	header := true
-	return d.run(ctx, true, func(keys []wire.MatchedKey) error { // true: a dry run
+	return d.run(ctx, listOnly, func(keys []wire.MatchedKey) error {
 		err := printKeys(w, keys, header)
 		header = header && len(keys) == 0 // print the header only once, above the first key
 		return err
@@ -82,13 +88,14 @@ func (d Deletion) List(ctx context.Context, w io.Writer) (Report, error) {
 // Preview performs a dry run, and prints the first previewKeys matching keys and the number of the others.
 func (d Deletion) Preview(ctx context.Context, w io.Writer) (Report, error) {
 	var first []wire.MatchedKey
-	r, err := d.run(ctx, true, func(keys []wire.MatchedKey) error { // true: a dry run
-		// Take as many keys as are still missing from previewKeys.
-		first = append(first, keys[:min(len(keys), previewKeys-len(first))]...)
+	r, err := d.run(ctx, listOnly, func(keys []wire.MatchedKey) error {
+		missing := previewKeys - len(first)
+		first = append(first, keys[:min(len(keys), missing)]...)
 		return nil
 	})
 	if err == nil {
-		err = printKeys(w, first, true) // true: with the header
+		const withHeader = true
+		err = printKeys(w, first, withHeader)
 	}
 	if err == nil && r.Count > previewKeys {
 		_, err = fmt.Fprintf(w, "and %d more\n", r.Count-previewKeys)
@@ -112,11 +119,10 @@ func printKeys(w io.Writer, keys []wire.MatchedKey, header bool) error {
 // Delete deletes the keys. If it fails when some keys may already be deleted, its error has the exit code
 // exit.Unknown, because the other exit codes for failures promise that nothing was changed.
 func (d Deletion) Delete(ctx context.Context) (Report, error) {
-	// This is no dry run (false), and nothing is done with the keys of each step.
-	r, err := d.run(ctx, false, func([]wire.MatchedKey) error { return nil })
+	r, err := d.run(ctx, deleteKeys, func([]wire.MatchedKey) error { return nil })
 	unknown := errors.Is(err, client.ErrUnknown) // the last step may or may not have been applied
-	// Return the result unchanged after a success, or after a failure that has definitely deleted nothing.
-	if err == nil || r.Count == 0 && !unknown {
+	surelyDeletedNothing := r.Count == 0 && !unknown
+	if err == nil || surelyDeletedNothing {
 		return r, err
 	}
 	deleted := countKeys(r.Count)
