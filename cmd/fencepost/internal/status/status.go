@@ -164,12 +164,11 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 	spareVoters := healthyVoters - (voters/2 + 1) // beyond a majority
 	quorum = voters > 0 && spareVoters >= 0
 	text = fmt.Sprintf("OK: %d of %d voters are up", healthyVoters, voters)
+	majorityWithoutLeader := !quorum && s.Leader == "" && respondingVoters > voters/2
 	switch {
-	// In the first two cases, a majority answers but has no leader. If a problem is reported, it may explain that.
-	// Otherwise an election is probably in progress.
-	case !quorum && s.Leader == "" && respondingVoters > voters/2 && len(s.Problems) > 0:
+	case majorityWithoutLeader && len(s.Problems) > 0: // a problem may explain it
 		text = fmt.Sprintf("NO LEADER: %d of %d voters answer, but elect none", respondingVoters, voters)
-	case !quorum && s.Leader == "" && respondingVoters > voters/2:
+	case majorityWithoutLeader:
 		text = fmt.Sprintf("NO LEADER: %d of %d voters answer. Look again in a moment: an election takes about a second", respondingVoters, voters)
 	case !quorum:
 		text = fmt.Sprintf("NO QUORUM: %d of %d voters are ready, %d answer", healthyVoters, voters, respondingVoters)
@@ -235,12 +234,18 @@ func fullestLimits(s *wire.Cluster) (list []wire.Limit) {
 		switch i := slices.IndexFunc(list, func(o wire.Limit) bool { return o.Name == l.Name }); {
 		case i < 0:
 			list = append(list, l)
-		// A full limit beats one that is not full. If both or neither are full, the higher usage wins.
-		case l.Full && !list[i].Full, l.Full == list[i].Full && usedPercent(l) > usedPercent(list[i]):
+		case isFuller(l, list[i]):
 			list[i] = l
 		}
 	}
 	return list
+}
+
+func isFuller(a, b wire.Limit) bool {
+	if a.Full != b.Full {
+		return a.Full
+	}
+	return usedPercent(a) > usedPercent(b)
 }
 
 // limitLabel returns the flag that sets a limit. No flag sets the limit on Terraform states, so that one is shown by
