@@ -69,15 +69,19 @@ func permissionsOf(p *access.Principal) (all []permission) {
 // Any reports whether a principal has any permission.
 func Any(p *access.Principal) bool { return len(permissionsOf(p)) > 0 }
 
-// set adds p to principal if granted is true, and else removes p from it.
-func (p permission) set(principal *access.Principal, granted bool) {
-	switch list := prefixLists(principal)[p.action]; {
-	case list == nil: // admin or backup
-		*boolFields(principal)[p.action] = granted
-	case granted:
+func (p permission) addTo(principal *access.Principal) {
+	if list := prefixLists(principal)[p.action]; list != nil {
 		*list = append(*list, p.prefix)
-	default:
+	} else {
+		*boolFields(principal)[p.action] = true
+	}
+}
+
+func (p permission) removeFrom(principal *access.Principal) {
+	if list := prefixLists(principal)[p.action]; list != nil {
 		*list = slices.DeleteFunc(*list, func(prefix string) bool { return prefix == p.prefix })
+	} else {
+		*boolFields(principal)[p.action] = false
 	}
 }
 
@@ -99,7 +103,7 @@ func Grant(name string, principal, added *access.Principal) (warnings []string) 
 		if slices.Contains(permissionsOf(principal), p) {
 			warnings = append(warnings, fmt.Sprintf("%s has %s already", name, p))
 		} else {
-			p.set(principal, true)
+			p.addTo(principal)
 		}
 	}
 	return warnings
@@ -128,7 +132,7 @@ func Revoke(name string, principal, revoked *access.Principal) (warnings []strin
 		return nil, fmt.Errorf("nothing was changed: %w", errors.Join(errs...))
 	}
 	for _, p := range permissionsOf(revoked) {
-		p.set(principal, false)
+		p.removeFrom(principal)
 	}
 	// Warn about what remains: a wider permission that still covers p, or else narrower ones within p.
 	for _, p := range permissionsOf(revoked) {

@@ -27,8 +27,10 @@ func List(p *access.Policy) (documents []map[string]any, rows [][]string) {
 	}
 	// If no principal was granted the permission backup, cut the last column, BACKUP, from every row. ADMIN is then
 	// the last column, where scripts may expect it.
-	for i := 0; i < len(rows) && !anyBackup; i++ {
-		rows[i] = rows[i][:len(rows[i])-1]
+	if !anyBackup {
+		for i, row := range rows {
+			rows[i] = row[:len(row)-1]
+		}
 	}
 	return documents, rows
 }

@@ -37,9 +37,9 @@ func (r Rotation) Begin(name string, p *access.Principal) (token string, err err
 	default:
 		p.OldTokenHash, p.OldTokenExpires = p.TokenHash, p.TokenExpires
 	}
-	// KeepOld can only shorten the old token's life: it applies if that token would never expire, or would expire
-	// later.
-	if keepUntil := r.KeepOld.Time; !keepUntil.IsZero() && (p.OldTokenExpires.IsZero() || keepUntil.Before(p.OldTokenExpires)) {
+	keepUntil := r.KeepOld.Time
+	shortensOldToken := p.OldTokenExpires.IsZero() || keepUntil.Before(p.OldTokenExpires)
+	if !keepUntil.IsZero() && shortensOldToken {
 		p.OldTokenExpires = keepUntil
 	}
 	// Drop an old token that has expired, as after --keep-old 0s.
