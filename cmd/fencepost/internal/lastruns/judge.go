@@ -27,6 +27,13 @@ const (
 	Succeeded       State = "succeeded"
 )
 
+// The states that a record stores with each run. The package comment explains them.
+const (
+	storedTrying  = "trying"
+	storedDone    = "done"
+	storedStarted = "started"
+)
+
 // A Verdict is what a job's record and its lease say about the job.
 type Verdict struct {
 	State   State
@@ -51,10 +58,10 @@ func Judge(value []byte, lease *wire.Lease) (v Verdict, ok bool) {
 	}
 	v = Verdict{Last: runs[len(runs)-1], Details: lastDetails(value), LateAt: rundetails.LateAt(value), Damaged: damaged}
 	for _, run := range runs {
-		if run.State == "done" {
+		if run.State == storedDone {
 			v.Success = run.Started
 		}
-		if run.State != "trying" {
+		if run.State != storedTrying {
 			v.Counted = run.Started
 		}
 	}
@@ -66,7 +73,7 @@ func Judge(value []byte, lease *wire.Lease) (v Verdict, ok bool) {
 // MayBeRunning reports whether the record shows no end of the last run: no success, no end time, and no failure to
 // start. The job's state then depends on the lease. It returns false for a damaged record.
 func (v *Verdict) MayBeRunning() bool {
-	return !v.Damaged && v.Last.State != "done" && v.Details.Ended.IsZero() && v.Details.NotStarted == ""
+	return !v.Damaged && v.Last.State != storedDone && v.Details.Ended.IsZero() && v.Details.NotStarted == ""
 }
 
 // state returns the value for v.State. lease is nil if it is unknown.
@@ -75,11 +82,11 @@ func (v *Verdict) state(lease *wire.Lease) State {
 	switch {
 	case v.Damaged:
 		return Failed
-	case v.Last.State == "done":
+	case v.Last.State == storedDone:
 		return Succeeded
 	case v.MayBeRunning() && lease != nil && slices.ContainsFunc(lease.Holders, holds):
 		return Running
-	case v.Last.State == "started":
+	case v.Last.State == storedStarted:
 		return Started
 	case v.MayBeRunning() && lease == nil:
 		return RunningOrFailed
@@ -161,10 +168,13 @@ func parse(value []byte) (runs []client.OnceRun, damaged bool) {
 	_, isText := record.Forgotten.(string)
 	damaged = record.Forgotten != nil && !isText
 	for _, run := range record.Runs {
-		if run.Started.IsZero() || !slices.Contains([]string{"done", "started", "trying"}, run.State) {
+		if run.Started.IsZero() || !slices.Contains([]string{storedDone, storedStarted, storedTrying}, run.State) {
 			return nil, false
 		}
-		damaged = damaged || run.Period.IsZero() == (run.Value == "")
+		hasPeriod, hasValue := !run.Period.IsZero(), run.Value != ""
+		if hasPeriod == hasValue {
+			damaged = true
+		}
 	}
 	return record.Runs, damaged
 }

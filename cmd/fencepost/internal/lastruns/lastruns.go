@@ -64,8 +64,9 @@ func Read(ctx context.Context, c *client.Client, lease *wire.Lease, readable []s
 
 // eachKey calls visit for each key under prefix, with its value. It fails if there are more than maxKeys.
 func eachKey(ctx context.Context, c *client.Client, prefix string, visit func(*client.Key)) error {
+	const withValues = true
 	for page := (client.Page{Prefix: prefix, Limit: maxKeys}); page.Limit > 0; {
-		keys, next, err := c.List(ctx, page, true) // true: with values
+		keys, next, err := c.List(ctx, page, withValues)
 		for _, key := range keys {
 			visit(key)
 		}

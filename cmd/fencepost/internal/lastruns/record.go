@@ -1,7 +1,6 @@
 package lastruns
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -23,7 +22,8 @@ func JobOf(key *client.Key) (lease, job string, ok bool) {
 		job = key.Key[at+len("/once/"):]
 		ok = isJobName(job)
 	}
-	return lease, job, ok && cmp.Or(key.Lease, lease) == lease // key.Lease is the key's owner, or ""
+	ownedByAnother := key.Lease != "" && key.Lease != lease
+	return lease, job, ok && !ownedByAnother
 }
 
 // isJobName reports whether name begins with a letter or digit, has only those and "._-", and is not too long.
