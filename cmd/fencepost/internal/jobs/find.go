@@ -106,10 +106,11 @@ func (s *search) addSkipped(key string) {
 
 // list sends a Job to candidates for each key under prefix that is named like a job's record. It fetches no values.
 func (s *search) list(ctx context.Context, prefix string, candidates chan<- Job) error {
+	const withValues = false
 	for page := (client.Page{Prefix: prefix, Limit: pageKeys}); ; {
 		var next string
 		keys, err := retryRateLimited(ctx, func() (keys []*client.Key, err error) {
-			keys, next, err = s.client.List(ctx, page, false) // false: without values
+			keys, next, err = s.client.List(ctx, page, withValues)
 			return keys, err
 		})
 		for _, key := range keys {

@@ -38,7 +38,9 @@ func (j *Job) Title() string {
 func Overdue(jobs []Job, now time.Time, maxAge time.Duration) (overdue []Job) {
 	latest := now.Add(maxClockSkew)
 	for _, j := range jobs {
-		if j.Damaged || j.Counted.Before(now.Add(-maxAge)) || j.Counted.After(latest) || j.Last.Started.After(latest) {
+		tooOld := j.Counted.Before(now.Add(-maxAge))
+		inFuture := j.Counted.After(latest) || j.Last.Started.After(latest)
+		if j.Damaged || tooOld || inFuture {
 			overdue = append(overdue, j)
 		}
 	}
