@@ -41,6 +41,5 @@ func (h *Handler) paceRefusal(x *exchange, p *wire.Problem) {
 		x.ticket.Client = x.caller.Client()
 	}
 	x.body = nil // don't keep this memory during the delay
-	// The argument nil says that there is no stream whose reading must pause during the delay.
-	x.ticket.PaceRefusal(x.r.Context(), nil)
+	x.ticket.PaceRefusal(x.r.Context())
 }

@@ -142,11 +142,10 @@ func (s *operationStream) Farewell(ctx context.Context, why error) []byte {
 	}
 	// The two false arguments say that this is not about a mutation, and that this node was not removed from the cluster.
 	p := s.h.problemOf(why, false, false, s.id, wire.StreamPath)
-	// If a client could provoke this refusal in a fast loop, and is getting very many, delay it. The argument nil says
-	// that there is no reading to pause meanwhile.
+	// If a client could provoke this refusal in a fast loop, and is getting very many, delay it.
 	if needsPacing(p) {
 		ticket := admission.Ticket{Control: s.h.admission, Client: s.client}
-		ticket.PaceRefusal(ctx, nil)
+		ticket.PaceRefusal(ctx)
 	}
 	return s.appendAnswer(nil, 0, s.h.node.Status().Index, `,"problem":`, p)
 }

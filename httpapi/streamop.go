@@ -48,7 +48,7 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 		// as of an invalid request, is delayed if the client gets very many; s.pause stops the reading of the stream
 		// meanwhile. A 503 is delayed if other requests are waiting for an admission slot.
 		if needsPacing(p) {
-			ticket.PaceRefusal(ctx, &s.pause)
+			ticket.PaceRefusalAndPause(ctx, &s.pause)
 		} else if status == http.StatusServiceUnavailable {
 			ticket.DelayIfCrowded(ctx)
 		}

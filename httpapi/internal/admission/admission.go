@@ -110,14 +110,22 @@ func New() *Control {
 		RefusedBodies: make(LowTurn, 1),
 		Watches:       NewTurnstile(StepItems),
 		slots: map[Class]*slotPool{
-			Common: newSlotPool(CommonSlots / divisor), Keys: newSlotPool(KeySlots / divisor), Heavy: newSlotPool(HeavySlots),
-			Renewal: newSlotPool(RenewSlots / divisor), Batch: newSlotPool(BatchSlots), Ending: newSlotPool(EndSlots / divisor), History: newSlotPool(HistorySlots),
+			Common:  newSlotPool(CommonSlots / divisor),
+			Keys:    newSlotPool(KeySlots / divisor),
+			Heavy:   newSlotPool(HeavySlots),
+			Renewal: newSlotPool(RenewSlots / divisor),
+			Batch:   newSlotPool(BatchSlots),
+			Ending:  newSlotPool(EndSlots / divisor),
+			History: newSlotPool(HistorySlots),
 		},
 		clients:           clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
 		refusalLimiter:    refusalLimiter{backlogEnds: map[string]time.Time{}},
 		dueRefusals:       NewTurnstile(StepItems),
 		dueHolderRefusals: NewTurnstile(StepItems),
-		bodies:            newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),
+		bodies:            newTransfers(TransferBytes),
+		answers:           newTransfers(TransferBytes),
+		states:            newStateTransfers(),
+		uploads:           make(chan struct{}, Uploads),
 	}
 }
 

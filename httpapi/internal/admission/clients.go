@@ -38,14 +38,13 @@ const pruneLimitersAt = 1000
 // The client's token bucket holds 2*perSecond tokens. Only renewals, releases and cancels may use the last half of
 // them, so those requests are refused last.
 func (t *Ticket) CheckRate(class Class, perSecond int) error {
-	if perSecond == 0 || class == Probe { // health checks have no rate limit
+	if perSecond == 0 || class == Probe {
 		return nil
 	}
 	c := &t.Control.clients
 	limiter := c.rate(t.Client, perSecond)
-	// Renewals, releases and cancels may take any token. Other requests take one only if the bucket is more than half
-	// full.
-	if (class.renewsOrEndsLeases() || limiter.Tokens() > float64(perSecond)) && limiter.Allow() {
+	mayTakeToken := class.renewsOrEndsLeases() || limiter.Tokens() > float64(perSecond)
+	if mayTakeToken && limiter.Allow() {
 		return nil
 	}
 	c.mu.Lock()

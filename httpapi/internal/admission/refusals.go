@@ -53,9 +53,12 @@ func (r *refusalLimiter) delay(client string, now time.Time) time.Duration {
 }
 
 // PaceRefusal delays a refusal if its client gets very many. Before it waits, it frees the request's slot and memory,
-// so that valid requests don't wait for them. For an operation of a stream, the caller passes that stream's
-// ReadPause, which is extended to the end of the delay. Otherwise pause is nil.
-func (t *Ticket) PaceRefusal(ctx context.Context, pause *ReadPause) {
+// so that valid requests don't wait for them.
+func (t *Ticket) PaceRefusal(ctx context.Context) { t.PaceRefusalAndPause(ctx, nil) }
+
+// PaceRefusalAndPause is PaceRefusal for an operation of a stream. It also extends that stream's pause, unless it is
+// nil, to the end of the delay.
+func (t *Ticket) PaceRefusalAndPause(ctx context.Context, pause *ReadPause) {
 	now := time.Now()
 	delay := t.Control.refusalLimiter.delay(t.Client, now)
 	if delay == 0 {
@@ -80,9 +83,10 @@ type ReadPause struct {
 func (p *ReadPause) extend(until time.Time) {
 	for {
 		old := p.until.Load()
-		// Stop if the pause already ends later, or if the new end was stored. Otherwise another goroutine changed it:
-		// retry.
-		if old != nil && old.After(until) || p.until.CompareAndSwap(old, &until) {
+		if old != nil && old.After(until) {
+			return
+		}
+		if p.until.CompareAndSwap(old, &until) {
 			return
 		}
 	}

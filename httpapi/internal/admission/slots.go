@@ -44,8 +44,14 @@ type position struct {
 type applicant struct {
 	client  string
 	bytes   int       // what the request takes of the queue's memory budget
-	decided chan bool // receives true if the request is admitted, and false if it is refused; has a buffer of one
+	decided chan bool // receives admit or refuse; has a buffer of one
 }
+
+// The decisions about a queued request.
+const (
+	admit  = true
+	refuse = false
+)
 
 func newSlotPool(free int) *slotPool {
 	return &slotPool{free: free, room: queueBudgetBytes, turns: map[string]uint64{}}
@@ -79,8 +85,9 @@ func (p *slotPool) takeOrQueue(client string, urgency uint64, bytes int) *applic
 		return cmp.Or(cmp.Compare(w.urgency, added.urgency), cmp.Compare(w.turn, added.turn), -1)
 	})
 	p.waiting = slices.Insert(p.waiting, at, added)
-	for p.room -= bytes; p.room < 0; {
-		p.decide(len(p.waiting)-1, false) // refuse the last request, which adds its bytes to room
+	p.room -= bytes
+	for p.room < 0 {
+		p.decide(len(p.waiting)-1, refuse) // adds the request's bytes to room
 	}
 	return a
 }
@@ -91,7 +98,7 @@ func (p *slotPool) withdraw(a *applicant) {
 	defer p.mu.Unlock()
 	i := slices.IndexFunc(p.waiting, func(w position) bool { return w.applicant == a })
 	if i >= 0 {
-		p.decide(i, false) // still queued: remove it as refused
+		p.decide(i, refuse)
 	} else if <-a.decided { // no longer queued, so the decision has been sent
 		p.passSlotOn()
 	}
@@ -117,7 +124,7 @@ func (p *slotPool) passSlotOn() {
 		p.free++
 		return
 	}
-	p.decide(0, true)
+	p.decide(0, admit)
 }
 
 // decide removes the request at index i from the queue, and tells it whether it was admitted. The caller holds the

@@ -100,8 +100,11 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 		if time.Since(candidate.began) < t.minAge {
 			break // all later transfers are younger still
 		}
-		// Skip f itself, complete transfers, spared small ones, and those of clients that have not reserved most.
-		if candidate == f || candidate.complete || spareSmall && !t.large(candidate.bytes) || t.taken[candidate.client] < mostTaken {
+		if candidate == f || candidate.complete {
+			continue
+		}
+		sparedAsSmall := spareSmall && !t.large(candidate.bytes)
+		if sparedAsSmall || t.taken[candidate.client] < mostTaken {
 			continue
 		}
 		missing -= candidate.bytes
@@ -135,7 +138,8 @@ func (t *transfers) end(f *transfer) {
 	}
 	t.active.Remove(f.element)
 	t.room += f.bytes
-	if t.taken[f.client] -= f.bytes; t.taken[f.client] == 0 {
+	t.taken[f.client] -= f.bytes
+	if t.taken[f.client] == 0 {
 		delete(t.taken, f.client)
 	}
 	f.element, f.bytes = nil, 0
@@ -185,8 +189,10 @@ func (t *Ticket) FreeTransfer() {
 // ReserveBody reserves memory for a request body whose buffer has grown to bytes in total. It waits briefly for the
 // memory, and returns an overloaded error if it gets none.
 func (t *Ticket) ReserveBody(ctx context.Context, bytes int) error {
-	// A small body needs no reservation.
-	if budget := t.Control.bodies; bytes < largeTransfer || budget.wait(ctx, t.transferIn(budget), bytes) {
+	if bytes < largeTransfer {
+		return nil
+	}
+	if budget := t.Control.bodies; budget.wait(ctx, t.transferIn(budget), bytes) {
 		return nil
 	}
 	return problem.New(wire.CodeOverloaded, "too many large bodies are on their way")
@@ -204,7 +210,10 @@ func (t *Ticket) TryReserveAnswer(bytes int) bool {
 // ReserveAnswer reserves memory for an answer before it is built. It waits briefly for the memory, and returns an
 // overloaded error if it gets none.
 func (t *Ticket) ReserveAnswer(ctx context.Context, bytes int) error {
-	if budget := t.Control.answers; bytes < largeTransfer || budget.wait(ctx, t.transferIn(budget), bytes) {
+	if bytes < largeTransfer {
+		return nil
+	}
+	if budget := t.Control.answers; budget.wait(ctx, t.transferIn(budget), bytes) {
 		return nil
 	}
 	return problem.New(wire.CodeOverloaded, "too many large answers are on their way")

@@ -16,7 +16,7 @@ func TestP15_RefusalsThatAreDueTogetherRunAFewAtATime(t *testing.T) {
 			return ticket.AwaitSlot(ctx, Common, 0, nil, func() {}) != nil
 		},
 		"paced": func(ctx context.Context, ticket *Ticket) bool {
-			ticket.PaceRefusal(ctx, nil)
+			ticket.PaceRefusal(ctx)
 			return ctx.Err() != nil
 		},
 	} {
