@@ -84,10 +84,8 @@ func (k *lock) recordFailedLookup(ctx context.Context, reason string) {
 	if err != nil {
 		return
 	}
-	stopCatching := k.catchForwardedSignals()
-	defer stopCatching()
-	var noLease *client.Lease
-	k.recordFailedStart(ctx, noLease, reason)
+	defer k.catchForwardedSignals()()
+	k.recordFailedStart(ctx, nil, reason) // nil: we don't hold the lease
 }
 
 // recordFailedStart stores the failed start in the job's record. It does nothing unless the job runs once. l is nil
@@ -156,10 +154,11 @@ func (f *failedStart) shouldRecord(ctx context.Context) bool {
 	if err != nil || !due {
 		return false
 	}
-	// Parse the record that Check has just read. The lease's state is not needed for that.
-	stored, hasRecord := lastruns.Judge(rundetails.Of(f.turn).Stored, nil)
+	// Parse the record that Check has just read. ok is false if there is none. The nil is the lease, which is not
+	// needed here.
+	stored, ok := lastruns.Judge(rundetails.Of(f.turn).Stored, nil)
 	ours.Holder = f.claim.Holder
-	return !hasRecord || !wouldHide(ours, stored)
+	return !ok || !wouldHide(ours, stored)
 }
 
 // wouldHide reports whether recording our failed start (ours) would overwrite a run that should be kept. stored is the

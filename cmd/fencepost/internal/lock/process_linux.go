@@ -121,15 +121,10 @@ func parseProcessStat(pid int, stat []byte) (p processInfo, ok bool) {
 // can't catch them, and they would kill this process. Call it only after the command has started, or the command
 // would inherit the setting.
 func ignoreReservedSignals() {
-	const (
-		sigIgn          = 1
-		signalMaskBytes = 8
-		kernelSIGRTMIN  = 32
-		glibcSIGRTMIN   = 34
-	)
-	for _, s := range []uintptr{kernelSIGRTMIN, glibcSIGRTMIN} {
-		action := [4]uint64{sigIgn} // struct sigaction begins with the handler
-		unix.RawSyscall6(unix.SYS_RT_SIGACTION, s, uintptr(unsafe.Pointer(&action)), 0, signalMaskBytes, 0, 0)
+	const ignore, maskBytes = 1, 8        // SIG_IGN, and the size of the kernel's signal mask
+	for _, s := range []uintptr{32, 34} { // SIGRTMIN as the kernel and as glibc define it
+		action := [4]uint64{ignore} // struct sigaction begins with the handler
+		unix.RawSyscall6(unix.SYS_RT_SIGACTION, s, uintptr(unsafe.Pointer(&action)), 0, maskBytes, 0, 0)
 	}
 }
 

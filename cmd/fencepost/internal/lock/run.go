@@ -66,14 +66,12 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if k.RunsOnce() {
 		return k.runOnce(ctx, c)
 	}
-	stopCatching := k.catchForwardedSignals()
-	defer stopCatching()
+	defer k.catchForwardedSignals()()
 	l, err := k.acquireFenced(ctx, c)
 	if err != nil {
 		return err
 	}
-	var noSuccessToRecord func() error
-	return k.runCommand(l, noSuccessToRecord)
+	return k.runCommand(l, nil) // nil: there is no success to record
 }
 
 // reportRenewal tells the watcher that the lease's deadline has moved. It never blocks.
@@ -94,8 +92,7 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 	defer endWait()
 	var l *client.Lease
 	var err error
-	began := time.Now()
-	stopReporting := tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
+	began, stopReporting := time.Now(), tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
 	interruptedBy := k.runInterruptibly(cancel, func() {
 		l, err = c.Acquire(bounded, k.Name, k.Options()...)
 		if heldForFailedStart(err) {
@@ -104,8 +101,7 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 		}
 	})
 	if interruptedBy == nil && ctx.Err() == nil {
-		reported := stopReporting()
-		if reported && err == nil {
+		if stopReporting() && err == nil {
 			say(k.progress(), "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
 		}
 		if errors.Is(err, client.ErrHeld) {
@@ -179,8 +175,7 @@ func (k *lock) runCommand(l *client.Lease, recordSuccess func() error) error {
 	sv.messages = k.Stderr
 	status, lost := sv.run()
 	k.setDetails(detailsOfExit(began, k.now(), status))
-	exitedByItself := status.Exited() && lost == nil
-	leftoverErr := sv.stopLeftovers(exitedByItself)
+	leftoverErr := sv.stopLeftovers(status.Exited() && lost == nil)
 	w.dismiss()
 	g.terminal.takeBack(status)
 	result := exitOf(status)
@@ -207,10 +202,10 @@ func (k *lock) runCommand(l *client.Lease, recordSuccess func() error) error {
 		k.release(l, releaseTimeout)
 	}
 	k.recheckFence()
-	// The result of storing a success outweighs a lost lease, because the cluster accepts that write only if nobody
-	// else has had the lease. An at-most-once job stores no success at its end.
-	triedToStoreSuccess := recording && !k.Once.AtMostOnce
-	if lost != nil && !triedToStoreSuccess {
+	// A lost lease gives ExitLost, with one exception. If recordSuccess has tried to store a success, its result
+	// decides, because the cluster accepts that write only if nobody else has had the lease. The exception doesn't
+	// apply to an at-most-once job, which stores no success at its end.
+	if lost != nil && (!recording || k.Once.AtMostOnce) {
 		return exit.With(ExitLost, lost)
 	}
 	if k.RunsOnce() {

@@ -52,8 +52,8 @@ func readActivity(pid int) (a activity, ok bool) {
 	return a, err == nil
 }
 
-// init initializes the fields that don't come from the watcher's arguments.
-func (j *watchedJob) init() {
+// initOwnFields initializes the fields that don't come from the watcher's arguments.
+func (j *watchedJob) initOwnFields() {
 	j.lockPid = os.Getppid()
 	j.known = map[processID]bool{j.command: true}
 	j.commandPidfd = -1

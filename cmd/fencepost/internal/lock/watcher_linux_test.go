@@ -150,7 +150,7 @@ func TestTheWatcherFreezesTheJobOutsideItsGroupToo(t *testing.T) {
 	command, _ := readProcess(cmd.Process.Pid)
 	session, _ := unix.Getsid(0)
 	job := watchedJob{command: command.processID, session: session}
-	job.init()
+	job.initOwnFields()
 	defer job.kill()
 	var child int
 	if _, err := fmt.Fscan(out, &child); err != nil {

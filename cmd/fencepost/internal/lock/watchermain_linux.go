@@ -45,7 +45,7 @@ func RunWatcher() {
 	if _, err := fmt.Sscan(os.Args[1], &job.command.pid, &job.command.started, &job.session, &job.mark); err != nil {
 		os.Exit(2)
 	}
-	job.init()
+	job.initOwnFields()
 	if err := awaitLockDeathOrDeadline(&job); err != nil {
 		os.Exit(1)
 	}
