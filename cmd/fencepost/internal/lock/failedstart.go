@@ -84,8 +84,10 @@ func (k *lock) recordFailedLookup(ctx context.Context, reason string) {
 	if err != nil {
 		return
 	}
-	defer k.catchForwardedSignals()()
-	k.recordFailedStart(ctx, nil, reason) // nil: we don't hold the lease
+	stopCatching := k.catchForwardedSignals()
+	defer stopCatching()
+	var noLease *client.Lease
+	k.recordFailedStart(ctx, noLease, reason)
 }
 
 // recordFailedStart stores the failed start in the job's record. It does nothing unless the job runs once. l is nil
@@ -154,11 +156,10 @@ func (f *failedStart) shouldRecord(ctx context.Context) bool {
 	if err != nil || !due {
 		return false
 	}
-	// Parse the record that Check has just read. ok is false if there is none. The nil is the lease, which is not
-	// needed here.
-	stored, ok := lastruns.Judge(rundetails.Of(f.turn).Stored, nil)
+	// Parse the record that Check has just read. The lease's state is not needed for that.
+	stored, hasRecord := lastruns.Judge(rundetails.Of(f.turn).Stored, nil)
 	ours.Holder = f.claim.Holder
-	return !ok || !wouldHide(ours, stored)
+	return !hasRecord || !wouldHide(ours, stored)
 }
 
 // wouldHide reports whether recording our failed start (ours) would overwrite a run that should be kept. stored is the

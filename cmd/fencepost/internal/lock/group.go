@@ -65,7 +65,8 @@ func startGroup(path string, argv, env []string, w *watcher) (*group, error) {
 		g.reap()
 	}()
 	if err := <-started; err != nil {
-		g.terminal.takeBack(0) // return to the foreground; 0 stands in for the exit status, as there is no command
+		var noStatus syscall.WaitStatus
+		g.terminal.takeBack(noStatus)
 		return nil, err
 	}
 	ignoreReservedSignals()
@@ -165,10 +166,10 @@ func (g *group) kill() error {
 		for _, p := range g.tree.descendants() {
 			if !killed[p.pid] {
 				killed[p.pid] = true
-				// If p leads its process group, or is in another session than lock (a daemon), the job has created that
-				// group. Then kill the whole group, which a concurrent fork can't escape. Ids up to 1 are left out,
-				// because kill(2) gives 0 and -1 other meanings.
-				if p.group > 1 && (p.group == p.pid || p.daemon) {
+				// Prefer to kill a whole group, which a concurrent fork can't escape. Ids up to 1 are left out, because
+				// kill(2) gives 0 and -1 other meanings.
+				jobCreatedGroup := p.group == p.pid || p.daemon
+				if p.group > 1 && jobCreatedGroup {
 					sendSignal(-p.group, syscall.SIGKILL)
 				}
 				err = cmp.Or(err, sendSignal(p.pid, syscall.SIGKILL))
@@ -196,6 +197,9 @@ func sendSignal(pid int, s syscall.Signal) error {
 	return nil
 }
 
+// processGroupExists probes a process group with signal 0, which delivers nothing.
+func processGroupExists(id int) bool { return syscall.Kill(-id, 0) != syscall.ESRCH }
+
 // hasStoppedDescendant reports whether some descendant is stopped although the command itself is not.
 func (g *group) hasStoppedDescendant() bool {
 	found := false
@@ -212,7 +216,7 @@ func (g *group) hasStoppedDescendant() bool {
 // only the watcher is left, empty dismisses it: it kills the watcher, which has nothing left to watch.
 func (g *group) empty() bool {
 	childless := g.reapOrphans()
-	g.groupGone = g.groupGone || syscall.Kill(-g.id, 0) == syscall.ESRCH // signal 0 only tests whether the group exists
+	g.groupGone = g.groupGone || !processGroupExists(g.id)
 	if !g.groupGone {
 		return false
 	}

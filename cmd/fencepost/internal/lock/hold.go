@@ -186,7 +186,8 @@ func (sv *supervisor) nextDeadlineCheck() time.Duration {
 // termSent is true if the job has already received TERM because renewals failed.
 func (sv *supervisor) killDelayAfterLoss(lost error, termSent bool) time.Duration {
 	why, ok := errors.AsType[*client.LostError](lost)
-	if ok && why.Reason != client.LostDeadline { // the cluster reported the loss; our deadline did not cause it
+	reportedByCluster := ok && why.Reason != client.LostDeadline
+	if reportedByCluster {
 		return clusterLossKillDelay
 	}
 	if termSent {
@@ -195,9 +196,8 @@ func (sv *supervisor) killDelayAfterLoss(lost error, termSent bool) time.Duratio
 	// The deadline passed without a TERM, so the machine slept or lock was frozen. If nobody else can have the lease
 	// yet, the job gets up to half of the time until then. Otherwise it may already be running concurrently with its
 	// successor, and gets no time at all.
-	// margin is the time from now until somebody else can get the lease. It is negative if that moment has passed.
-	margin := time.Until(sv.lease.Deadline()) + sv.lease.TTL()/10
-	return max(0, min(clusterLossKillDelay, margin/2).Truncate(time.Millisecond))
+	untilNextHolder := time.Until(sv.lease.Deadline()) + sv.lease.TTL()/10
+	return max(0, min(clusterLossKillDelay, untilNextHolder/2).Truncate(time.Millisecond))
 }
 
 // untilTerm returns the time until the job must get TERM, unless the lease is renewed first.

@@ -46,7 +46,8 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 	if !k.WaitGiven {
 		k.Wait = turn.Patience() // one period, or a day for a job that runs once per value
 	}
-	defer k.catchForwardedSignals()()
+	stopCatching := k.catchForwardedSignals()
+	defer stopCatching()
 	l, err := k.acquireFenced(ctx, c)
 	if err != nil {
 		return err
@@ -69,13 +70,14 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 func (k *lock) checkDue(ctx context.Context, c *client.Client, turn *client.OnceTurn) (client.OnceRun, bool, error) {
 	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
 	defer cancel()
-	defer tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)() // if this takes long, print why
+	stopReporting := tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
+	defer stopReporting()
 	var warnedAt time.Time
 	for {
 		run, due, err := turn.Check(bounded)
-		// Return, unless the wait is unlimited, the cluster is unavailable, and ctx is still live. In that one case,
-		// the client has given up after its patience although we want to keep waiting, so we retry.
-		if k.Wait != client.Forever || !errors.Is(err, client.ErrUnavailable) || ctx.Err() != nil {
+		// The client gives up after its patience, even if we want to wait forever.
+		retry := k.Wait == client.Forever && errors.Is(err, client.ErrUnavailable) && ctx.Err() == nil
+		if !retry {
 			return run, due, err
 		}
 		if time.Since(warnedAt) >= warnAgainAfter {
@@ -200,8 +202,8 @@ func changesPeriod(run client.OnceRun, length time.Duration, zone *time.Location
 	sincePeriodStart := max(0, run.Started.Sub(run.Period))
 	for week := range 53 {
 		_, other := run.Started.AddDate(0, 0, 7*week).In(zone).Zone()
-		// shiftedStart is how long after the period's start the run would begin under the other offset.
-		if shiftedStart := sincePeriodStart + time.Duration(offset-other)*time.Second; shiftedStart < 0 || shiftedStart >= length {
+		shift := time.Duration(offset-other) * time.Second
+		if shifted := sincePeriodStart + shift; shifted < 0 || shifted >= length {
 			return true
 		}
 	}

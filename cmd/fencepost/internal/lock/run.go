@@ -66,12 +66,14 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if k.RunsOnce() {
 		return k.runOnce(ctx, c)
 	}
-	defer k.catchForwardedSignals()()
+	stopCatching := k.catchForwardedSignals()
+	defer stopCatching()
 	l, err := k.acquireFenced(ctx, c)
 	if err != nil {
 		return err
 	}
-	return k.runCommand(l, nil) // nil: there is no success to record
+	var noSuccessToRecord func() error
+	return k.runCommand(l, noSuccessToRecord)
 }
 
 // reportRenewal tells the watcher that the lease's deadline has moved. It never blocks.
@@ -92,7 +94,8 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 	defer endWait()
 	var l *client.Lease
 	var err error
-	began, stopReporting := time.Now(), tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
+	began := time.Now()
+	stopReporting := tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
 	interruptedBy := k.runInterruptibly(cancel, func() {
 		l, err = c.Acquire(bounded, k.Name, k.Options()...)
 		if heldForFailedStart(err) {
@@ -101,7 +104,8 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 		}
 	})
 	if interruptedBy == nil && ctx.Err() == nil {
-		if stopReporting() && err == nil {
+		reported := stopReporting()
+		if reported && err == nil {
 			say(k.progress(), "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
 		}
 		if errors.Is(err, client.ErrHeld) {
@@ -175,7 +179,8 @@ func (k *lock) runCommand(l *client.Lease, recordSuccess func() error) error {
 	sv.messages = k.Stderr
 	status, lost := sv.run()
 	k.setDetails(detailsOfExit(began, k.now(), status))
-	leftoverErr := sv.stopLeftovers(status.Exited() && lost == nil)
+	exitedByItself := status.Exited() && lost == nil
+	leftoverErr := sv.stopLeftovers(exitedByItself)
 	w.dismiss()
 	g.terminal.takeBack(status)
 	result := exitOf(status)
@@ -202,10 +207,10 @@ func (k *lock) runCommand(l *client.Lease, recordSuccess func() error) error {
 		k.release(l, releaseTimeout)
 	}
 	k.recheckFence()
-	// A lost lease gives ExitLost, with one exception. If recordSuccess has tried to store a success, its result
-	// decides, because the cluster accepts that write only if nobody else has had the lease. The exception doesn't
-	// apply to an at-most-once job, which stores no success at its end.
-	if lost != nil && (!recording || k.Once.AtMostOnce) {
+	// The result of storing a success outweighs a lost lease, because the cluster accepts that write only if nobody
+	// else has had the lease. An at-most-once job stores no success at its end.
+	triedToStoreSuccess := recording && !k.Once.AtMostOnce
+	if lost != nil && !triedToStoreSuccess {
 		return exit.With(ExitLost, lost)
 	}
 	if k.RunsOnce() {

@@ -109,15 +109,17 @@ func (t *terminal) takeBack(s syscall.WaitStatus) {
 	}
 	signal.Ignore(syscall.SIGTTOU) // our last messages may come from the background
 	foreground := t.foreground()
-	// Do nothing after a hangup. Also leave the terminal to a group other than the job's, as long as that group exists
-	// (signal 0 tests that).
-	if foreground <= 0 || foreground != t.jobGroup && syscall.Kill(-foreground, 0) != syscall.ESRCH {
+	if hungUp := foreground <= 0; hungUp {
+		return
+	}
+	if foreground != t.jobGroup && processGroupExists(foreground) { // another group, such as the shell's, keeps the terminal
 		return
 	}
 	setTerminalGroup(t.fd, t.ownGroup)
 	syscall.Kill(-t.ownGroup, syscall.SIGCONT) // a process of our group may have been waiting for the terminal
-	// If the command died of an INT or QUIT that we did not forward, take it that the signal came from the keyboard.
-	if !t.forwardedInterrupt && s.Signaled() && (s.Signal() == syscall.SIGINT || s.Signal() == syscall.SIGQUIT) {
+	diedOfInterrupt := s.Signaled() && (s.Signal() == syscall.SIGINT || s.Signal() == syscall.SIGQUIT)
+	fromKeyboard := diedOfInterrupt && !t.forwardedInterrupt
+	if fromKeyboard {
 		syscall.Kill(-t.ownGroup, s.Signal()) // lock itself catches this signal, and survives
 	}
 }

@@ -71,9 +71,8 @@ func (t *processTree) descendants() []descendant {
 	}
 	add(t.self, false)
 	for i := 0; i < len(found); i++ {
-		// A process's children are supervised if the process itself is, or if it is a nested lock. We take any process
-		// with the same name as ours for a nested lock.
-		add(found[i].pid, found[i].supervised || found[i].name == self.name)
+		isNestedLock := found[i].name == self.name
+		add(found[i].pid, found[i].supervised || isNestedLock)
 	}
 	return found
 }

@@ -54,7 +54,11 @@ func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Cl
 			}
 		}
 	}()
-	return func() bool { cancel(); <-done; return printed }
+	return func() bool {
+		cancel()
+		<-done
+		return printed
+	}
 }
 
 // timedOut reports whether a call has failed with no known cause other than a timeout. The client returns an
