@@ -100,14 +100,14 @@ func isLoopback(address string) bool {
 // loadTLS loads the node's certificates into c.Node. It fails if the TLS flags are incomplete, or a file is unusable.
 func (c *Config) loadTLS() (err error) {
 	cfg, api, raft, log := &c.Node, c.HTTPTLS, c.RaftTLS, c.Node.Logger
+	raftFlagsIncomplete := raft != (certs.Files{}) && (raft.Cert == "" || raft.Key == "" || raft.CA == "")
+	apiFlagsWithoutCert := api.Cert == "" && api != (certs.Files{})
 	switch {
-	// Some of Raft's TLS flags are set, but not all.
-	case raft != (certs.Files{}) && (raft.Cert == "" || raft.Key == "" || raft.CA == ""):
+	case raftFlagsIncomplete:
 		return exit.UsageError(errors.New("--raft-tls-cert, --raft-tls-key and --raft-tls-ca go together: all three or none"))
 	case (api.Cert == "") != (api.Key == ""):
 		return exit.UsageError(errors.New("--tls-cert and --tls-key go together: one of them is missing"))
-	// The API has a CA flag, but no certificate.
-	case api.Cert == "" && api != (certs.Files{}):
+	case apiFlagsWithoutCert:
 		return exit.UsageError(errors.New("--tls-ca (or FENCEPOST_TLS_CA) and --tls-client-ca are of an API that is served over TLS: --tls-cert and --tls-key are missing"))
 	}
 	if raft.Cert != "" {

@@ -19,9 +19,8 @@ import (
 // different machine than the node.
 func Check(c Config) error {
 	c.setSingleNodeDefaults()
-	// Create a nameless, unfiltered logger only to validate the log level.
-	_, badLog := c.Log.newLogger(io.Discard, "", nil)
-	errs := []error{badLog, c.checkListeners(), checkProfileAddress(c.PprofAddr), c.checkPermissions()}
+	_, badLogLevel := c.Log.newLogger(io.Discard, "")
+	errs := []error{badLogLevel, c.checkListeners(), checkProfileAddress(c.PprofAddr), c.checkPermissions()}
 	if c.MemoryLimit != "" {
 		_, err := parseBytes(c.MemoryLimit)
 		errs = append(errs, err)

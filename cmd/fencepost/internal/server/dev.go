@@ -89,8 +89,9 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout io.Writer,
 	for i, cfg := range nodes {
 		cfg.Logger = log.Named(cfg.Name)
 		wg.Go(func() {
-			// "": no separate port for health probes. CatchUp flushes the log if a broken node exits the process.
-			if errs[i] = serveNode(ctx, cfg.HTTPAddr, "", cfg, httpapi.Options{}, sharedMetrics, writer.CatchUp, input.wrap); errs[i] != nil {
+			const noProbeAddr = ""
+			errs[i] = serveNode(ctx, cfg.HTTPAddr, noProbeAddr, cfg, httpapi.Options{}, sharedMetrics, writer.CatchUp, input.wrap)
+			if errs[i] != nil {
 				stop() // if one node fails, stop all of them
 			}
 		})
@@ -123,9 +124,9 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout io.Writer,
 // that it could not reach.
 func (c DevConfig) newLogger(writer *logwriter.Writer) (hclog.Logger, error) {
 	if hclog.LevelFromString(c.Log.Level) < hclog.Error {
-		return c.Log.newLogger(writer, "dev", nil) // nil: hide nothing
+		return c.Log.newLogger(writer, "dev")
 	}
-	return c.Log.newLogger(writer, "dev", isHarmlessRaftError)
+	return c.Log.newLoggerExcluding(writer, "dev", isHarmlessRaftError)
 }
 
 // reportStop prints that the cluster has stopped. If err is not nil, it returns err instead, with a hint if a port was

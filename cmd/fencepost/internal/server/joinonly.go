@@ -27,7 +27,7 @@ func (c *Config) checkJoinOnly(ctx context.Context) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if id.ClusterID != "" { // the node has data
+	if hasData := id.ClusterID != ""; hasData {
 		return nil
 	}
 	credentials := survey.Credentials{TLS: c.Node.HTTPTLS, Sign: c.Node.SignRequest}

@@ -36,8 +36,9 @@ func limitMemory(flagValue string, cgroupBytes int64) error {
 func parseBytes(s string) (int64, error) {
 	n, err := options.ParseSize(s)
 	hasUnit := strings.ContainsFunc(s, unicode.IsLetter)
-	// Refuse a size that is malformed, zero or absurdly large, and a small one without a unit.
-	if err != nil || n < 1 || n > math.MaxInt64/2 || n < 1<<20 && !hasUnit {
+	outOfRange := n < 1 || n > math.MaxInt64/2
+	unitForgotten := n < 1<<20 && !hasUnit
+	if err != nil || outOfRange || unitForgotten {
 		return 0, errors.New("--memory-limit must be a size such as 512MiB or 2GiB")
 	}
 	return int64(n), nil
@@ -57,8 +58,9 @@ func cgroupLimit() int64 {
 // memoryUse returns the size of the live heap, and how large it may grow: three quarters of the memory limit. Both
 // are 0 without a limit. The last quarter is left for garbage, or the collector would run constantly.
 func memoryUse() (used, limit uint64) {
-	memoryLimit := debug.SetMemoryLimit(-1) // a negative argument only reads the limit
-	if memoryLimit == math.MaxInt64 {       // Go's value for no limit
+	const onlyRead, unlimited = -1, math.MaxInt64
+	memoryLimit := debug.SetMemoryLimit(onlyRead)
+	if memoryLimit == unlimited {
 		return 0, 0
 	}
 	alive := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}

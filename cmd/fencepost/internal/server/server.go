@@ -62,7 +62,7 @@ func Run(ctx context.Context, c Config, writer *logwriter.Writer) error {
 		return err
 	}
 	writer.SetJSON(c.Log.JSON)
-	log, err := c.Log.newLogger(writer, c.Node.Name, nil) // nil: drop no messages
+	log, err := c.Log.newLogger(writer, c.Node.Name)
 	if err != nil {
 		return err
 	}
@@ -95,9 +95,13 @@ func Run(ctx context.Context, c Config, writer *logwriter.Writer) error {
 // unwrapped returns the node as it is. Pass it to serveNode as wrap if no calls need to be intercepted.
 func unwrapped(node *cluster.Node) httpapi.Node { return node }
 
-// newLogger returns a logger with these settings. exclude may be nil; otherwise the logger drops the messages for which
-// exclude returns true.
-func (o Log) newLogger(to io.Writer, name string, exclude func(hclog.Level, string, ...any) bool) (hclog.Logger, error) {
+// newLogger returns a logger with these settings.
+func (o Log) newLogger(to io.Writer, name string) (hclog.Logger, error) {
+	return o.newLoggerExcluding(to, name, nil)
+}
+
+// newLoggerExcluding returns a logger that drops the messages for which exclude returns true. exclude may be nil.
+func (o Log) newLoggerExcluding(to io.Writer, name string, exclude func(hclog.Level, string, ...any) bool) (hclog.Logger, error) {
 	l := hclog.LevelFromString(o.Level)
 	if l == hclog.NoLevel {
 		return nil, exit.UsageError(fmt.Errorf("log level %q is none of trace, debug, info, warn, error", o.Level))
@@ -177,7 +181,10 @@ func newAPIServer(l net.Listener, node *cluster.Node, served httpapi.Node, cfg c
 		server.ErrorLog = cfg.HTTPTLS.ErrorLog(server.ErrorLog)
 		// Idle closes an idle connection if its client certificate is no longer accepted.
 		countConnections := server.ConnState
-		server.ConnState = func(c net.Conn, s http.ConnState) { countConnections(c, s); cfg.HTTPTLS.Idle(c, s) }
+		server.ConnState = func(c net.Conn, s http.ConnState) {
+			countConnections(c, s)
+			cfg.HTTPTLS.Idle(c, s)
+		}
 	}
 	return server, handler, l
 }
