@@ -94,7 +94,8 @@ func (n *Node) release(ctx context.Context, name string, tokens []uint64) error 
 
 func (n *Node) read(ctx context.Context, visit func(*fsm.State)) error {
 	return retry(ctx, func() error {
-		_, err := n.Read(ctx, false, visit) // false: not a stale read
+		const allowStale = false
+		_, err := n.Read(ctx, allowStale, visit)
 		return err
 	})
 }

@@ -34,8 +34,8 @@ func (n *Node) replace(ctx context.Context, req request) (answer, error) {
 		return answer{}, err
 	}
 	tokens := tokensOf(holders)
-	// Take begins as the number of free slots. The loop below adds those of the replaced holders.
-	next := &successor{Holder: fmt.Sprintf("successor of token %d", tokens[0]), Slots: lease.Slots, Take: lease.Slots - lease.Used()}
+	freeSlots := lease.Slots - lease.Used()
+	next := &successor{Holder: fmt.Sprintf("successor of token %d", tokens[0]), Slots: lease.Slots, Take: freeSlots}
 
 	n.mu.Lock()
 	defer n.mu.Unlock()
