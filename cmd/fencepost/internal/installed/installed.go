@@ -68,8 +68,8 @@ func (s Start) checkUsualPaths(config, dataDir string) error {
 // checkImage refuses the start if the container image's volume has this node's data, but s uses another directory.
 func (s Start) checkImage(volume string) error {
 	id, _ := datadir.ReadIdentity(volume)
-	// The start is fine if the volume has no member's data, has another node's, or is the directory that s uses.
-	if id.ClusterID == "" || id.Name != s.Name || sameFile(volume, s.DataDir) {
+	volumeHasThisNode := id.ClusterID != "" && id.Name == s.Name
+	if !volumeHasThisNode || sameFile(volume, s.DataDir) {
 		return nil
 	}
 	return s.refusal("the image", volume, "To use the image's directory, add: --data-dir "+volume)
@@ -78,8 +78,8 @@ func (s Start) checkImage(volume string) error {
 // checkUnit refuses the start if the systemd unit runs the same node with another data directory, which has data or
 // may have some.
 func (s Start) checkUnit(u unit) error {
-	// The start is fine if there is no unit, the unit runs another node, or it uses the same directory as s.
-	if u.config == "" || !s.isNodeOf(u.config) || sameFile(u.dataDir, s.DataDir) {
+	unitRunsThisNode := u.config != "" && s.isNodeOf(u.config)
+	if !unitRunsThisNode || sameFile(u.dataDir, s.DataDir) {
 		return nil
 	}
 	// The unit's data could be on a volume that is not mounted, or be unreadable for this user.
