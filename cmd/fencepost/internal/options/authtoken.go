@@ -72,8 +72,7 @@ func ReadToken(path string) (token string, readableOnce bool, err error) {
 		return "", false, fmt.Errorf("%w, and save the file as UTF-8", err) // Windows PowerShell's > writes UTF-16
 	}
 	info, err := os.Stat(path)
-	// The file counts as readable only once if it is not a regular file, such as a pipe, or if its path names an open
-	// file descriptor.
-	readableOnce = err == nil && !info.Mode().IsRegular() || path == "/dev/stdin" || strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
-	return token, readableOnce, nil
+	isSpecial := err == nil && !info.Mode().IsRegular() // such as a pipe
+	namesDescriptor := path == "/dev/stdin" || strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
+	return token, isSpecial || namesDescriptor, nil
 }

@@ -112,7 +112,8 @@ func (s Sources) fromEnvironment(flags *pflag.FlagSet) error {
 	// 'fencepost lock' sets FENCEPOST_LEASE and FENCEPOST_TOKEN for its job. A --token on the command line need not
 	// belong to that lease, so FENCEPOST_LEASE is then ignored. --force is used instead of a token, so with it
 	// FENCEPOST_TOKEN is ignored.
-	ignored["lease"], ignored["token"] = flags.Changed("token"), flags.Changed("force")
+	ignored["lease"] = flags.Changed("token")
+	ignored["token"] = flags.Changed("force")
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := os.Getenv(Variable(f.Name))
 		if f.Changed || value == "" || !settable(f) || ignored[f.Name] || Has(f, NoVariable) {
@@ -184,6 +185,9 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 	return nil
 }
 
+// isExplicitNull reports whether n is written as "null" or "~". YAML gives a key without any value the tag !!null, too.
+func isExplicitNull(n *yaml.Node) bool { return n.Tag == "!!null" && n.Value != "" }
+
 // setFromFile sets a flag to a YAML value. The items of a stringArray flag or a Pairs flag may contain commas, so
 // they are set one by one, instead of being joined into one string.
 func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
@@ -212,11 +216,10 @@ func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
 			err = errors.Join(err, flags.Set(f.Name, item.Value))
 		}
 	case isPairs && n.Kind == yaml.MappingNode:
-		// A mapping's Content alternates keys and values. Skip a pair whose value is an explicit null, but keep a key
-		// without any value.
 		for i := 0; i+1 < len(n.Content); i += 2 {
-			if v := n.Content[i+1]; v.Tag != "!!null" || v.Value == "" {
-				pairs.add(n.Content[i].Value, v.Value)
+			key, v := n.Content[i], n.Content[i+1]
+			if !isExplicitNull(v) {
+				pairs.add(key.Value, v.Value)
 			}
 		}
 	default:
@@ -291,8 +294,7 @@ func flagValue(n *yaml.Node) (string, error) {
 	case yaml.SequenceNode:
 		parts := make([]string, len(n.Content))
 		for i, item := range n.Content {
-			// Refuse a nested item, and an explicit "null" or "~". An item without any value counts as "".
-			if item.Kind != yaml.ScalarNode || item.Tag == "!!null" && item.Value != "" {
+			if item.Kind != yaml.ScalarNode || isExplicitNull(item) {
 				return "", errors.New("must be a list of plain values")
 			}
 			parts[i] = item.Value

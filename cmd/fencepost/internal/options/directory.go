@@ -43,9 +43,9 @@ func DirectoryAdvice(cmd *cobra.Command, err error) string {
 			paths = append(paths, f.Value.String())
 		}
 	})
-	// The argument of a snapshot subcommand is a path, too, and must exist. The exception is 'save' without --keep,
-	// whose argument names a file to create.
-	if cmd.HasParent() && cmd.Parent().Name() == "snapshot" && (cmd.Name() != "save" || cmd.Flags().Changed("keep")) {
+	argumentIsPath := cmd.HasParent() && cmd.Parent().Name() == "snapshot"
+	createsFile := cmd.Name() == "save" && !cmd.Flags().Changed("keep") // so the path need not exist
+	if argumentIsPath && !createsFile {
 		paths = append(paths, cmd.Flags().Args()...)
 	}
 	for _, path := range paths {

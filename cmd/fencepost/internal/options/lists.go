@@ -17,7 +17,8 @@ import (
 
 // Pairs adds a flag for key=value pairs, which may be repeated.
 func Pairs(f *pflag.FlagSet, to *map[string]string, name, usage string) {
-	addFlag(f, &pairsValue{to}, true, name, usage) // true: the help shows no default
+	const hideDefault = true
+	addFlag(f, &pairsValue{to}, hideDefault, name, usage)
 }
 
 // pairsValue is the pflag.Value of a flag that Pairs has added.
@@ -74,11 +75,12 @@ func splitPairs(s string) []string {
 	// Otherwise, a comma begins a new pair only if it is outside quotes, and is followed by a simple key and "=".
 	var pairs []string
 	start := 0
-	// For each such comma, at[0] is the comma's position, and at[2] is where the key after it begins.
 	for _, at := range regexp.MustCompile(`,\s*([\pL\pN_./-]+=)`).FindAllStringSubmatchIndex(s, -1) {
-		if pair := s[start:at[0]]; strings.Count(pair, `"`)%2 == 0 { // an even number of quotes: the comma is outside them
+		commaAt, nextKeyAt := at[0], at[2]
+		pair := s[start:commaAt]
+		if outsideQuotes := strings.Count(pair, `"`)%2 == 0; outsideQuotes {
 			pairs = append(pairs, pair)
-			start = at[2]
+			start = nextKeyAt
 		}
 	}
 	return append(pairs, s[start:])

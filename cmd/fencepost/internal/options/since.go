@@ -11,8 +11,8 @@ import (
 
 // Since adds a flag for a time in the past, which the user gives as a time or as a duration before now.
 func Since(f *pflag.FlagSet, to *time.Time, name, usage string) {
-	// The argument true keeps the help from showing a default.
-	addFlag(f, sinceValue{to}, true, name, usage+`: a duration such as 12h, or a local time such as "2026-12-24 22:00"`)
+	const hideDefault = true
+	addFlag(f, sinceValue{to}, hideDefault, name, usage+`: a duration such as 12h, or a local time such as "2026-12-24 22:00"`)
 }
 
 type sinceValue struct{ to *time.Time }

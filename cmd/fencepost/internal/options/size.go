@@ -48,20 +48,20 @@ func ParseSize(text string) (uint64, error) {
 	if n, err := Decimal[uint64](text); err == nil { // a plain number of bytes, without a unit
 		return n, nil
 	}
-	// parts[1] is the number, which may have a fraction, and parts[2] is the unit.
 	parts := regexp.MustCompile(`^\+?(\d{1,30}(?:\.\d{1,30})?)[\s\p{Zs}]*(b|bytes?|[kmgt]i?b?)$`).FindStringSubmatch(strings.ToLower(text))
 	if parts == nil {
 		return 0, errors.New("must be " + sizeExample)
 	}
-	number, _ := new(big.Rat).SetString(parts[1]) // always decimal, even after a leading zero
-	number.Mul(number, new(big.Rat).SetUint64(unitBytes(parts[2])))
+	digits, unit := parts[1], parts[2]
+	number, _ := new(big.Rat).SetString(digits) // always decimal, even after a leading zero
+	number.Mul(number, new(big.Rat).SetUint64(unitBytes(unit)))
 	whole := new(big.Int).Quo(number.Num(), number.Denom()) // number, now in bytes, rounded down
 	switch {
 	case !whole.IsInt64():
 		return 0, errors.New("is too large")
 	// A fraction of a byte is usually dropped, as in 0.1KiB. But refuse it in two cases: if the size would become 0,
 	// which switches some settings off, or if the unit is bytes, as in 1.5B.
-	case !number.IsInt() && (whole.Sign() == 0 || unitBytes(parts[2]) == 1):
+	case !number.IsInt() && (whole.Sign() == 0 || unitBytes(unit) == 1):
 		return 0, errors.New("must be a whole number of bytes")
 	}
 	return whole.Uint64(), nil

@@ -26,13 +26,16 @@ const (
 // Number adds a flag for a whole number between least and most, inclusive. The flag stores its value in *to, whose
 // current value is the default.
 func Number[T int | uint64](f *pflag.FlagSet, to *T, name string, least, most T, usage string) {
-	// The "" is the hint for errors, of which there is none yet. The help shows a default only if it is not 0.
-	addFlag(f, &Limited[T]{to, least, most, "a whole number in decimal digits", Decimal[T], ""}, *to == 0, name, usage)
+	v := &Limited[T]{to: to, Least: least, Most: most, syntax: "a whole number in decimal digits", parse: Decimal[T]}
+	hideDefault := *to == 0
+	addFlag(f, v, hideDefault, name, usage)
 }
 
 // Duration is like Number, but for a duration.
 func Duration(f *pflag.FlagSet, to *time.Duration, name string, least, most time.Duration, usage string) {
-	addFlag(f, &Limited[time.Duration]{to, least, most, "a duration such as 10s, 1m30s or 1d", wire.ParseDuration, ""}, *to == 0, name, usage)
+	v := &Limited[time.Duration]{to: to, Least: least, Most: most, syntax: "a duration such as 10s, 1m30s or 1d", parse: wire.ParseDuration}
+	hideDefault := *to == 0
+	addFlag(f, v, hideDefault, name, usage)
 }
 
 // HintOnRefusal sets a hint that is appended to the error for an invalid value. The flag must have been added by the
@@ -91,9 +94,9 @@ func Decimal[T int | uint64](s string) (T, error) {
 
 // Wait adds a flag that takes a duration or the word "forever", which it stores as client.Forever.
 func Wait(f *pflag.FlagSet, to *time.Duration, name, usage string) {
-	// The range is 0 to MaxSpan, and there is no hint. The help shows a default only if it is not 0.
-	wait := &waitValue{Limited[time.Duration]{to, 0, MaxSpan, "forever, or a duration such as 10s", wire.ParseDuration, ""}}
-	addFlag(f, wait, *to == 0, name, usage)
+	wait := &waitValue{Limited[time.Duration]{to: to, Least: 0, Most: MaxSpan, syntax: "forever, or a duration such as 10s", parse: wire.ParseDuration}}
+	hideDefault := *to == 0
+	addFlag(f, wait, hideDefault, name, usage)
 }
 
 // waitValue is the pflag.Value of a flag that Wait has added.

@@ -68,7 +68,12 @@ func (r *flagReview) isClient() bool {
 
 // ignores reports whether the command has no use for the global flag f. A client uses all of them.
 func (r *flagReview) ignores(f *pflag.Flag) bool {
-	return !r.isClient() && (Has(f, ClientOnly) || Has(f, TLS) && !r.commandHas(UsesTLS) || f.Name == "timeout" && !r.commandHas(UsesTimeout))
+	if r.isClient() {
+		return false
+	}
+	unusedTLS := Has(f, TLS) && !r.commandHas(UsesTLS)
+	unusedTimeout := f.Name == "timeout" && !r.commandHas(UsesTimeout)
+	return Has(f, ClientOnly) || unusedTLS || unusedTimeout
 }
 
 // checkGlobalFlags warns about global flags that the command does not use. It must run before the environment and the
@@ -183,9 +188,9 @@ func withoutTLS(endpoints []string) (plain []string) {
 func (r *flagReview) checkEmptyVariables() {
 	r.VisitAll(func(f *pflag.Flag) {
 		value, set := os.LookupEnv(Variable(f.Name))
-		// The variable is set but empty, the command uses the flag, the flag is a safety check, and the command line
-		// has not set it. The last clause is the exception for FENCEPOST_LEASE.
-		if set && value == "" && !r.ignores(f) && Has(f, SafetyCheck) && !f.Changed && (f.Name != "lease" || !r.Changed("token")) {
+		setButEmpty := set && value == ""
+		overridden := f.Changed || f.Name == "lease" && r.Changed("token")
+		if setButEmpty && !r.ignores(f) && Has(f, SafetyCheck) && !overridden {
 			r.warnings = append(r.warnings, Variable(f.Name)+" is empty, and counts as left out")
 		}
 	})
