@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"time"
 
@@ -29,7 +30,7 @@ func (d *demo) keyStory(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	leader, err := d.awaitLeader(ctx, c, "")
+	leader, err := d.awaitLeader(ctx, c, exceptNone)
 	if err != nil {
 		return err
 	}
@@ -126,7 +127,7 @@ func (d *demo) killLeader(ctx context.Context, c *client.Client, b *worker, gran
 	if err != nil {
 		return lastWriteB, err
 	}
-	leader, err := d.awaitLeader(ctx, c, "") // on a busy machine, the leader may have changed
+	leader, err := d.awaitLeader(ctx, c, exceptNone) // on a busy machine, the leader may have changed
 	if err != nil {
 		return lastWriteB, err
 	}
@@ -168,9 +169,9 @@ func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, grantB
 	if err != nil {
 		return err
 	}
-	// Status is the HTTP status of a refusal, or 0 if there was none. If the write failed without an answer, or because
-	// of overload (429) or a server error, the cluster has not judged A's token.
-	if late.Error != "" && (late.Status == 0 || late.Status == 429 || late.Status >= 500) {
+	// Status is the HTTP status of a refusal, or 0 if there was none.
+	tokenNotJudged := late.Status == 0 || late.Status == http.StatusTooManyRequests || late.Status >= http.StatusInternalServerError
+	if late.Error != "" && tokenNotJudged {
 		return fmt.Errorf("no verdict: the cluster did not answer A's late write (%s); run the demo again", late.Error)
 	}
 	held, err := a.carryOut(ctx, order{Do: doCheck})
@@ -190,7 +191,7 @@ func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, grantB
 		"Consul", "takes A's put as well; unless A made it a transaction that checks\nits session",
 		"Redis", "takes A's SET",
 		"all", "for a file, a database, another service: a lock gives out a number at\nbest, and the resource must check it. That is so with fencepost, too;\nits own keys are always checked")
-	d.addFinding("P4", late.Status == 412 && late.Code == string(wire.CodeStaleToken), "A's late write was refused with %s", answer)
+	d.addFinding("P4", late.Status == http.StatusPreconditionFailed && late.Code == string(wire.CodeStaleToken), "A's late write was refused with %s", answer)
 	d.addFinding("P4", string(stored.Value) == "B's report, second page" && stored.Version == lastWriteB.Version, "the key is as B left it")
 	d.addFinding("P5", stored.Watermark >= grantB.Token, "the key's watermark, %d, is not below B's token", stored.Watermark)
 	d.addFinding("P7", !held.Held, "A, awake and asked, knew by its own clock that its time was up")
@@ -201,6 +202,9 @@ func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, grantB
 	d.addFinding("P7", released.Released, "B held its lease until it gave it back")
 	return nil
 }
+
+// exceptNone makes awaitLeader accept any leader.
+const exceptNone = ""
 
 // awaitLeader waits until the cluster has a leader whose name is not except, and returns that node.
 func (d *demo) awaitLeader(ctx context.Context, c *client.Client, except string) (*node, error) {

@@ -90,7 +90,8 @@ func (w *workerState) do(ctx context.Context, o order) (r reply) {
 		// deadline before sending. The story is that A checked its lease just before it was paused. However late a
 		// program checks, a pause can still come between the check and the write.
 		put, putErr := w.client.Put(ctx, demoKey, []byte(o.Value), client.Write{Token: w.lease.Token(), Lease: demoLease})
-		if err = putErr; err == nil {
+		err = putErr
+		if err == nil {
 			r.Version = put.Version
 		}
 	case o.Do == doSQL:
