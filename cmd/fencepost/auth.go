@@ -159,7 +159,8 @@ With --certificate it needs no auth token, but a client certificate with that co
 			case !expires.Time.IsZero():
 				return exit.UsageError(errors.New("--expires is for a token, and does not go with --certificate"))
 			}
-			_, statErr := os.Stat(*path) // fails if access.Edit is about to create the file
+			_, statErr := os.Stat(*path)
+			createsFile := statErr != nil
 			err := access.Edit(*path, func(p *access.Policy) error {
 				existing := p.Principals[name]
 				if existing != nil && !replace {
@@ -179,8 +180,7 @@ With --certificate it needs no auth token, but a client certificate with that co
 				summary = fmt.Sprintf("Replaced %s in %s: its earlier credentials and permissions are gone.", name, *path)
 				document["replaced"] = true
 			}
-			// The file did not exist before. Point that out, because the user may be in the wrong directory.
-			if statErr != nil {
+			if createsFile { // the user may be in the wrong directory
 				summary += fmt.Sprintf("\n%s is a new file, with a new node secret. If your cluster has one already, delete this one, and name that with --auth-file.", absolute(*path))
 			}
 			return env.printToken(token, summary, "repeat the command with --replace", document)

@@ -101,8 +101,7 @@ func printCells(env *environment, cells []bench.Cell) error {
 // leaderURL asks the cluster for its leader's URL. The load goes there directly, so that the measurements don't
 // include forwarding by a follower.
 func leaderURL(ctx context.Context, env *environment) (string, error) {
-	// The 0 adds no time to --timeout, which sets the context's deadline.
-	c, ctx, done, err := env.connect(ctx, 0)
+	c, ctx, done, err := env.connect(ctx, noExtraTime)
 	if err != nil {
 		return "", err
 	}

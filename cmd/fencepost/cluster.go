@@ -67,7 +67,8 @@ The last table shows each limit for the node where it is fullest.`,
 			// A removed node answered. Use a current member's status instead, if an endpoint has one.
 			if s.Removed {
 				var notice string
-				if s, notice = env.statusFromMember(ctx, s); notice != "" && env.output != outputJSON {
+				s, notice = env.statusFromMember(ctx, s)
+				if notice != "" && env.output != outputJSON {
 					fmt.Fprintln(env.stdout, notice)
 				}
 			}
@@ -205,7 +206,8 @@ func (e *environment) needMember(ctx context.Context, c *client.Client) error {
 		return nil
 	}
 	// Let the caller go on if another endpoint is a member, or if the time ran out before all had answered.
-	if s, _ = e.statusFromMember(ctx, s); !s.Removed || ctx.Err() != nil {
+	s, _ = e.statusFromMember(ctx, s)
+	if !s.Removed || ctx.Err() != nil {
 		return nil
 	}
 	return exit.With(exit.Unavailable, errors.New("nothing was changed: the nodes that answer were removed from the cluster. Put a running member into --endpoints"))

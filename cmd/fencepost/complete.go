@@ -34,7 +34,8 @@ func listLeases(ctx context.Context, c *client.Client, prefix string) (names []s
 }
 
 func listKeys(ctx context.Context, c *client.Client, prefix string) (names []string, err error) {
-	keys, _, err := c.List(ctx, client.Page{Prefix: prefix, Limit: completionsShown}, false) // false: without values
+	const withValues = false
+	keys, _, err := c.List(ctx, client.Page{Prefix: prefix, Limit: completionsShown}, withValues)
 	for _, k := range keys {
 		names = append(names, k.Key)
 	}
@@ -112,7 +113,7 @@ func (e *environment) completion(list lister) cobra.CompletionFunc {
 			return nil, noFileNames
 		}
 		e.timeout = min(e.timeout, completionTimeout)
-		c, ctx, done, err := e.connect(cmd.Context(), 0) // 0: no time beyond e.timeout
+		c, ctx, done, err := e.connect(cmd.Context(), noExtraTime)
 		if err != nil {
 			return nil, noFileNames
 		}

@@ -35,11 +35,14 @@ const defaultTimeout = 10 * time.Second
 // node, other nodes still accept connections, so the longer defaultTimeout applies.
 const defaultConnectTimeout = 500 * time.Millisecond
 
+// noExtraTime is the argument of connect for a call that has to end within --timeout.
+const noExtraTime time.Duration = 0
+
 // connected returns a cobra RunE function that creates a client, calls do with it, and closes the client. The context
 // that do gets expires after --timeout.
 func (e *environment) connected(do func(ctx context.Context, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		c, ctx, done, err := e.connect(cmd.Context(), 0) // 0: no time beyond --timeout
+		c, ctx, done, err := e.connect(cmd.Context(), noExtraTime)
 		if err != nil {
 			return err
 		}
@@ -174,10 +177,14 @@ func (e *environment) connectionVariables() (list []string) {
 	if e.authToken != "" {
 		list = append(list, "FENCEPOST_AUTH_TOKEN="+e.authToken)
 	}
-	// Each pair is the end of a variable's name, and the path to put into that variable.
-	for _, v := range [][2]string{{"AUTH_TOKEN_FILE", e.tokenFile}, {"TLS_CA", e.tls.CA}, {"TLS_CERT", e.tls.Cert}, {"TLS_KEY", e.tls.Key}} {
-		if v[1] != "" {
-			list = append(list, "FENCEPOST_"+v[0]+"="+absolute(v[1]))
+	for _, file := range []struct{ variable, path string }{
+		{"FENCEPOST_AUTH_TOKEN_FILE", e.tokenFile},
+		{"FENCEPOST_TLS_CA", e.tls.CA},
+		{"FENCEPOST_TLS_CERT", e.tls.Cert},
+		{"FENCEPOST_TLS_KEY", e.tls.Key},
+	} {
+		if file.path != "" {
+			list = append(list, file.variable+"="+absolute(file.path))
 		}
 	}
 	// The job's command inherits FENCEPOST_CONFIG anyway, so make that path absolute, too, unless it is "-" (stdin).

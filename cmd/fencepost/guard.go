@@ -115,12 +115,12 @@ func (s guardSetup) script() (string, error) {
 	if loginSQL != "" && d != guard.Postgres {
 		return "", errors.New("only PostgreSQL can fence a login: use --dialect postgres, or --protect TABLE")
 	}
+	onlyLoginFences := loginSQL != "" && len(s.protect) == 0 && len(s.unprotect) == 0 && !s.hasTimeout && !s.outbox
 	var tableSQL string
 	switch {
 	case s.remove:
 		tableSQL, err = s.uninstall(d)
-	// Install the SQL guard, unless the flags ask only for changes to login fences.
-	case loginSQL == "" || len(s.protect) > 0 || len(s.unprotect) > 0 || s.hasTimeout || s.outbox:
+	case !onlyLoginFences:
 		tableSQL, err = s.install(d)
 	}
 	if err != nil {

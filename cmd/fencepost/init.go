@@ -130,8 +130,8 @@ func withInitDirectory(env *environment, auth *cobra.Command) *cobra.Command {
 	}
 	auth.PersistentPostRun = func(cmd *cobra.Command, _ []string) {
 		file := cmd.Flags().Lookup("auth-file")
-		// list, can and wait don't change the file.
-		if file == nil || cmd.Name() == "list" || cmd.Name() == "can" || cmd.Name() == "wait" {
+		onlyReads := cmd.Name() == "list" || cmd.Name() == "can" || cmd.Name() == "wait"
+		if file == nil || onlyReads {
 			return
 		}
 		// PermissionsChanged updates the copies. nextStep is "" if there is nothing to tell the user.

@@ -93,7 +93,8 @@ func (e *environment) listJobs(ctx context.Context, c *client.Client, prefix str
 	if check && e.output != outputPrometheus {
 		shown = overdue
 	}
-	if err := e.printJobs(shown, now, searchErr == nil); err != nil {
+	complete := searchErr == nil
+	if err := e.printJobs(shown, now, complete); err != nil {
 		return exit.With(exit.Unavailable, err)
 	}
 	switch {

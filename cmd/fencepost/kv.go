@@ -122,10 +122,11 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 // readValue returns the value that put is to write. args are the arguments after the key. The value must come from
 // exactly one source: the argument, stdin ("-"), or the file of --file.
 func (e *environment) readValue(ctx context.Context, args []string, file string) ([]byte, error) {
+	hasArgument, hasFile := len(args) == 1, file != ""
 	switch {
-	case (len(args) == 1) == (file != ""): // both were given, or neither
+	case hasArgument == hasFile:
 		return nil, exit.UsageError(errors.New("give the value once: as an argument, as - for stdin, or with --file"))
-	case file == "" && args[0] != stream.Stdio:
+	case hasArgument && args[0] != stream.Stdio:
 		return []byte(args[0]), nil
 	}
 	// Read the file, or else stdin, up to the greatest size that a value may have.
@@ -180,12 +181,12 @@ func newDeletePrefixCommand(env *environment) *cobra.Command {
 		Use: "delete-prefix PREFIX", Short: "Delete all keys that begin with a prefix, as an admin", Long: deletePrefixHelp, Args: arguments(1, "PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			deletion.Prefix, deletion.Timeout = args[0], env.timeout
+			mustAsk := !dryRun && !yes
+			stdinHasConfig := env.configPath == stream.Stdio
 			switch {
 			case deletion.Prefix == "":
 				return exit.UsageError(errors.New("the prefix is empty, which would delete all keys: is a variable not set?"))
-			// Without --dry-run or --yes, the command must ask. It can't if stdout is JSON, or --config has used up
-			// stdin.
-			case !dryRun && !yes && (env.output == outputJSON || env.configPath == stream.Stdio):
+			case mustAsk && (env.output == outputJSON || stdinHasConfig):
 				return exit.UsageError(errors.New("-o json and --config - can't ask for confirmation: add --yes or --dry-run"))
 			}
 			// The steps' context has no deadline, so the client's patience would end them before a long --timeout.
@@ -328,7 +329,7 @@ func newKeyListCommand(env *environment) *cobra.Command {
 			documents := []keyDocument{}
 			rows := [][]string{{"KEY", "VERSION", "TOKEN", "WATERMARK", "LEASE", "CONTENT TYPE"}}
 			for _, k := range keys {
-				d := keyDocument{k.Key, nil, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease} // nil: no value
+				d := keyDocument{Key: k.Key, Version: k.Version, Token: k.Token, Watermark: k.Watermark, ContentType: k.ContentType, Lease: k.Lease}
 				if values {
 					d.Value = &k.Value
 				}
@@ -394,14 +395,15 @@ then move.
 
 // check accepts three combinations: --to with both tokens, --to with --to-token and --force, and --open with --token.
 func (m *moveFlags) check() error {
+	hasTo, hasToken := m.to != "", m.token != 0
 	switch {
-	case m.open == (m.to != ""): // both were given, or neither
+	case m.open == hasTo:
 		return errors.New("give either --to or --open")
 	case m.open && m.force:
 		return errors.New("--open needs a token of the lease that has the key; to open it by force, move it to a lease of yours with --force first")
 	case !m.open && m.toToken == 0:
 		return errors.New("--to-token is missing: acquire " + display.Quoted(m.to) + " to get one")
-	case m.force == (m.token != 0): // both were given, or neither
+	case m.force == hasToken:
 		return errors.New("give either --token (of the lease that has the key) or --force")
 	}
 	return nil
@@ -415,10 +417,11 @@ func (m *moveFlags) run(ctx context.Context, c *client.Client, key string) error
 	}
 	if m.from == "" {
 		k, err := c.Get(ctx, key)
-		// Stop after an error. Also stop, successfully, if --open was given and the key has no owner: it is open
-		// already.
-		if err != nil || k.Lease == "" && m.open {
+		if err != nil {
 			return err
+		}
+		if alreadyOpen := k.Lease == ""; alreadyOpen && m.open {
+			return nil
 		}
 		m.from = k.Lease
 	}

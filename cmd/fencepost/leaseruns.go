@@ -65,8 +65,9 @@ func (e *environment) printOnlyRuns(ctx context.Context, c *client.Client, name 
 // for a share of --timeout. If none answers, it returns the empty prefix, so that callers try all names.
 func (e *environment) readablePrefixes(ctx context.Context) []string {
 	for _, endpoint := range e.endpoints {
-		// The timeout is split into one share for each endpoint, and one more that remains for the caller.
-		attempt, cancel := context.WithTimeout(ctx, e.timeout/time.Duration(len(e.endpoints)+1))
+		// One share of the timeout remains for the caller.
+		share := e.timeout / time.Duration(len(e.endpoints)+1)
+		attempt, cancel := context.WithTimeout(ctx, share)
 		caller, err := e.whoAmI(attempt, endpoint)
 		cancel()
 		if err == nil {

@@ -70,7 +70,8 @@ With -o token, only the token is printed:
 				return err
 			}
 			if env.output == outputToken {
-				return env.printf(nil, "%d\n", grant.Token) // nil: no JSON document is needed in this format
+				_, err := fmt.Fprintf(env.stdout, "%d\n", grant.Token)
+				return err
 			}
 			return env.printTable(grant.Acquired,
 				[]string{"NAME", "TOKEN", "HOLDER", "EXPIRES IN", "PREVIOUS TOKEN"},

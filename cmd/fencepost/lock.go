@@ -40,9 +40,11 @@ func newLockCommand(env *environment) *cobra.Command {
 			if err := checkOnce(cmd.Flags(), &cfg, zone); err != nil {
 				return exit.UsageError(err)
 			}
+			cfg.Name, cfg.Argv = args[0], args[1:]
+			cfg.Timeout = env.timeout
 			// WaitGiven and TimeoutGiven tell package lock that the user chose these values. Otherwise a job that
 			// runs once has its own defaults.
-			cfg.Name, cfg.Argv, cfg.Timeout, cfg.WaitGiven = args[0], args[1:], env.timeout, cmd.Flags().Changed("wait")
+			cfg.WaitGiven = cmd.Flags().Changed("wait")
 			cfg.TimeoutGiven = cmd.Flags().Changed("timeout")
 			// This sets cfg.Fence if the job is to be fenced in a database. env.sources says where each flag's value
 			// came from.
@@ -199,6 +201,7 @@ Write everything that matters with the token, because a job can still outlive it
 // checkOnce validates the flags for a job that runs once, and loads the time zone of --once-zone into cfg.Once.Zone.
 func checkOnce(f *pflag.FlagSet, cfg *lock.Config, zone string) (err error) {
 	once := &cfg.Once
+	sharesLease := cfg.Take < cfg.Slots
 	switch {
 	case f.Changed("once-for") && once.For == "":
 		return errors.New("--once-for is empty: did the command fail that should print it?")
@@ -210,7 +213,7 @@ func checkOnce(f *pflag.FlagSet, cfg *lock.Config, zone string) (err error) {
 		return errors.New("give --once-per or --once-for, not both")
 	case once.AtMostOnce && !cfg.RunsOnce():
 		return errors.New("--at-most-once needs --once-per or --once-for")
-	case cfg.RunsOnce() && cfg.Take < cfg.Slots: // it would take only some of the lease's slots
+	case cfg.RunsOnce() && sharesLease:
 		return fmt.Errorf("a command that runs once must hold its lease alone: add --take %d", cfg.Slots)
 	case !f.Changed("once-zone"):
 		return nil

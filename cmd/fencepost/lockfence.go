@@ -54,6 +54,7 @@ func (c *fenceFlags) apply(f *pflag.FlagSet, sources options.Sources, cfg *lock.
 	// may name the database for every lock on a machine, including those that fence nothing.
 	urlOnCommandLine := f.Changed("fence-url") && sources["fence-url"] == ""
 	fenced := c.login || f.Changed("fence")
+	sharesLease := cfg.Take < cfg.Slots
 	switch {
 	case !fenced && urlOnCommandLine:
 		return errors.New("--fence-url needs --fence-login, or --fence with the tables")
@@ -63,7 +64,7 @@ func (c *fenceFlags) apply(f *pflag.FlagSet, sources options.Sources, cfg *lock.
 		return errors.New("--fence is empty: name a table")
 	case f.Changed("fence-url") && c.url == "":
 		return errors.New("--fence-url is empty: name the database, or leave the flag out")
-	case cfg.Take < cfg.Slots: // the job would take only some of the lease's slots
+	case sharesLease:
 		return fmt.Errorf("a command with --fence-login or --fence must hold its lease alone: add --take %d", cfg.Slots)
 	}
 	cfg.Fence, err = pgfence.New(c.url, cfg.Name, c.login, c.resources, cfg.Timeout)

@@ -20,16 +20,18 @@ import (
 // checkLockArguments requires the form NAME -- CMD ARGS....
 func checkLockArguments(cmd *cobra.Command, args []string) error {
 	const form = "lock takes a name, then --, then the command"
+	argsBeforeDash := cmd.ArgsLenAtDash()
+	hasDash := argsBeforeDash >= 0
 	switch {
-	// Exactly one argument precedes the "--", and at least one follows it.
-	case cmd.ArgsLenAtDash() == 1 && len(args) >= 2:
+	case argsBeforeDash == 1 && len(args) >= 2:
 		return nil
-	// There is no "--", and the second argument looks like a line for a shell.
-	case cmd.ArgsLenAtDash() < 0 && len(args) == 2 && strings.ContainsAny(args[1], " \t\n|&;<>$`"):
+	case !hasDash && len(args) == 2 && looksLikeShellLine(args[1]):
 		return fmt.Errorf("%s. It runs no shell, so write -- sh -c %s", form, display.Quoted(args[1]))
 	}
 	return errors.New(form + ": fencepost lock nightly -- ./backup.sh --full")
 }
+
+func looksLikeShellLine(s string) bool { return strings.ContainsAny(s, " \t\n|&;<>$`") }
 
 // explainFlockFlag handles lock's flag errors. If the unknown flag is one of flock's, it adds advice. It passes all
 // other errors to the parent command's handler.

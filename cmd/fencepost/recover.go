@@ -186,14 +186,15 @@ That log lists the first 1,000 names. Watchers see the event released, with the 
 		Args: arguments(0, "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			request.Name = strings.Join(args, "")
+			mustAsk := !yes && !request.DryRun
 			switch {
-			case request.All == (len(args) == 1), !request.All && request.Name == "": // both were given, or neither, or NAME is empty
+			case request.All && len(args) == 1, !request.All && request.Name == "":
 				return exit.UsageError(errors.New("give either the NAME of one lease, or --all"))
-			case env.output == outputJSON && !yes && !request.DryRun:
+			case env.output == outputJSON && mustAsk:
 				return exit.UsageError(errors.New("-o json can't ask for confirmation: add --yes"))
-			// List the blocked names with a dry run, and ask for confirmation.
-			case !yes && !request.DryRun:
-				if found, err := unblock(cmd, env, client.UnblockRequest{Name: request.Name, All: request.All, DryRun: true}); err != nil || found == 0 {
+			case mustAsk:
+				preview := client.UnblockRequest{Name: request.Name, All: request.All, DryRun: true}
+				if found, err := unblock(cmd, env, preview); err != nil || found == 0 {
 					return err
 				}
 				fmt.Fprintln(env.stdout, "\n"+unblockRisk)
@@ -219,12 +220,13 @@ still runs could work beside the new holder on anything that doesn't check token
 // unblock sends one request, prints the answer, and returns how many names were unblocked, or in a dry run would be.
 // Each call gets a new --timeout, because the user may take long to confirm between the dry run and the real request.
 func unblock(cmd *cobra.Command, env *environment, request client.UnblockRequest) (count uint64, err error) {
-	err = env.connected(func(ctx context.Context, c *client.Client, _ []string) error {
+	send := env.connected(func(ctx context.Context, c *client.Client, _ []string) error {
 		answer, err := c.Unblock(ctx, request)
 		if err != nil {
 			return err
 		}
-		if count = answer.Count; count == 0 {
+		count = answer.Count
+		if count == 0 {
 			message := "no lease from before a restore or recovery blocks " + cmp.Or(request.Name, "any name")
 			// For a single name this is an error, like a release without effect: the name may be misspelt, or
 			// somebody may have acquired the lease since.
@@ -240,11 +242,14 @@ func unblock(cmd *cobra.Command, env *environment, request client.UnblockRequest
 		if err := env.printTable(answer, rows...); err != nil || env.output == outputJSON {
 			return err
 		}
+		state := "unblocked"
 		if request.DryRun {
-			return env.printf(nil, "%d blocked\n", count) // nil: no JSON document, because -o json has returned above
+			state = "blocked"
 		}
-		return env.printf(nil, "%d unblocked\n", count)
-	})(cmd, nil) // connected returns a run function, which is called here, without arguments
+		_, err = fmt.Fprintf(env.stdout, "%d %s\n", count, state)
+		return err
+	})
+	err = send(cmd, nil)
 	return count, err
 }
 

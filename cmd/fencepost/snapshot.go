@@ -187,8 +187,8 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 			}
 			// The nodes may still be starting, so keep trying to connect until the context's deadline.
 			env.connectTimeout = client.Forever
-			// On top of --timeout, allow for the upload at the slowest rate, in whole seconds.
-			c, ctx, done, err := env.connect(cmd.Context(), time.Duration(1+backup.Bytes/minRestoreBytesPerSecond)*time.Second)
+			uploadTime := time.Duration(1+backup.Bytes/minRestoreBytesPerSecond) * time.Second
+			c, ctx, done, err := env.connect(cmd.Context(), uploadTime)
 			if err != nil {
 				return err
 			}
