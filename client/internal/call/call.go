@@ -73,7 +73,13 @@ type result struct {
 	answer Answer
 }
 
-// failed returns the result of a failed attempt. sent is true if the request may have reached the node.
+// The values of failed's argument sent.
+const (
+	requestSent    = true // the request may have reached the node
+	requestNotSent = false
+)
+
+// failed returns the result of a failed attempt.
 func failed(verdict retry.Verdict, sent bool, err error) result {
 	return result{Result: retry.Result{Verdict: verdict, Sent: sent, Err: err}}
 }
@@ -151,9 +157,7 @@ func (c *call) run(ctx context.Context) (Answer, error) {
 
 // attempt chooses the kind of the next attempt, and makes it.
 func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
-	// Use the stream for a short operation that fits on it, unless the application has replaced or wrapped the HTTP
-	// transport. Only the first attempt may use it, since the stream may be the reason why that attempt failed.
-	if c.loop.Attempts == 1 && !c.Config.CustomTransport && !node.HTTP.Wrapped() && c.req.fitsStream() {
+	if c.mayUseStream(node) {
 		r, usedStream := c.sendOnStream(ctx, node)
 		if usedStream {
 			return r
@@ -163,9 +167,6 @@ func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
 		return c.longPoll(ctx, node)
 	}
 	a := c.newAttempt(node)
-	// Three kinds of call are not hedged: an acquire, a request that has switched hedging off (NoHedging), and any
-	// call of a client without retries.
-	//
 	// Hedging abandons the attempts that lose. For an acquire, a node of an older version may then cancel a grant that
 	// it has already delivered. So an acquire's timeouts are doubled instead.
 	if c.req.isAcquire() || c.req.NoHedging || c.Config.NoRetry {
@@ -174,12 +175,19 @@ func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
 	return c.sendHedged(ctx, a)
 }
 
+// mayUseStream reports whether the next attempt may use the stream to node. A retry may not, since the stream may be
+// the reason why the first attempt failed. Nor may any attempt if the application has replaced or wrapped the
+// transport.
+func (c *call) mayUseStream(node *endpoints.Endpoint) bool {
+	return c.loop.Attempts == 1 && !c.Config.CustomTransport && !node.HTTP.Wrapped() && c.req.fitsStream()
+}
+
 // review adjusts the result of an attempt by what is known about the whole call, before the retry loop sees the result.
 // It also prepares the next attempt, with longer timeouts or a new idempotency key where needed.
 func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
-	// If the client timed out on an acquire, give the next attempt more time. The planned end of one request of a long
-	// wait, which is retried at once, doesn't count.
-	if r.Verdict == retry.Unknown && r.Next != retry.AtOnce && c.req.isAcquire() {
+	// If the client timed out on an acquire, give the next attempt more time.
+	endedAsPlanned := r.Next == retry.AtOnce // as one request of a long wait does
+	if r.Verdict == retry.Unknown && !endedAsPlanned && c.req.isAcquire() {
 		c.req.TimeoutMultiplier.DoubleIfTimedOut(r.Err)
 	}
 	refusal, isRefusal := r.Err.(*Refusal)
@@ -194,7 +202,7 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 	if !isRefusal || r.Verdict != retry.Rejected {
 		return r
 	}
-	if c.req.Wait > Forever/2 { // an endless wait
+	if isEndless(c.req.Wait) {
 		c.RetryIfLostRoute(&r)
 	}
 	switch {
@@ -203,7 +211,6 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 		r.Verdict = retry.Unavailable
 	// The idempotency key has expired, but no attempt was applied. So it is safe to start again in a new lane.
 	case refusal.Code == wire.CodeKeyExpired && c.loop.Outcome == retry.NotApplied:
-		// A new lane helps unless the refused idempotency key had no expiry, and was the first of its lane.
 		newLaneHelps := c.Keys.NoteExpired(c.lane, c.key)
 		if newLaneHelps {
 			c.useLane(ctx, wire.Lane{})

@@ -42,12 +42,16 @@ import (
 )
 
 const (
-	// Forever is a wait without a limit. Callers may subtract the elapsed time from it, so any wait above Forever/2
-	// counts as endless.
+	// Forever is a wait without a limit.
 	Forever time.Duration = math.MaxInt64
+	// noWait is the wait of a call that does not block on purpose.
+	noWait time.Duration = 0
 	// CleanupTimeout limits a release or cancel that is detached from the application's context.
 	CleanupTimeout = 5 * time.Second
 )
+
+// isEndless reports whether wait is Forever, from which callers may have subtracted the elapsed time.
+func isEndless(wait time.Duration) bool { return wait > Forever/2 }
 
 // Config has the options of a client that concern calls.
 type Config struct {
@@ -94,7 +98,7 @@ func (c *Caller) NewLoop(wait time.Duration) retry.Loop {
 		ConnectTimeout: c.Config.ConnectTimeout,
 		KeyLifetime:    idempotency.Lifetime,
 	}
-	if wait > Forever/2 { // an endless wait
+	if isEndless(wait) {
 		limits.ConnectTimeout = c.Config.EndlessConnectTimeout
 	}
 	return retry.Loop{Backoff: retry.DefaultBackoff(), Limits: limits}

@@ -152,7 +152,6 @@ func hasFields(body []byte, names ...string) bool {
 // Unknown, because a proxy may have forwarded the request. The error does not quote the body, which may echo our
 // credentials. In its text, "not the API's" means "not from a fencepost node".
 func (c *Caller) judgeForeignAnswer(node *endpoints.Endpoint, resp *http.Response, why error) result {
-	c.Nodes.MarkFailed(node, "") // "": no hint at who the leader is
-	// true: the request was sent. otherSender names the proxy or server that may have answered.
-	return failed(retry.Unknown, true, fmt.Errorf("answer is not the API's (%v): status 200 from %s", why, otherSender(node, resp)))
+	c.Nodes.MarkFailed(node, endpoints.NoHint)
+	return failed(retry.Unknown, requestSent, fmt.Errorf("answer is not the API's (%v): status 200 from %s", why, otherSender(node, resp)))
 }

@@ -84,8 +84,7 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 			if r.from == a && overdue != nil && errors.Is(r.Err, context.Canceled) {
 				r.Err = overdue
 			}
-			// A result is inconclusive if it calls for a retry: the attempt changed nothing (Unavailable), or may have
-			// been applied (Unknown). Ignore such a result from an earlier attempt, since attempt a may still succeed.
+			// Ignore an inconclusive result from an earlier attempt, since attempt a may still succeed.
 			inconclusive := r.Verdict == retry.Unavailable || r.Verdict == retry.Unknown
 			if r.from == a || !inconclusive {
 				return r.result
@@ -99,7 +98,7 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 			c.markSilent(a) // the next attempt goes to another node
 			overdue = a.explainTimeout(OverdueError(a.node, overdueAfter))
 			if c.wasSent(a) {
-				return failed(retry.Unknown, true, overdue) // true: the request was sent
+				return failed(retry.Unknown, requestSent, overdue)
 			}
 			// The request seems not to have been sent. Cancel it, and wait for its result, which tells for sure.
 			cancel()

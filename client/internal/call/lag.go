@@ -22,7 +22,7 @@ const unknownLagMS = 1_000_000_000_000
 func GetStale(path string, query url.Values) Request {
 	query.Set("consistency", "stale")
 	req := Get(path, query)
-	req.Stale = true // the response will be checked by readLag
+	req.Stale = true
 	return req
 }
 

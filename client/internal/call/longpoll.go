@@ -45,7 +45,7 @@ func (c *call) newWaitAttempt(node *endpoints.Endpoint) (*attempt, error) {
 		a.timeout += left // the usual timeout of an attempt, plus the wait
 	}
 	var err error
-	a.body, err = c.req.WaitBody(min(left, LongestWait)) // the JSON body, which tells the cluster how long to wait
+	a.body, err = c.req.WaitBody(min(left, LongestWait))
 	return a, err
 }
 
@@ -58,7 +58,7 @@ func (c *call) newWaitAttempt(node *endpoints.Endpoint) (*attempt, error) {
 func (c *call) longPoll(ctx context.Context, node *endpoints.Endpoint) result {
 	a, err := c.newWaitAttempt(node)
 	if err != nil {
-		return failed(retry.Rejected, false, err) // Rejected: don't retry; false: nothing was sent
+		return failed(retry.Rejected, requestNotSent, err)
 	}
 	tokenMayChange := c.Credentials.HasTokenFile() && !c.Config.NoRetry
 	if !a.partOfWait && !tokenMayChange { // one request is enough
@@ -98,7 +98,7 @@ func (c *call) longPoll(ctx context.Context, node *endpoints.Endpoint) result {
 		c.loop.Overlap() // count one more attempt, and record that the open poll may have been applied
 		a, err := c.newWaitAttempt(c.Pick())
 		if err != nil {
-			return failed(retry.Rejected, true, err) // true: an earlier poll was sent
+			return failed(retry.Rejected, requestSent, err) // an earlier poll was sent
 		}
 		polls.start(ctx, a)
 	}

@@ -80,8 +80,10 @@ func (o *outageLog) add(cause string) (isNew bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	maps.DeleteFunc(o.logged, func(_ string, at time.Time) bool { return time.Since(at) >= warnAgainAfter })
-	// Don't log if this cause was logged recently, too many others were, or too many warnings are stuck in the logger.
-	if _, known := o.logged[cause]; known || len(o.logged) >= maxCauses || o.writing >= maxCauses {
+	_, loggedRecently := o.logged[cause]
+	tooManyCauses := len(o.logged) >= maxCauses
+	loggerStuck := o.writing >= maxCauses
+	if loggedRecently || tooManyCauses || loggerStuck {
 		return false
 	}
 	if o.logged == nil {

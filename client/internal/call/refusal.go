@@ -76,7 +76,7 @@ func (r *Refusal) tooManyRequests() bool { return r.Status == http.StatusTooMany
 
 // judgeRefusal turns a refusal, from a stream or from a plain response, into the result of an attempt. Unless the
 // refusal is the cluster's decision (verdict Refused), it marks the node as failed, so that the next attempt goes to
-// another node. leader is the URL of the node to prefer next, or "".
+// another node. leader is the URL of the node to prefer next, or endpoints.NoHint.
 func (c *Caller) judgeRefusal(node *endpoints.Endpoint, req *Request, refusal *Refusal, leader string) result {
 	verdict := refusal.verdict()
 	// For some requests, a 404 does not prove that no earlier attempt was applied. For example, that attempt may itself
@@ -89,7 +89,7 @@ func (c *Caller) judgeRefusal(node *endpoints.Endpoint, req *Request, refusal *R
 	} else {
 		c.Nodes.MarkFailed(node, leader)
 	}
-	return failed(verdict, true, refusal) // true: the request was sent
+	return failed(verdict, requestSent, refusal)
 }
 
 // readRefusal parses a response other than 200. If the response is not from a node, the Refusal's Detail says who may

@@ -18,8 +18,7 @@ import (
 // This file sends attempts on a stream, and opens that stream when the client is busy. A stream is only an
 // optimization: whenever it is missing or can't take an operation, the attempt is sent as a plain request.
 //
-// node.Stream holds the stream to one node, if there is one. In MarkAnswered and MarkFailed, which tell the client's
-// set of endpoints whether a node has worked, the argument "" means that there is no hint at who the leader is.
+// node.Stream holds the stream to one node, if there is one.
 
 // retryGrace is how long cancelLateGrant waits, so that an application that has abandoned an acquire can still retry
 // it. A node allows such a delay for a plain request, too.
@@ -32,8 +31,10 @@ var errClosed = errors.New("client is closed")
 func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r result, usedStream bool) {
 	sent := c.Now()
 	conn := c.streamTo(ctx, node)
-	// After a value was too large for the stream, SkipRead has the next few dozen reads sent as plain requests.
-	if conn == nil || c.req.ReadOnly && node.Stream.SkipRead() {
+	if conn == nil {
+		return result{}, false
+	}
+	if c.req.ReadOnly && node.Stream.SkipRead() { // a recent value was too large for the stream
 		return result{}, false
 	}
 	var onLateSuccess func() // called if the operation succeeds after conn.Do has stopped waiting for it
@@ -56,7 +57,7 @@ func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r re
 		if err != nil {
 			return c.judgeStreamFailure(node, fmt.Errorf("answer is not the API's: %w", err)), true
 		}
-		c.Nodes.MarkAnswered(node, "")
+		c.Nodes.MarkAnswered(node, endpoints.NoHint)
 		// conn.Header is from the response that opened the stream.
 		cluster := conn.Header.Get(wire.HeaderCluster)
 		return result{answer: Answer{document: document, Index: answer.Index, Sent: sent, URL: node.URL, Cluster: cluster}}, true
@@ -75,7 +76,7 @@ func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r re
 		Index:   answer.Index,
 	}
 	// Give no hint at the leader: only a leader accepts a stream, so the header names this same node.
-	return c.judgeRefusal(node, &c.req, refusal, ""), true
+	return c.judgeRefusal(node, &c.req, refusal, endpoints.NoHint), true
 }
 
 // judgeStreamFailure judges an attempt on a stream that got no usable answer. The verdict is always Unknown: the
@@ -89,9 +90,9 @@ func (c *Caller) judgeStreamFailure(node *endpoints.Endpoint, err error) result 
 		c.Nodes.MarkSilent(node)
 		c.Nodes.CloseSuspects(node, c.Config.AttemptTimeout) // close idle connections that a NAT may have dropped
 	default:
-		c.Nodes.MarkFailed(node, "")
+		c.Nodes.MarkFailed(node, endpoints.NoHint)
 	}
-	return failed(retry.Unknown, true, fmt.Errorf("%s: %w", node.URL, err)) // true: the request was sent
+	return failed(retry.Unknown, requestSent, fmt.Errorf("%s: %w", node.URL, err))
 }
 
 // streamTo returns the stream to node, or nil if there is none. In that case, if the client is busy enough, it starts
@@ -101,7 +102,7 @@ func (c *Caller) streamTo(ctx context.Context, node *endpoints.Endpoint) *stream
 	if conn != nil {
 		return conn
 	}
-	shouldOpen := node.Stream.ClaimUpgrade() // counts this call; true after several calls within a second
+	shouldOpen := node.Stream.ClaimUpgrade()
 	if shouldOpen {
 		c.Tasks.Start(func() { c.runStream(node) })
 	}

@@ -25,9 +25,6 @@ import (
 // An attempt's verdict is Answered (a success), Refused (no attempt was applied), Rejected (this attempt was not
 // applied; don't retry), Unavailable (it was not applied; retry) or Unknown (it may have been applied; retry). The
 // methods whose names begin with "judge" choose the verdict of a failure, and tell c.Nodes whether the node has worked.
-//
-// The last argument of judgeRefusal, MarkAnswered and MarkFailed is the leader's URL, as a hint for the next attempt,
-// or "".
 
 // maxDocumentBytes limits what is read of a transfer's refusal, or of the answer to a restore.
 const maxDocumentBytes = 1 << 20
@@ -91,7 +88,7 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	}
 	inTime := timer.Stop() // false if the timeout has fired
 	if err == nil && fromNode && inTime {
-		c.Nodes.MarkAnswered(node, "")
+		c.Nodes.MarkAnswered(node, endpoints.NoHint)
 		resp.Body = &cancelOnClose{resp.Body, cancel}
 		return resp, retry.Result{Verdict: retry.Answered}
 	}
@@ -102,7 +99,7 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 		// Any node serves watches and backups, so ignore the leader hint. Nodes differ in their limits and in the
 		// events that they still have, so try the next node even after a 429. The empty Request has no options
 		// that affect the verdict.
-		r := c.judgeRefusal(node, &Request{}, refusal, "")
+		r := c.judgeRefusal(node, &Request{}, refusal, endpoints.NoHint)
 		if refusal.tooManyRequests() {
 			r.Verdict = retry.Unavailable
 		}
@@ -146,7 +143,7 @@ func readTransferRefusal(node *endpoints.Endpoint, resp *http.Response) (*Refusa
 
 // Download retries Open until a node begins to send a backup. The caller must close the response's body.
 func (c *Caller) Download(ctx context.Context, path string) (*http.Response, error) {
-	loop := c.NewLoop(0) // 0: the call does not wait in a queue
+	loop := c.NewLoop(noWait)
 	loop.ReadOnly = true
 	var multiplier retry.TimeoutMultiplier
 	var resp *http.Response
@@ -169,7 +166,7 @@ type Upload struct {
 // Restore uploads a backup, and retries until the call is decided or a limit is reached. It returns the same errors as
 // Do.
 func (c *Caller) Restore(ctx context.Context, upload Upload) (*wire.Restored, error) {
-	loop := c.NewLoop(0) // 0: the call does not wait in a queue
+	loop := c.NewLoop(noWait)
 	if upload.Key == "" {
 		upload.Key = rand.Text()
 	} else {
@@ -274,9 +271,8 @@ func (c *Caller) readRestored(node *endpoints.Endpoint, resp *http.Response) (*w
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxDocumentBytes))
 	if err != nil {
-		c.Nodes.MarkFailed(node, "")
-		// true: the request was sent.
-		return nil, failed(retry.Unknown, true, fmt.Errorf("read answer of %s: %w", node.URL, err)).Result
+		c.Nodes.MarkFailed(node, endpoints.NoHint)
+		return nil, failed(retry.Unknown, requestSent, fmt.Errorf("read answer of %s: %w", node.URL, err)).Result
 	}
 	restored, err := decode(body, new(wire.Restored))
 	if err != nil {

@@ -118,8 +118,9 @@ func (s *Source) Observe(req *http.Request, resp *http.Response) {
 	}
 	switch resp.StatusCode {
 	case http.StatusUnauthorized:
-		// The file may have a new token. So reread it however recent the last read is (0), and wait up to a second.
-		s.Reread(req.Context(), 0, RereadEvery)
+		// The file may have a new token, so reread it now.
+		const maxAge, timeout = 0, RereadEvery
+		s.Reread(req.Context(), maxAge, timeout)
 		// If the file's token was refused, the client falls back to the last accepted token for a second. firstFallback
 		// is true the first time that this happens for that token.
 		firstFallback := s.token.refuse(token)

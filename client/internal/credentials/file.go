@@ -69,8 +69,8 @@ func (f *file) read() ([]byte, error) {
 		return nil, fmt.Errorf("%s is too large: it has %s bytes, and the limit is %d", f.path, size, maxFileBytes)
 	}
 	info, err := r.Stat()
-	// If this is the first read, and the file is a pipe or a device, never read it again.
-	f.readOnce = f.content == nil && err == nil && !info.Mode().IsRegular()
+	firstRead := f.content == nil
+	f.readOnce = firstRead && err == nil && !info.Mode().IsRegular()
 	f.content = bytes.TrimPrefix(content, []byte("\ufeff"))
 	return f.content, nil
 }

@@ -30,8 +30,8 @@ type tlsFiles struct {
 }
 
 func openTLSFiles(config Config) (*tlsFiles, error) {
-	// Either both files must be named, or neither.
-	if (config.CertFile == "") != (config.KeyFile == "") {
+	hasCert, hasKey := config.CertFile != "", config.KeyFile != ""
+	if hasCert != hasKey {
 		return nil, errors.New("TLS files: a certificate and its key go together, and one of them is missing")
 	}
 	ca, caErr := newFile(config.CAFile)
@@ -48,7 +48,7 @@ func openTLSFiles(config Config) (*tlsFiles, error) {
 // first error, but still applies a change of the other files.
 func (t *tlsFiles) reload() error {
 	oldRoots, oldPair := t.roots, t.pair
-	t.ca.recordResult(t.reloadRoots()) // stores the error, or nil, in t.ca.err
+	t.ca.recordResult(t.reloadRoots())
 	t.cert.recordResult(t.reloadPair())
 	err := cmp.Or(t.ca.err, t.cert.err)
 	if oldRoots == t.roots && oldPair == t.pair {
@@ -112,7 +112,6 @@ func (t *tlsFiles) reloadPair() error {
 	if err != nil {
 		return fmt.Errorf("certificate %s with key %s: %w", t.cert.path, t.key.path, keyfile.ExplainPair(cert, key, err))
 	}
-	// Keep the old certificate if it is valid now, and the new one is not.
 	if t.pair != nil && validNow(t.pair.Leaf) && !validNow(pair.Leaf) {
 		return fmt.Errorf("certificate %s has expired, or is not valid yet", t.cert.path)
 	}

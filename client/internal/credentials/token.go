@@ -116,7 +116,7 @@ func (t *tokenFile) refuse(token string) (first bool) {
 	case token == t.accepted: // the last accepted token is now refused, so send the file's token
 		t.fallBackEnd = time.Time{}
 	case token == t.latest && t.accepted != "": // the file's token is refused, so fall back
-		t.fallBackEnd = time.Now().Add(RereadEvery) // one second, the interval at which the file is reread
+		t.fallBackEnd = time.Now().Add(RereadEvery)
 		first = !t.warned
 		t.warned = true
 	}

@@ -73,16 +73,16 @@ func (s *Set) setAddresses(name string, addrs []string) {
 	s.mu.Lock()
 	var all []*Endpoint
 	configuredCount := 0
-	// Rebuild the list in its order. Endpoints of other names stay as they are. The endpoints of each URL with this
-	// name are replaced as a group, at the position of the first one.
+	// Rebuild the list in its order. The endpoints of each URL with this name are replaced as a group.
 	for i, e := range s.all {
-		switch {
-		case e.dnsName != name:
+		if e.dnsName != name {
 			all = append(all, e)
-		case s.find(e.URL) == e: // e is the first endpoint of its URL; the later ones match no case
-			all = append(all, s.endpointsFor(e, addrs)...)
+		} else if s.isFirstOfURL(e) {
+			group := s.endpointsFor(e, addrs)
+			all = append(all, group...)
 		}
-		if i < s.configuredCount {
+		isConfigured := i < s.configuredCount
+		if isConfigured {
 			configuredCount = len(all)
 		}
 	}
@@ -90,6 +90,9 @@ func (s *Set) setAddresses(name string, addrs []string) {
 	s.mu.Unlock()
 	closeIdle(dropped)
 }
+
+// isFirstOfURL reports whether no endpoint before e has its URL. The caller holds the mutex.
+func (s *Set) isFirstOfURL(e *Endpoint) bool { return s.find(e.URL) == e }
 
 // endpointsFor returns one endpoint for each of addrs, all with the URL of first. It reuses existing endpoints. It also
 // keeps the endpoint in use until that fails, even if DNS no longer lists its address. The caller holds the mutex.
@@ -100,8 +103,8 @@ func (s *Set) endpointsFor(first *Endpoint, addrs []string) (group []*Endpoint) 
 		first.markHealthy()
 	}
 	for _, e := range s.all {
-		inUse := e == s.current && e.failedAt.IsZero() // in use, and has not failed since its last answer
-		if e.URL == first.URL && (inUse || slices.Contains(addrs, e.addr)) {
+		inUseAndHealthy := e == s.current && e.failedAt.IsZero()
+		if e.URL == first.URL && (inUseAndHealthy || slices.Contains(addrs, e.addr)) {
 			group = append(group, e)
 		}
 	}

@@ -41,10 +41,11 @@ func baseURL(endpoint string) (string, error) {
 	}
 	// prefix is the URL's path, which goes before the API's paths. It is usually "".
 	prefix := strings.TrimSuffix(path.Clean("/"+u.EscapedPath()), "/")
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	// If the user types "http:/x", WithSchemes makes that "http://http:/x", with the host "http:" and the path "/x".
+	mistypedScheme := prefix != "" && strings.HasSuffix(u.Host, ":")
 	switch {
-	// The URL must be http or https, with a host and without a user. The last condition catches a mistyped scheme. If
-	// the user types "http:/x", WithSchemes makes that "http://http:/x", which has the host "http:" and the path "/x".
-	case u.Scheme != "http" && u.Scheme != "https", u.Host == "", u.User != nil, prefix != "" && strings.HasSuffix(u.Host, ":"):
+	case !isHTTP, u.Host == "", u.User != nil, mistypedScheme:
 		return "", fmt.Errorf("endpoint %q is not a URL like http://host:port", endpoint)
 	case strings.Contains(u.Path, " "), strings.Contains(u.Path, "://"):
 		return "", fmt.Errorf("endpoint %q is not one URL; separate several by commas", endpoint)

@@ -80,12 +80,12 @@ func (r renewal) isRecent() bool { return time.Since(r.at) < pollEvery }
 // just answered, and the poll won't occupy the only connection when a renewal needs it.
 func (r renewal) delaysPoll() bool { return r.isRecent() && time.Since(r.at) > pollWindow }
 
-// pickForPoll returns the endpoint for a poll. While leases are being renewed, it chooses as the renewals do: the
-// argument true makes pick prefer an endpoint that is already connected, to avoid a TLS handshake.
+// pickForPoll returns the endpoint for a poll. While leases are being renewed, it chooses as the renewals do.
 func (s *Set) pickForPoll() *Endpoint {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.pick(s.renewal.isRecent())
+	avoidHandshake := s.renewal.isRecent()
+	return s.pick(avoidHandshake)
 }
 
 // askUnlessDisturbing asks node for the members. While leases are being renewed, it returns errPollSkipped instead if

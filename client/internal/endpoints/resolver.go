@@ -135,7 +135,7 @@ func lookUp(ctx context.Context, name string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	results := make(chan record, maxNameServers)
-	// query asks one resolver. It sends a success to results, and a failure only if reportFailure is true.
+	const sendFailure, dropFailure = true, false
 	query := func(r *net.Resolver, reportFailure bool) {
 		ips, err := r.LookupIPAddr(ctx, name)
 		found := record{err: err}
@@ -149,7 +149,7 @@ func lookUp(ctx context.Context, name string) ([]string, error) {
 			results <- found
 		}
 	}
-	asking.Go(func() { query(net.DefaultResolver, true) })
+	asking.Go(func() { query(net.DefaultResolver, sendFailure) })
 	tick := time.NewTicker(nextServerAfter)
 	defer tick.Stop()
 	for skip := 1; ; skip++ { // skip is how many name servers the next query leaves out
@@ -158,7 +158,7 @@ func lookUp(ctx context.Context, name string) ([]string, error) {
 			return found.addrs, found.err
 		case <-tick.C:
 			if skip < maxNameServers {
-				asking.Go(func() { query(skippingServers(skip), false) })
+				asking.Go(func() { query(skippingServers(skip), dropFailure) })
 			}
 		}
 	}

@@ -29,8 +29,7 @@ func (s *Set) CheckNetwork(e *Endpoint, timeout time.Duration) {
 	}
 	for _, other := range othersAfter(e, s.all) {
 		if other.HTTP.HasIdle() {
-			// WithoutDial forbids a new connection, which would say nothing about the old ones. If the ping is
-			// answered, it sets networkOKUntil to last for the given time.
+			// WithoutDial forbids a new connection, which would say nothing about the old ones.
 			s.ping(transport.WithoutDial(s.tasks.Context()), other, checkValidTimeouts*timeout)
 			return
 		}

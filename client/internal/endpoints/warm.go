@@ -96,14 +96,13 @@ func (s *Set) pingDueSpare(now time.Time) {
 	defer s.mu.Unlock()
 	var next *Endpoint
 	for _, e := range s.spares() {
-		// A ping is due if its time has come, or if the spare has no connection and few of its pings have failed.
-		due := now.After(e.pingDue) || !e.HTTP.Connected() && e.failedPings < quickPings
+		due := now.After(e.pingDue) || e.needsQuickPing()
 		if due && !e.pinging && (next == nil || e.pingDue.Before(next.pingDue)) {
 			next = e
 		}
 	}
 	if next != nil {
-		s.ping(s.tasks.Context(), next, 0) // 0: this ping only keeps the connection open
+		s.ping(s.tasks.Context(), next, noNetworkCheck)
 	}
 }
 
@@ -125,6 +124,9 @@ func (s *Set) spares() (list []*Endpoint) {
 	}
 	return list[:min(len(list), maxWarm)]
 }
+
+// noNetworkCheck is the validFor of a ping that only keeps a connection open.
+const noNetworkCheck time.Duration = 0
 
 // ping asks e for /livez in the background. The caller holds the mutex.
 //
@@ -159,17 +161,19 @@ func (s *Set) ping(ctx context.Context, e *Endpoint, validFor time.Duration) {
 // if there is none. It chooses at random, because otherwise all clients would go to the same follower, which would have
 // to forward all their requests. The caller holds the mutex.
 func (s *Set) connectedSpare() *Endpoint {
-	// Drop the spares that would bypass a configured endpoint, have no idle connection, or have not answered since
-	// their last failure.
 	usable := slices.DeleteFunc(s.spares(), func(e *Endpoint) bool {
 		bypasses := s.isConfigured(s.current) && !s.isConfigured(e) // a configured endpoint may be a mandatory gateway
-		return bypasses || !e.HTTP.HasIdle() || !e.answeredAt.After(e.failedAt)
+		answeredSinceFailure := e.answeredAt.After(e.failedAt)
+		return bypasses || !e.HTTP.HasIdle() || !answeredSinceFailure
 	})
 	if len(usable) == 0 {
 		return nil
 	}
 	return usable[rand.N(len(usable))]
 }
+
+// needsQuickPing reports whether a spare is due for a ping without a pause. The caller holds the mutex of the Set.
+func (e *Endpoint) needsQuickPing() bool { return !e.HTTP.Connected() && e.failedPings < quickPings }
 
 // postponePing schedules the endpoint's next ping after a random pause. The caller holds the mutex of the Set.
 func (e *Endpoint) postponePing() {

@@ -68,8 +68,6 @@ func (c *Cursor) Read(r io.Reader, h Handler) error {
 	if c.entry > c.done { // the previous connection broke in the middle of an entry
 		c.skip = c.delivered
 	}
-	// readMessages parses server-sent events. Each message has up to three fields: event (its type), id and data
-	// (JSON).
 	return readMessages(r, h.Line, func(m message) error {
 		h.Message()
 		return c.handleMessage(m, h.Event)

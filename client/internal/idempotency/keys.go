@@ -85,7 +85,8 @@ func (k *Keys) Next(lane *wire.Lane, retryFor time.Duration) (key string, askClo
 	made := k.made.Add(1)
 	askClock = made%AskClockEvery == 0 && (clock == nil || time.Since(clock.at) > maxClockAge)
 	if clock == nil || retryFor > Lifetime-UsableAfter {
-		return lane.NextKey(0), askClock // 0 means no expiry
+		const noExpiry = 0
+		return lane.NextKey(noExpiry), askClock
 	}
 	usableFor := time.Since(clock.at) + retryFor + UsableAfter
 	return lane.NextKey(clock.ms + uint64(usableFor.Milliseconds())), askClock

@@ -213,7 +213,8 @@ func (l *Loop) unreachable() bool {
 
 // pause sleeps for the backoff after a failed attempt, unless OtherNodes and Urgent allow an immediate retry.
 func (l *Loop) pause(ctx context.Context, failure Result) {
-	if (l.Urgent || !failure.Sent) && l.skipped < l.OtherNodes {
+	maySkip := l.Urgent || !failure.Sent
+	if maySkip && l.skipped < l.OtherNodes {
 		l.skipped++
 		return
 	}

@@ -292,9 +292,10 @@ func (op *operation) fail(err error) {
 // the next deadline. It retires the stream if an operation is overdue, or the stream has been unused for idleTimeout.
 func (c *Conn) failOverdue() {
 	c.mu.Lock()
-	// If the watchdog fired late, this process was stalled, and the answers may be waiting to be read. Extend only once
-	// (a zero checkAt marks the extension), and not on a closed stream.
-	if extension := clock.StallExtension(c.checkAt, c.timeout); extension > 0 && !c.checkAt.IsZero() && !c.closed {
+	// If the watchdog fired late, this process was stalled, and the answers may be waiting to be read.
+	extension := clock.StallExtension(c.checkAt, c.timeout)
+	alreadyExtended := c.checkAt.IsZero()
+	if extension > 0 && !alreadyExtended && !c.closed {
 		c.checkAt = time.Time{}
 		c.watchdog.Reset(extension)
 		c.mu.Unlock()
