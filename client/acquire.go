@@ -39,7 +39,7 @@ func (c *Client) Acquire(ctx context.Context, name string, opts ...AcquireOption
 		return nil, err
 	}
 	if acq.wait > 0 {
-		c.warnIfNested(ctx, name, &acq) // warns if the calling work already holds this lease
+		c.warnIfNested(ctx, name, &acq)
 	}
 	acq.began = time.Now()
 	var l *Lease
@@ -61,9 +61,11 @@ func (a *acquisition) requeueUntilGranted(ctx context.Context, acquire func() er
 			a.waitFor(max(wait-loop.Elapsed(), 0))
 		}
 		err = acquire()
-		// Stop after a success, if the margin is at least the TTL, if the application chose the idempotency key,
-		// if the wait has passed, or if the error means neither a lost place in the queue nor a lost grant.
-		return err == nil || a.marginTooLong || appIdempotencyKey(ctx) != "" || loop.Elapsed() >= wait || !lostPlaceOrGrant(err, wait)
+		if err == nil || a.marginTooLong || appIdempotencyKey(ctx) != "" {
+			return true
+		}
+		requeue := loop.Elapsed() < wait && lostPlaceOrGrant(err, wait)
+		return !requeue
 	})
 	return err
 }
@@ -116,11 +118,12 @@ func (c *Client) acquire(ctx context.Context, name string, acq *acquisition) (*L
 // lease's deadline is set to now, so that keeper.add treats the lease as lost.
 func (c *Client) renewIfNearlyOver(ctx context.Context, l *Lease) {
 	left := c.caller.Now().Until(l.deadline)
-	// The lease is already lost, or has enough time left.
-	if left <= 0 || left > (l.ttl-l.margin)/renewDivisor {
+	alreadyLost := left <= 0
+	enoughLeft := left > (l.ttl-l.margin)/renewDivisor
+	if alreadyLost || enoughLeft {
 		return
 	}
-	bounded, cancel := context.WithTimeout(WithIdempotencyKey(ctx, ""), left)
+	bounded, cancel := context.WithTimeout(withoutIdempotencyKey(ctx), left)
 	defer cancel()
 	req := call.Post(call.LeasePath(l.Name()) + "/renew")
 	var renewed wire.Renewed
@@ -140,7 +143,7 @@ func newLease(ctx context.Context, c *Client, g *Grant, sent clock.Instant) *Lea
 	l := &Lease{c: c, grant: g.Acquired, ttl: duration(g.TTLMS), lost: make(chan struct{})}
 	l.margin = cmp.Or(c.config.margin, max(l.ttl/10, minMargin))
 	// The lease's context keeps the values of ctx, except the idempotency key, which belongs to the acquire alone.
-	l.ctx, l.cancel = context.WithCancelCause(WithIdempotencyKey(context.WithoutCancel(ctx), ""))
+	l.ctx, l.cancel = context.WithCancelCause(withoutIdempotencyKey(context.WithoutCancel(ctx)))
 	l.writes.ctx, l.writes.cancel = context.WithCancelCause(context.Background())
 	l.extendDeadline(sent, duration(g.ExpiresInMS+g.WaitedMS))
 	return l
@@ -171,7 +174,7 @@ func (c *Client) Do(ctx context.Context, name string, f func(context.Context, *L
 // workContext returns the context for the application's work under the given leases. It is a child of ctx that is also
 // cancelled when any of the leases ends. That happens before the lease's Lost channel is closed.
 func (c *Client) workContext(ctx context.Context, leases ...*Lease) (context.Context, context.CancelCauseFunc) {
-	work, cancel := context.WithCancelCause(WithIdempotencyKey(ctx, ""))
+	work, cancel := context.WithCancelCause(withoutIdempotencyKey(ctx))
 	c.keeper.mu.Lock()
 	defer c.keeper.mu.Unlock()
 	for _, l := range leases {

@@ -46,8 +46,8 @@ func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...Acquire
 	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
 	loop.RepeatUntil(ctx, func() bool {
 		s, err = c.acquireSet(ctx, names, max(acq.wait-loop.Elapsed(), 0), opts)
-		// Start again only if the try failed, a lease of the set had expired, and some of the wait is left.
-		return err == nil || !lostByExpiry(s.Err()) || loop.Elapsed() >= acq.wait
+		startAgain := err != nil && lostByExpiry(s.Err()) && loop.Elapsed() < acq.wait
+		return !startAgain
 	})
 	if err != nil {
 		return nil, err
@@ -157,9 +157,7 @@ func (s *LeaseSet) Err() error {
 
 // Release calls [Lease.Release] for every lease, even if some fail. After an error, you may call it again.
 func (s *LeaseSet) Release(ctx context.Context) error {
-	// The context of a Lease, or of a LeaseSet, returns that lease or set under these context keys.
-	if l, _ := ctx.Value(leaseInContext{}).(*Lease); ctx.Value(leaseSetInContext{}) == s || slices.Contains(s.leases, l) {
-		// ctx is derived from the context of this set or of one of its leases, which the release cancels.
+	if s.isParentOf(ctx) {
 		// Detach ctx, so that the release does not cancel its own requests.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
@@ -181,6 +179,12 @@ func (s *LeaseSet) Release(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// isParentOf reports whether ctx is derived from the context of this set, or of one of its leases.
+func (s *LeaseSet) isParentOf(ctx context.Context) bool {
+	l, _ := ctx.Value(leaseInContext{}).(*Lease)
+	return ctx.Value(leaseSetInContext{}) == s || slices.Contains(s.leases, l)
 }
 
 // each calls f for all leases, up to releasesAtOnce concurrently, and joins the errors.

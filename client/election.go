@@ -185,9 +185,9 @@ func (o *observer) follow(ctx context.Context) (again bool, err error) {
 	// Make the watch fail with ErrOtherCluster if it reaches another cluster, where index would mean nothing.
 	ctx = events.WithinCluster(ctx, cluster)
 	for e, err := range o.e.c.Watch(ctx, Watch{Prefix: o.e.name, Kinds: []string{wire.WatchLease}, From: index + 1}) {
+		restored := err == nil && e.Kind == wire.EventRestored
 		switch {
-		// The events are no longer kept, another cluster answers, or a backup was restored.
-		case isAny(err, ErrCompacted, events.ErrOtherCluster), err == nil && e.Kind == wire.EventRestored:
+		case isAny(err, ErrCompacted, events.ErrOtherCluster), restored:
 			return true, nil
 		case err != nil:
 			return false, err

@@ -59,7 +59,7 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 		e.campaigning = false
 	}()
 
-	ctx = WithIdempotencyKey(ctx, "") // an idempotency key is for one call, and Run makes many
+	ctx = withoutIdempotencyKey(ctx)
 	var result error
 	loop := retry.Loop{Backoff: retry.Backoff{First: termPause, Max: termPause}}
 	loop.RepeatUntil(ctx, func() bool {

@@ -11,7 +11,8 @@ import (
 // For each lease, the client calls Acquired, and in the end either Lost or Released.
 //
 // The hooks of one lease run one at a time, in order, in a goroutine of their own. So a hook that is slow or blocks
-// delays neither renewals nor the report of a loss. If a hook panics, the client logs that, and keeps the lease.
+// delays that lease's later hooks, including Lost. It does not delay renewals, [Lease.Lost] or [Lease.Context].
+// If a hook panics, the client logs that, and keeps the lease.
 // Acquired, Lost and Released are never skipped, so if one of them blocks, each lease keeps a goroutine.
 // While 10,000 hooks have not returned, the client skips Waiting, Renewed and RenewFailed, and logs a warning.
 type Hooks struct {
@@ -125,18 +126,27 @@ func (r *hookRunner) call(f func()) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.blocked--
-		r.warned = r.warned && r.blocked > 0 // allow a new warning once all hooks have returned
+		if r.blocked == 0 {
+			r.warned = false
+		}
 	}()
 	f()
 }
 
-// queueHook queues f behind the lease's earlier hooks. If skippable is set, f is dropped while an earlier hook of
-// the lease is running, or too many hooks are running. The caller must hold the keeper's mutex.
-func (k *keeper) queueHook(l *Lease, f func(), skippable bool) {
+// A skipRule says whether the call of a hook may be dropped.
+type skipRule int
+
+const (
+	neverSkipped  skipRule = iota
+	skippedIfBusy          // while an earlier hook of the lease is running, or too many hooks are
+)
+
+// queueHook queues f behind the lease's earlier hooks. The caller must hold the keeper's mutex.
+func (k *keeper) queueHook(l *Lease, f func(), rule skipRule) {
 	if l.hooks == nil {
 		l.hooks = new(hookQueue)
 	}
-	if !skippable || k.hookRunner.acceptsSkippable(l.hooks) {
+	if rule == neverSkipped || k.hookRunner.acceptsSkippable(l.hooks) {
 		k.hookRunner.add(l.hooks, f)
 	}
 }

@@ -99,7 +99,7 @@ func (k *keeper) add(l *Lease) error {
 		return l.endCause
 	}
 	k.leases[l] = struct{}{}
-	k.queueLeaseHook(l, k.hooks.Acquired, false) // false: this hook is never skipped
+	k.queueLeaseHook(l, k.hooks.Acquired, neverSkipped)
 	if !k.running {
 		k.running = true
 		k.caller.Tasks.Start(k.run) // can't fail: the tasks were not stopped above, and keeper.close needs the mutex
@@ -127,8 +127,7 @@ func (k *keeper) check(l *Lease) error {
 	defer k.mu.Unlock()
 	now := k.caller.Now()
 	k.loseIfExpired(l, now)
-	// The lease is held, and is not being renewed, although its renewal is due.
-	if l.endCause == nil && l.renewal.batch == nil && now.Reached(l.renewal.due) {
+	if l.endCause == nil && l.needsRenewal(now) {
 		k.wakeUp() // the keeper's timer may have stood still while the machine slept
 	}
 	return l.endCause
@@ -154,7 +153,7 @@ func (k *keeper) lose(l *Lease, cause error) {
 	k.logLoss(l, cause)
 	close(l.lost)
 	if f := k.hooks.Lost; f != nil {
-		k.queueHook(l, func() { f(l, cause) }, false) // false: this hook is never skipped
+		k.queueHook(l, func() { f(l, cause) }, neverSkipped)
 	}
 }
 
@@ -192,7 +191,7 @@ func (k *keeper) release(l *Lease) (endConfirmed bool) {
 	k.loseIfExpired(l, k.caller.Now())
 	if l.endCause == nil {
 		k.endLease(l, ErrReleased)
-		k.queueLeaseHook(l, k.hooks.Released, false) // false: this hook is never skipped
+		k.queueLeaseHook(l, k.hooks.Released, neverSkipped)
 	}
 	return l.endConfirmed
 }
@@ -207,10 +206,10 @@ func (k *keeper) confirmRelease(l *Lease) (expired bool) {
 }
 
 // queueLeaseHook has the hook f called with l in the background, after the lease's earlier hooks. It does nothing if f
-// is nil. If skippable is set, the call is dropped while earlier hooks have not returned.
-func (k *keeper) queueLeaseHook(l *Lease, f func(*Lease), skippable bool) {
+// is nil.
+func (k *keeper) queueLeaseHook(l *Lease, f func(*Lease), rule skipRule) {
 	if f != nil {
-		k.queueHook(l, func() { f(l) }, skippable)
+		k.queueHook(l, func() { f(l) }, rule)
 	}
 }
 
@@ -263,6 +262,11 @@ func (k *keeper) step() (next time.Duration, more bool) {
 	}
 	k.wakesAt = now.Mono.Add(next)
 	return max(next, 0), true
+}
+
+// needsRenewal reports whether a renewal is due, and has not begun. The caller must hold the keeper's mutex.
+func (l *Lease) needsRenewal(now clock.Instant) bool {
+	return l.renewal.batch == nil && now.Reached(l.renewal.due)
 }
 
 // untilNextCheck returns the time until the keeper must next attend to this lease: for its deadline, its renewal,

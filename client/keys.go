@@ -59,7 +59,7 @@ func write[T any](ctx context.Context, c *Client, op, key string, value []byte, 
 	conditions := call.Write{Token: w.Token, Guard: string(w.Guard), Lease: w.Lease, IfVersion: w.IfVersion, ContentType: w.ContentType, Open: w.Open}
 	req := call.Request{Short: call.Short{Op: op, Name: key, Write: conditions}, Body: value}
 	document := new(T)
-	err := c.doUnderLease(ctx, w.lease, what, &req, document) // stops if w.lease ends
+	err := c.doUnderLease(ctx, w.lease, what, &req, document)
 	// The application may have changed w.Token. Then a refusal says nothing about w.lease.
 	if err != nil && w.lease != nil && w.Token == w.lease.Token() {
 		err = w.lease.loseIfStale(err)
@@ -191,7 +191,7 @@ func (c *Client) txn(ctx context.Context, t TxnRequest, l *Lease) (*TxnDone, err
 		l = c.refusedLease(t, err)
 	}
 	if l != nil {
-		err = l.loseIfStale(err) // marks l as lost if the refusal shows that it has ended
+		err = l.loseIfStale(err)
 	}
 	return nil, err
 }

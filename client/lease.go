@@ -132,9 +132,8 @@ func (l *Lease) release(ctx context.Context) (endedEarly bool, err error) {
 		ctx = context.WithoutCancel(ctx)
 	}
 	defer l.awaitLossLogged(ctx) // after a loss, wait briefly for its log message, since the program may exit next
-	// Stop renewing, and end the lease locally. True means that the cluster has already confirmed the end,
-	// so there is nothing to send.
-	if l.c.keeper.release(l) {
+	endConfirmed := l.c.keeper.release(l)
+	if endConfirmed {
 		return false, nil
 	}
 	l.finishWrites(ctx)
@@ -143,8 +142,7 @@ func (l *Lease) release(ctx context.Context) (endedEarly bool, err error) {
 		ctx, cancel = context.WithTimeout(ctx, cleanupTimeout)
 		defer cancel()
 	}
-	// The empty idempotency key hides one that the application has put into ctx for another call.
-	released, err := l.c.Release(WithIdempotencyKey(ctx, ""), l.Name(), l.Token())
+	released, err := l.c.Release(withoutIdempotencyKey(ctx), l.Name(), l.Token())
 	if err != nil {
 		return false, err
 	}

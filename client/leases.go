@@ -42,7 +42,7 @@ func (c *Client) Grant(ctx context.Context, name string, opts ...AcquireOption) 
 		return nil, err
 	}
 	if acq.wait > 0 {
-		c.warnIfNested(ctx, name, &acq) // warns if the calling work already holds this lease
+		c.warnIfNested(ctx, name, &acq)
 	}
 	var g *Grant
 	err = acq.requeueUntilGranted(ctx, func() (err error) {

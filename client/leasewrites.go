@@ -73,7 +73,12 @@ func (l *Lease) beginWrite(ctx context.Context) (writeCtx context.Context, done 
 	l.writes.inFlight.Add(1)
 	writeCtx, cancel := context.WithCancelCause(ctx)
 	unbind := context.AfterFunc(l.writes.ctx, func() { cancel(context.Cause(l.writes.ctx)) })
-	return writeCtx, func() { unbind(); cancel(nil); l.writes.inFlight.Done() }, nil
+	done = func() {
+		unbind()
+		cancel(nil)
+		l.writes.inFlight.Done()
+	}
+	return writeCtx, done, nil
 }
 
 // mayWrite is called before each attempt of a write. It returns nil if the attempt may be sent: the lease is held,

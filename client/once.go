@@ -53,12 +53,13 @@ type Once struct {
 // check returns an error if the fields Per, Zone and For are invalid, or don't fit together.
 // The first argument of invalid is the name of a request's field, and is empty because these are in no request.
 func (o Once) check() error {
+	hasPeriod, hasValue := o.Per != 0, o.For != ""
 	switch {
-	case (o.Per == 0) == (o.For == ""): // neither is set, or both are
+	case hasPeriod == hasValue:
 		return invalid("", "give either a period or a value to run once for")
-	case o.For == "" && o.Per < time.Second:
+	case !hasValue && o.Per < time.Second:
 		return invalid("", "a period is at least 1s, not %s", o.Per)
-	case o.For != "" && o.Zone != nil:
+	case hasValue && o.Zone != nil:
 		return invalid("", "a time zone needs a period")
 	case o.Zone == time.Local:
 		return invalid("", "the local time zone can differ between machines: name one, such as Europe/Berlin")
@@ -98,7 +99,8 @@ func (c *Client) DoOnce(ctx context.Context, name string, once Once, f func(cont
 	}
 	settled := false // the job turned out not to be due, or its success is recorded
 	err = c.Do(ctx, name, func(ctx context.Context, l *Lease) (err error) {
-		if run, ran, err = t.Begin(ctx, l); err != nil || !ran {
+		run, ran, err = t.Begin(ctx, l)
+		if err != nil || !ran {
 			settled = err == nil
 			return err
 		}
@@ -166,7 +168,8 @@ func (t *OnceTurn) Check(ctx context.Context) (run OnceRun, due bool, err error)
 	last := t.record.find(t.once.For)
 	if t.once.For != "" {
 		// The job is due if the value has no run, unless the value is a date so old that its run may have been dropped.
-		if due = last == nil; due && t.record.forgot(t.once.For) {
+		due = last == nil
+		if due && t.record.forgot(t.once.For) {
 			return run, false, fmt.Errorf("can't tell whether %s has run for %s: key %s has the last %d values, and none up to %s",
 				t.name, t.once.For, t.key, maxOnceValues, t.record.Forgotten)
 		}
@@ -212,7 +215,8 @@ func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, 
 	if l.Name() != t.name || l.grant.Take < l.grant.Slots {
 		return run, false, fmt.Errorf("run %s once: %w", t.name, invalid("", "the job must hold its lease alone, with all slots"))
 	}
-	if run, due, err = t.Check(ctx); err != nil || !due {
+	run, due, err = t.Check(ctx)
+	if err != nil || !due {
 		return run, false, err
 	}
 	run.Holder = cmp.Or(t.shared().Holder, l.Holder()) // 'fencepost lock' may set another label
@@ -221,8 +225,8 @@ func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, 
 	if t.once.AtMostOnce {
 		run.State = onceStarted // counts as a run even if it fails
 	}
-	// The empty idempotency key hides the application's, because putAttempt may make several writes.
-	err = t.putAttempt(WithIdempotencyKey(ctx, ""), run, l.Guard(Held))
+	// putAttempt may make several writes, which can't share an idempotency key.
+	err = t.putAttempt(withoutIdempotencyKey(ctx), run, l.Guard(Held))
 	switch {
 	case err != nil && t.once.AtMostOnce && errors.Is(err, ErrUnknown):
 		return run, false, fmt.Errorf("the run may count as started, and then no machine makes it: %w", err)

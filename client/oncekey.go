@@ -16,9 +16,10 @@ func onceKey(lease, job string) (string, error) {
 		return lease + "/once", nil
 	}
 	key := lease + "/once/" + job
+	validCharacters := strings.Trim(job, alphanumerics+"._-") == ""
+	validStart := strings.Contains(alphanumerics, job[:1])
 	switch {
-	// The name is too long, has a character that is not allowed, or does not begin with a letter or digit.
-	case len(job) > maxJobNameBytes || strings.Trim(job, alphanumerics+"._-") != "" || !strings.Contains(alphanumerics, job[:1]):
+	case len(job) > maxJobNameBytes || !validCharacters || !validStart:
 		return "", invalid("", "a job's name has 1 to %d of A-Z a-z 0-9 . _ - and begins with a letter or digit, unlike %q", maxJobNameBytes, abbreviate(job))
 	case job == "once": // LEASE/once/once is already the record of a job whose lease is named LEASE/once
 		return "", invalid("", `a job's name must not be "once": choose another`)

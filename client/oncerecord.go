@@ -58,8 +58,8 @@ func parseOnceRecord(value []byte) (r onceRecord, err error) {
 	}
 	broken := func(run OnceRun) bool {
 		known := run.State == onceTrying || run.State == onceDone || run.State == onceStarted
-		// A run must have a known state, a start time, and exactly one of a period and a value.
-		return !known || run.Started.IsZero() || run.Period.IsZero() == (run.Value == "")
+		hasPeriod, hasValue := !run.Period.IsZero(), run.Value != ""
+		return !known || run.Started.IsZero() || hasPeriod == hasValue
 	}
 	if len(r.Runs) == 0 || slices.ContainsFunc(r.Runs, broken) {
 		return r, errors.New("it has no valid list of runs")

@@ -31,7 +31,7 @@ type DeletePrefixOptions struct {
 // may have been applied. To finish, repeat the call with the returned AsOf.
 // DeletePrefix ignores an idempotency key from [WithIdempotencyKey].
 func (c *Client) DeletePrefix(ctx context.Context, prefix string, o DeletePrefixOptions) (DeletedPrefix, error) {
-	ctx = WithIdempotencyKey(ctx, "") // each step needs an idempotency key of its own
+	ctx = withoutIdempotencyKey(ctx) // each step needs an idempotency key of its own
 	// sum.Next is where the next step begins. It is empty before the first step, and after the last.
 	sum := DeletedPrefix{AsOf: o.AsOf, DryRun: o.DryRun}
 	// Get AsOf from a dry run before anything is deleted. Then, even if the first step fails, the caller can repeat
@@ -48,7 +48,9 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string, o DeletePrefix
 		if err != nil {
 			return sum, err
 		}
-		sum.Count, sum.Bytes, sum.Kept = sum.Count+step.Count, sum.Bytes+step.Bytes, sum.Kept+step.Kept
+		sum.Count += step.Count
+		sum.Bytes += step.Bytes
+		sum.Kept += step.Kept
 		sum.AsOf, sum.Next = step.AsOf, step.Next
 		if o.Progress != nil {
 			err = o.Progress(step)

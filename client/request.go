@@ -23,8 +23,10 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 	return context.WithValue(ctx, idempotencyKeyInContext{}, key)
 }
 
+// withoutIdempotencyKey hides the application's idempotency key, which is for one call, from the client's other calls.
+func withoutIdempotencyKey(ctx context.Context) context.Context { return WithIdempotencyKey(ctx, "") }
+
 // appIdempotencyKey returns the idempotency key that was set with WithIdempotencyKey, or "" if there is none.
-// So WithIdempotencyKey(ctx, "") hides the application's key, which the client does for its own extra calls.
 func appIdempotencyKey(ctx context.Context) string {
 	key, _ := ctx.Value(idempotencyKeyInContext{}).(string)
 	return key
@@ -38,10 +40,9 @@ func (c *Client) do(ctx context.Context, what string, req *call.Request, documen
 	}
 	began := time.Now()
 	answer, err := c.caller.Do(ctx, req, document)
-	err = callError(what, err) // converts it to this package's error types
+	err = callError(what, err)
 	if failure, ok := err.(*OutcomeError); ok {
 		failure.contextCause = context.Cause(ctx)
-		// Record whether ctx comes from Election.Run, and was cancelled because the election's lease was lost.
 		failure.cancelledWithLead = endedWithLead(ctx)
 		if cutsWaitShort(ctx, began, req.Wait) {
 			failure.waitInterruption = ctx.Err() // nil unless ctx is done; the error's text then begins with it

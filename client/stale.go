@@ -10,7 +10,7 @@ func (l *Lease) Slots() uint64 { return max(l.grant.Slots, 1) }
 // with the reason [LostStale], and is no longer renewed. ReportStale does nothing if the lease has already ended.
 // If you write through package fencepost/guard, its database handle calls ReportStale for you.
 func (l *Lease) ReportStale() {
-	k := l.c.keeper // the part of the client that renews leases; its mutex guards the lease's state
+	k := l.c.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.lose(l, l.lostError(LostStale))

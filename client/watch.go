@@ -223,12 +223,13 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	if connected {
 		w.reportConnected(false)
 	}
-	// The watch is finished if the application has left its range loop, or if UntilNow has got all its events.
-	if err == events.ErrStopped || err == io.EOF && w.watch.UntilNow && w.caughtUp(resp) {
+	leftLoop := err == events.ErrStopped
+	gotAllEvents := err == io.EOF && w.watch.UntilNow && w.caughtUp(resp)
+	if leftLoop || gotAllEvents {
 		return retry.Result{Verdict: retry.Answered}
 	}
 	if ctx.Err() == nil {
-		w.caller.Nodes.MarkFailed(node, "") // switch to another node; "" means that no leader is known to prefer
+		w.caller.Nodes.MarkFailed(node, endpoints.NoHint)
 	}
 	// Keep an error that says that the events are gone. Otherwise prefer the reason why the connection was cancelled.
 	if _, compacted := err.(*events.CompactedError); !compacted {

@@ -31,6 +31,9 @@ const (
 	handoverWait = time.Minute // how long a successor waits for the lease
 )
 
+// allHolders takes the place of a token, to select all holders of a lease.
+const allHolders = 0
+
 // A Server is a fresh node on free ports, which stops when its test ends. A method that fails calls
 // t.Fatal, so call them from the test's goroutine.
 type Server struct {
@@ -46,7 +49,7 @@ type Server struct {
 func Start(t testing.TB) *Server {
 	t.Helper()
 	for _, pair := range os.Environ() {
-		if isSetting(pair) { // any FENCEPOST_ variable except FENCEPOST_BIN
+		if isSetting(pair) {
 			name, _, _ := strings.Cut(pair, "=")
 			t.Setenv(name, "") // so that the variable is restored when the test ends
 			os.Unsetenv(name)
@@ -91,7 +94,7 @@ func (s *Server) Environ() []string {
 // Revoke fails the test if nobody holds the lease.
 func (s *Server) Revoke(name string) {
 	s.t.Helper()
-	s.RevokeToken(name, 0) // token 0 means all holders
+	s.RevokeToken(name, allHolders)
 }
 
 // RevokeToken is [Server.Revoke] for one holder of a shared lease.
@@ -112,7 +115,7 @@ func (s *Server) RevokeToken(name string, token uint64) {
 // It fails the test if nobody holds the lease.
 func (s *Server) Replace(name string) *client.Lease {
 	s.t.Helper()
-	return s.ReplaceToken(name, 0) // token 0 means all holders
+	return s.ReplaceToken(name, allHolders)
 }
 
 // ReplaceToken is [Server.Replace] for one holder of a shared lease.

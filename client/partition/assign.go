@@ -28,7 +28,9 @@ func assign(count int, members []uint64) []uint64 {
 		}
 		hash := mix(token)
 		if share > 0 {
-			available, tokens[hash], capacity[hash] = append(available, hash), token, share
+			available = append(available, hash)
+			tokens[hash] = token
+			capacity[hash] = share
 		}
 	}
 	// Each partition bids for the member with which it has the greatest weight. The heaviest bid is served first.

@@ -121,7 +121,8 @@ func SetCount(ctx context.Context, c *client.Client, name string, count int) err
 // checkIdle returns client.ErrHeld if any partition is held, as by a worker that has left the group but is still
 // finishing its work.
 func (g group) checkIdle(ctx context.Context) error {
-	for page := (client.Page{Prefix: g.partitionsPrefix(), Limit: 1000}); ; {
+	page := client.Page{Prefix: g.partitionsPrefix(), Limit: 1000}
+	for {
 		list, err := g.client.ListLeases(ctx, page)
 		if err != nil {
 			return err
@@ -131,8 +132,9 @@ func (g group) checkIdle(ctx context.Context) error {
 				return fmt.Errorf("%w: %s, by %s", client.ErrHeld, l.Name, l.Holder)
 			}
 		}
-		if page.After = list.Next; page.After == "" {
+		if list.Next == "" {
 			return nil
 		}
+		page.After = list.Next
 	}
 }

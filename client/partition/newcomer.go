@@ -23,6 +23,8 @@ const (
 	newMemberRenewals = 16
 	// The pauses between a new member's renewals double from firstRenewalPause to a tenth of the TTL.
 	firstRenewalPause = 50 * time.Millisecond
+	// keepTTL asks Renew for the TTL that the lease already has.
+	keepTTL time.Duration = 0
 )
 
 // awaitNewMembers waits until each member that is new at the time of the call has renewed or left, but for at most
@@ -44,8 +46,8 @@ func (w *worker) awaitNewMembers(ctx context.Context) {
 		for _, m := range members.Holders {
 			renewals, wasUnproven := unproven[m.Token]
 			isNew := unproven == nil && m.Renewals < newMemberRenewals
-			// At the first read, collect the new members. At later reads, keep those whose count of renewals has not moved.
-			if isNew || wasUnproven && m.Renewals == renewals {
+			notRenewedSince := wasUnproven && m.Renewals == renewals
+			if isNew || notRenewedSince {
 				stillUnproven[m.Token] = m.Renewals
 			}
 		}
@@ -62,6 +64,6 @@ func (w *worker) renewWhileNew(ctx context.Context, member *client.Lease) {
 			return
 		}
 		// A failure only makes others wait longer. The client's own renewals keep the lease, and report its loss.
-		_, _ = w.group.client.Renew(ctx, member.Name(), member.Token(), 0) // 0 keeps the TTL
+		_, _ = w.group.client.Renew(ctx, member.Name(), member.Token(), keepTTL)
 	}
 }

@@ -66,7 +66,7 @@ func (w *worker) run(ctx context.Context) (fatal error) {
 		if ctx.Err() != nil {
 			return true
 		}
-		err := w.participate(ctx) // joins, and keeps the share up to date until the membership ends
+		err := w.participate(ctx)
 		if isPermanent(err) && ctx.Err() == nil {
 			fatal = err
 			return true
@@ -123,8 +123,11 @@ func (w *worker) acquireWait() time.Duration {
 // returns to the share while its old task is still finishing, that task calls startTask when it is done.
 // The caller must hold the mutex.
 func (w *worker) startTask(partition int) {
-	// The last condition means that the membership has ended.
-	if !w.share.has(partition) || w.tasks[partition] != nil || w.share.ctx.Err() != nil {
+	if !w.share.has(partition) || w.tasks[partition] != nil {
+		return
+	}
+	membershipEnded := w.share.ctx.Err() != nil
+	if membershipEnded {
 		return
 	}
 	wanted, cancel := context.WithCancel(w.share.ctx) // is done when the worker no longer wants the partition

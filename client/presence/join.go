@@ -42,7 +42,7 @@ type member struct {
 	client   *client.Client
 	name     string // the name of the group's lease
 	opts     []client.AcquireOption
-	failures failureLog // logs at most one warning a minute
+	failures failureLog
 
 	latest *client.Lease // the newest lease; nil before the first grant
 	former *client.Lease // the lost lease before latest; nil if there is none, or once it is released

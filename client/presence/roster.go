@@ -119,6 +119,6 @@ func (r *roster) view() (v View, ready bool, expires <-chan time.Time) {
 	slices.SortFunc(v.Members, func(a, b Member) int {
 		return cmp.Or(cmp.Compare(a.Value, b.Value), cmp.Compare(a.Holder, b.Holder), cmp.Compare(a.Token, b.Token))
 	})
-	// The view is ready once the first read has finished, or is overdue, which makes the view not current.
-	return v, r.holders != nil || !v.Current, expires
+	hasRead := r.holders != nil
+	return v, hasRead || !v.Current, expires
 }

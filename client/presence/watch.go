@@ -100,7 +100,7 @@ func (o *observer) yieldViews(ctx context.Context, yield func(View, error) bool)
 
 // run repeats follow until ctx is done, or it gets an error that no retry can fix.
 func (o *observer) run(ctx context.Context) (err error) {
-	var failures failureLog // logs at most one warning a minute
+	var failures failureLog
 	loop := requestLoop()
 	loop.RepeatUntil(ctx, func() bool {
 		err = o.follow(ctx)
@@ -133,7 +133,7 @@ func (o *observer) follow(ctx context.Context) error {
 	hasRead := false
 	onConnection := func(connected bool) {
 		if !connected {
-			o.list.limitCurrent(reconnectTime) // the list counts as current for at most this much longer
+			o.list.limitCurrent(reconnectTime)
 			cutOff.Reset(reconnectTime)
 			return
 		}
