@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 )
 
@@ -31,8 +32,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	var counts fsm.Counts
 	var totals fsm.Totals
 	var floor, index, backupMS uint64
-	// The argument true asks for a stale read, so that each node reports what it has applied itself.
-	_, err := c.node.Read(context.Background(), true, func(s *fsm.State) {
+	// Each node reports what it has applied itself.
+	_, err := c.node.Read(context.Background(), service.StaleRead, func(s *fsm.State) {
 		counts, totals, floor, index, backupMS = s.Counts(), s.Totals(), s.Floor(), s.Index(), s.BackupSavedUnixMS()
 	})
 	if err != nil {

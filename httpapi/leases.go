@@ -96,8 +96,15 @@ func (l leases) claim(x *exchange, request service.Acquire) error {
 	if err != nil {
 		return problem.Invalid(wire.HeaderClaim, "must be the number of an attempt")
 	}
-	// The last argument of Claim is true for a claim, and false for an unclaim. A success is answered with "{}".
-	return respond(x, service.Result[struct{}]{}, l.service.Claim(x.r.Context(), &x.caller, request, attempt, unclaim == ""))
+	switch {
+	case unclaim == "":
+		err = l.service.Claim(&x.caller, request, attempt)
+	case attempt == 0:
+		err = l.service.WithdrawWaiter(x.r.Context(), &x.caller, request)
+	default:
+		err = l.service.Unclaim(&x.caller, request, attempt)
+	}
+	return respond(x, service.Result[struct{}]{}, err)
 }
 
 func (l leases) cancel(x *exchange) error {

@@ -9,6 +9,7 @@ import (
 	"fencepost/cluster/certs"
 	"fencepost/fsm"
 	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 )
 
@@ -87,9 +88,8 @@ func (o *origins) ofMembers(r *http.Request) (origins []string) {
 	if r.TLS != nil { // if this node uses TLS, all nodes do
 		scheme, defaultPort = "https://", ":443"
 	}
-	// The argument true asks for a stale read. It fails if this node was removed from the cluster, and then the result
-	// is empty.
-	_, _ = o.node.Read(r.Context(), true, func(s *fsm.State) {
+	// The read fails if this node was removed from the cluster, and then the result is empty.
+	_, _ = o.node.Read(r.Context(), service.StaleRead, func(s *fsm.State) {
 		origins = nil // Read may run this function more than once
 		for _, n := range s.Nodes() {
 			address := strings.ToLower(n.HttpAddr)

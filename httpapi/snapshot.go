@@ -49,9 +49,9 @@ func (bs backups) take(x *exchange) error {
 			return err
 		}
 	}
-	// This stale read (true) reads nothing: it only gets the node's lag, which is how old its data may be. It fails
-	// only if the node was removed from its cluster, or a recovery has replaced that cluster.
-	readInfo, _ := bs.node.Read(x.r.Context(), true, func(*fsm.State) {})
+	// This read only gets the node's lag, which is how old its data may be. It fails only if the node was removed from
+	// its cluster, or a recovery has replaced that cluster.
+	readInfo, _ := bs.node.Read(x.r.Context(), service.StaleRead, func(*fsm.State) {})
 	b, err := bs.node.Backup()
 	if err != nil {
 		return err
@@ -199,7 +199,7 @@ func spoolError(x *exchange, err, readErr error) error {
 	case errors.Is(err, fsm.ErrBadSnapshot): // the upload is damaged, or is no backup
 		return problem.Invalid("body", "is not a whole backup, and nothing was changed: "+err.Error())
 	}
-	return problem.Of(err, false) // false: translate it as the error of a request that has changed nothing
+	return problem.Of(err, problem.NotMutation)
 }
 
 // restoreError converts an error of Node.Restore to the error for the client. After cluster.ErrOutcomeUnknown, the

@@ -58,8 +58,7 @@ func Read(ctx context.Context, node Node, c *service.Caller, query Query) (r ser
 	}
 	var current currentLease
 	// Read the state before the history records, so that the records are at least as new as the state.
-	// true asks for a stale read, which any node can serve.
-	info, err := node.Read(ctx, true, func(s *fsm.State) { current = readCurrentLease(s, query.Name) })
+	info, err := node.Read(ctx, service.StaleRead, func(s *fsm.State) { current = readCurrentLease(s, query.Name) })
 	if err != nil {
 		return r, err
 	}

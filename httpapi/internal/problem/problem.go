@@ -46,6 +46,9 @@ func TooLateToAsk() *Error {
 	return &Error{Code: wire.CodeOverloaded, Detail: "it took too long to get to the log, or the node that took it is far behind: nothing was changed"}
 }
 
+// NotMutation is the argument mutation of Of for a request, or a step of one, that has changed nothing.
+const NotMutation = false
+
 // Of translates an error of the node into an *Error. It returns an error that it doesn't know unchanged.
 //
 // mutation says whether the request changes the state. A mutation that may have been applied must be answered with 504

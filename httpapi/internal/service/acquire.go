@@ -161,35 +161,55 @@ func (l *Limits) CheckAcquire(req *wire.AcquireRequest) error {
 	return err
 }
 
-// Claim runs at the leader, for a node that has forwarded the acquire req. The leader cancels a grant that no client
-// has received, but only the forwarding node can see whether the client is still connected. So that node reports it
-// here. attempt is the number that the leader sent along with the grant (Meta.Claim).
-//
-//   - If keep is true, the node claims the grant: it is about to deliver it, so the leader must not cancel it.
-//   - If keep is false and attempt is not 0, the node takes its claim back: the client has disconnected, or the claim
-//     has failed.
-//   - If keep is false and attempt is 0, the client's access was revoked, and its waiter is withdrawn.
-func (s *Service) Claim(ctx context.Context, c *Caller, req Acquire, attempt uint64, keep bool) error {
-	// Check the permission for a claim, and for any request that does not come from a node. A node may always unclaim
-	// or withdraw, because the principal's permission may just have been revoked.
-	if keep || !c.Node {
-		if err := s.checkNameAndPermission(c, access.Acquire, "name", req.Name); err != nil {
-			return err
-		}
+// Claim runs at the leader, for a node that has forwarded the acquire req and is about to deliver its grant. The leader
+// cancels a grant that no client has received, but only the forwarding node can see whether the client is still
+// connected. attempt is the number that the leader sent along with the grant (Meta.Claim).
+func (s *Service) Claim(c *Caller, req Acquire, attempt uint64) error {
+	if err := s.checkNameAndPermission(c, access.Acquire, "name", req.Name); err != nil {
+		return err
 	}
 	command, _, err := s.acquireCommand(c, &req)
-	switch {
-	case err != nil:
-	case !keep && attempt == 0:
-		if !s.withdraw(ctx, command) {
-			return problem.New(wire.CodeOutcomeUnknown, "the request may still have its place in the queue, or the lease")
-		}
-	case !keep:
-		s.node.Unclaim(command, attempt)
-	case !s.node.Claim(command, attempt):
+	if err != nil {
+		return err
+	}
+	if !s.node.Claim(command, attempt) {
 		return problem.New(wire.CodeOutcomeUnknown, "the lease is being cancelled, since nobody was there to be answered")
 	}
-	return err
+	return nil
+}
+
+// Unclaim takes a claim back, because the client has disconnected or the claim has failed.
+func (s *Service) Unclaim(c *Caller, req Acquire, attempt uint64) error {
+	command, err := s.commandToUndo(c, &req)
+	if err != nil {
+		return err
+	}
+	s.node.Unclaim(command, attempt)
+	return nil
+}
+
+// WithdrawWaiter withdraws the forwarded acquire req, because its client's access was revoked.
+func (s *Service) WithdrawWaiter(ctx context.Context, c *Caller, req Acquire) error {
+	command, err := s.commandToUndo(c, &req)
+	if err != nil {
+		return err
+	}
+	if !s.withdraw(ctx, command) {
+		return problem.New(wire.CodeOutcomeUnknown, "the request may still have its place in the queue, or the lease")
+	}
+	return nil
+}
+
+// commandToUndo returns the command of an acquire that is to be unclaimed or withdrawn. A node needs no permission for
+// that, because the principal's permission may just have been revoked.
+func (s *Service) commandToUndo(c *Caller, req *Acquire) (*fsmpb.Acquire, error) {
+	if !c.Node {
+		if err := s.checkNameAndPermission(c, access.Acquire, "name", req.Name); err != nil {
+			return nil, err
+		}
+	}
+	command, _, err := s.acquireCommand(c, req)
+	return command, err
 }
 
 // AcquiredUnder returns the remembered outcome of the caller's acquire with the given idempotency key, or nil if there
@@ -208,7 +228,7 @@ func AcquiredByPrefix(s *fsm.State, c *Caller, name string, prefix IdempotencyKe
 // can't be told from the state, but only by proposing the acquire.
 func Held(s *fsm.State, c *Caller, name string) *problem.Error {
 	if o := s.LeaseHeldOutcome(name); o != nil {
-		p := requestInfo{caller: c, name: name}.refusal(o, 0) // 0: the request has not waited
+		p := requestInfo{caller: c, name: name}.refusal(o, notWaited)
 		if ms := s.BlockedMS(name); ms > 0 {
 			p.Detail = blockedDetail(name, ms)
 		}

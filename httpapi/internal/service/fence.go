@@ -62,8 +62,9 @@ func (l *Limits) ParseFence(h FenceHeaders) (f Fence, err error) {
 		}
 	}
 	if len(h.Open) > 0 {
-		// The header must occur once, and be exactly "true" or "false".
-		if f.open = h.Open[0] == "true"; len(h.Open) > 1 || !f.open && h.Open[0] != "false" {
+		f.open = h.Open[0] == "true"
+		isBoolean := f.open || h.Open[0] == "false"
+		if len(h.Open) > 1 || !isBoolean {
 			return f, problem.Invalid(wire.HeaderFencingOpen, `must be "true" or "false"`)
 		}
 	}

@@ -41,9 +41,9 @@ func (s *Service) proposeIfExists(ctx context.Context, received time.Time, comma
 	defer unlock()
 	for round := 0; round < MaxRounds; round++ {
 		var version uint64
-		// The second argument asks for a stale read. Only round 0 needs a linearizable one: later rounds follow an
-		// entry that this node has just applied.
-		_, err = s.node.Read(ctx, round > 0, func(s *fsm.State) {
+		// Only round 0 needs a linearizable read: later rounds follow an entry that this node has just applied.
+		stale := round > 0
+		_, err = s.node.Read(ctx, stale, func(s *fsm.State) {
 			// If the key has no value, demand a version that can't match. The write is still proposed, because the
 			// state machine must check its token first.
 			version = wire.MaxNumber // no key reaches it
@@ -123,7 +123,8 @@ func (t *keyLocks) addUsers(key string, delta int) *keyLock {
 		t.keys[key] = lock
 	}
 	t.users.Add(int64(delta))
-	if lock.users += delta; lock.users == 0 {
+	lock.users += delta
+	if lock.users == 0 {
 		delete(t.keys, key)
 	}
 	return lock

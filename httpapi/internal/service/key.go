@@ -28,6 +28,9 @@ const (
 	answerTimeout = 30 * time.Second
 )
 
+// NoWait is the maxWait of KeyAtLeader for a request that does not wait at the leader.
+const NoWait time.Duration = 0
+
 // An IdempotencyKey is the value of an Idempotency-Key header. The zero value means that the request has none, so the
 // node makes one.
 type IdempotencyKey struct {

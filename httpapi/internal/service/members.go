@@ -148,8 +148,8 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 		return r, err
 	}
 	status := &wire.Cluster{ClusterID: self.ClusterID, Term: self.Term, Removed: self.Removed, ReplacedBy: self.ReplacedBy, Nodes: make([]wire.Node, 0, len(members))}
-	// true asks for a stale read. Notes are human-readable hints, such as about an old backup or a full disk.
-	info, err := m.Node.Read(ctx, true, func(s *fsm.State) {
+	// Notes are human-readable hints, such as about an old backup or a full disk.
+	info, err := m.Node.Read(ctx, StaleRead, func(s *fsm.State) {
 		status.ClockMS, status.Floor, status.FloorLease = s.ClockMS(), s.Floor(), nil
 		status.Notes = append(stateNotes(s, time.Now()), diskNotes(members, s.Counts().DataBytes)...)
 		// FloorLease is the held lease with the oldest token, which keeps the floor from rising. watermarks counts the
@@ -188,8 +188,8 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 			n.Condition = m.withUsages(n.Condition)
 		}
 		if n.Condition != nil {
-			// Show the details to admins, and to callers that need no permissions.
-			addCondition(status, n, c.unrestricted() || c.isAdmin())
+			countsAsAdmin := c.unrestricted() || c.isAdmin()
+			addCondition(status, n, countsAsAdmin)
 		}
 	}
 	status.Problems = append(slices.Clip(status.Problems), conditionProblems(members)...) // those that members report themselves
@@ -230,8 +230,9 @@ func addCondition(status *wire.Cluster, m cluster.Member, admin bool) {
 	for _, u := range m.Condition.Limits {
 		// MaxNumber is the greatest integer that every JSON parser can represent.
 		l := wire.Limit{Node: m.Name, Name: u.Name, Unit: u.Unit, Used: min(u.Used, wire.MaxNumber), Max: min(u.Max, wire.MaxNumber), Full: u.Full, By: adminOnly(u.By)}
-		// Suggest a remedy once the limit is reached, is 80% used, or has passed its own warning threshold.
-		if u.Full || u.Max > 0 && float64(u.Used) >= 0.8*float64(u.Max) || u.WarnFrom > 0 && u.Used >= u.WarnFrom {
+		nearlyFull := u.Max > 0 && float64(u.Used) >= 0.8*float64(u.Max)
+		reachedWarning := u.WarnFrom > 0 && u.Used >= u.WarnFrom
+		if u.Full || nearlyFull || reachedWarning {
 			l.Remedy = u.Remedy
 		}
 		status.Limits = append(status.Limits, l)

@@ -76,6 +76,9 @@ func (k IdempotencyKey) Expired() *problem.Error {
 	return &problem.Error{Code: wire.CodeKeyExpired, Detail: "this attempt changed nothing, and whether an earlier one did is not on record any more: look before you make a new request"}
 }
 
+// notWaited is the argument waited of refusal for a request that has not waited.
+const notWaited time.Duration = 0
+
 // refusal returns the refusal for an outcome, or nil if the outcome is a success. waited is how long the request has
 // waited at this node.
 func (info requestInfo) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {

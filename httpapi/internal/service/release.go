@@ -33,9 +33,7 @@ func (s *Service) Release(ctx context.Context, c *Caller, req Release) (r Result
 	if err := cmp.Or(s.limits.CheckName("name", req.Name), c.MayRelease(req.Name), checkToken("token", req.Token)); err != nil {
 		return r, err
 	}
-	// Get or make the idempotency key; 0 means that the request does not wait. On a follower this fails, and the
-	// request is forwarded.
-	key, err := s.KeyAtLeader(req.Attempt, 0)
+	key, err := s.KeyAtLeader(req.Attempt, NoWait)
 	if err != nil {
 		return r, err
 	}
@@ -71,8 +69,8 @@ const principalsPerKey = 100
 // setReleasingPrincipal sets the principal of an admin's release command to the one that releasingPrincipal chooses.
 func (s *Service) setReleasingPrincipal(ctx context.Context, command *fsmpb.Release) error {
 	principal := command.Principal
-	// false asks for a linearizable read. The caller has already made sure that this node is the leader.
-	_, err := s.Read(ctx, Attempt{AtLeader: true}, false, func(s *fsm.State) { principal = releasingPrincipal(s, command) })
+	// The caller has already made sure that this node is the leader.
+	_, err := s.Read(ctx, Attempt{AtLeader: true}, LinearizableRead, func(s *fsm.State) { principal = releasingPrincipal(s, command) })
 	command.Principal = principal
 	return err
 }
@@ -163,8 +161,8 @@ func (s *Service) cancelTicket(ctx context.Context, c *Caller, req Cancel) (r Re
 	}
 	var waiter *fsm.Waiter
 	r.Value = &wire.Cancelled{}
-	// Find the waiter with a linearizable read (stale is false). If there is no such waiter, cancel nothing.
-	if _, err := s.Read(ctx, req.Attempt, false, func(s *fsm.State) { waiter, _ = s.Waiter(req.Name, *req.Ticket) }); err != nil || waiter == nil {
+	// If there is no such waiter, cancel nothing.
+	if _, err := s.Read(ctx, req.Attempt, LinearizableRead, func(s *fsm.State) { waiter, _ = s.Waiter(req.Name, *req.Ticket) }); err != nil || waiter == nil {
 		return r, err
 	}
 	// Only an admin, or a caller that needs no permissions, may cancel another principal's waiter.

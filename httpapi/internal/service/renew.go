@@ -71,7 +71,8 @@ func (s *Service) RenewMany(ctx context.Context, c *Caller, req RenewMany) (r Re
 		renewals[i] = &backing[i]
 		renewals[i].Name, renewals[i].Token, renewals[i].TtlMs = l.Name, l.Token, orZero(l.TTLMS)
 	}
-	reply, err := s.renew(ctx, c, req.Attempt, "", renewals, req.Options) // "" marks a batch
+	const noSingleName = ""
+	reply, err := s.renew(ctx, c, req.Attempt, noSingleName, renewals, req.Options)
 	if err != nil {
 		return r, err
 	}
@@ -138,7 +139,7 @@ func (s *Service) Urgency(ctx context.Context, name string, body []byte) uint64 
 		return math.MaxUint64
 	}
 	leftMS := uint64(0)
-	_, err := s.node.Read(ctx, true, func(s *fsm.State) { leftMS = s.TimeLeftMS(first.Name, first.Token) }) // a stale read
+	_, err := s.node.Read(ctx, StaleRead, func(s *fsm.State) { leftMS = s.TimeLeftMS(first.Name, first.Token) })
 	if err != nil || leftMS == 0 {
 		return math.MaxUint64
 	}

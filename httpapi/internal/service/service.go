@@ -69,6 +69,12 @@ type Node interface {
 	AllUnderstand(version uint32) bool
 }
 
+// Values for the argument stale of Node.Read and Service.Read.
+const (
+	StaleRead        = true
+	LinearizableRead = false
+)
+
 // Service provides the operations on leases and keys. It is safe for concurrent use.
 type Service struct {
 	node         Node
@@ -132,9 +138,8 @@ func (s *Service) Read(ctx context.Context, a Attempt, stale bool, visit func(*f
 	}
 	info, err := s.node.Read(ctx, stale, visit)
 	if err != nil {
-		// false means "not a mutation", so the error never has an unknown outcome. That is right even if this read is a
-		// step of a mutation, because the read has changed nothing.
-		return Meta{}, problem.Of(err, false)
+		// Even if this read is a step of a mutation, it has changed nothing, so its outcome is not unknown.
+		return Meta{}, problem.Of(err, problem.NotMutation)
 	}
 	return Meta{Index: info.Index, Stale: stale, Lag: info.Lag}, nil
 }

@@ -57,7 +57,7 @@ func everyOperation(ctx context.Context, s *Service, c *Caller, a Attempt, name 
 	txn := Txn{Attempt: a}
 	document.DecodeTxn([]byte(`{"token":1,"ops":[{"op":"fence","key":"`+name+`"}]}`), &txn.Txn, nil)
 	_, errs["acquire"] = s.Acquire(ctx, c, acquire)
-	errs["claim"] = s.Claim(ctx, c, acquire, 1, true)
+	errs["claim"] = s.Claim(c, acquire, 1)
 	_, errs["renew"] = s.Renew(ctx, c, Renew{Attempt: a, Name: name, Renew: document.Renew{RenewRequest: wire.RenewRequest{Token: 1}}})
 	_, errs["renew many"] = s.RenewMany(ctx, c, many)
 	_, errs["release"] = s.Release(ctx, c, Release{Attempt: a, Name: name, ReleaseRequest: wire.ReleaseRequest{Token: 1}})

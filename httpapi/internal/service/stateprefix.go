@@ -28,7 +28,7 @@ func (s *Service) protectTerraformState(ctx context.Context, a Attempt, step *fs
 	}
 	var index uint64
 	var refusal error
-	_, err = s.Read(ctx, a, false, func(state *fsm.State) {
+	_, err = s.Read(ctx, a, LinearizableRead, func(state *fsm.State) {
 		index = state.Index()
 		decided = state.Decided(step.Principal, step.Request)
 		refusal = checkTerraformState(state, step.Prefix)

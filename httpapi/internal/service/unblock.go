@@ -17,9 +17,6 @@ import (
 // After a restore or recovery, holders of the earlier leases may still be at work. So each of those leases blocks its
 // name: nobody can acquire it until the lease's TTL and grace would have ended. This file lets an admin end such
 // blocks early, and explains them in refusals.
-//
-// Blocks are found by reading the state. Service.Read's third argument, and Node.Read's second, is true for a stale
-// read, and false for a linearizable one.
 
 // unblockedShown is the most names that the answer and the audit log list.
 const unblockedShown = 1000
@@ -32,16 +29,14 @@ func (s *Service) Unblock(ctx context.Context, c *Caller, a Attempt, req wire.Un
 	}
 	var key IdempotencyKey
 	if !req.DryRun {
-		// Get or make the idempotency key; 0 means that the request does not wait. On a follower this fails, and the
-		// request is forwarded.
-		if key, err = s.KeyAtLeader(a, 0); err != nil {
+		if key, err = s.KeyAtLeader(a, NoWait); err != nil {
 			return r, err
 		}
 	}
 	// restoreFloor identifies the last restore or recovery. If another one follows, this request's entries do nothing.
 	var restoreFloor uint64
 	// This linearizable read also proves that this node's state is current, which eachBlocked relies on.
-	if r.Meta, err = s.Read(ctx, a, false, func(s *fsm.State) { restoreFloor = s.RestoreFloor() }); err != nil {
+	if r.Meta, err = s.Read(ctx, a, LinearizableRead, func(s *fsm.State) { restoreFloor = s.RestoreFloor() }); err != nil {
 		return r, err
 	}
 	r.Key = key.text
@@ -121,7 +116,7 @@ func (s *Service) eachBlocked(ctx context.Context, req wire.UnblockRequest, visi
 	for after := ""; ; {
 		var found []fsm.Block
 		next := ""
-		_, err := s.Read(ctx, Attempt{}, true, func(s *fsm.State) {
+		_, err := s.Read(ctx, Attempt{}, StaleRead, func(s *fsm.State) {
 			if req.All {
 				found, next = s.Blocks(after, fsm.MaxUnblock)
 			} else {
@@ -172,7 +167,7 @@ func (s *Service) CheckNotBlocked(ctx context.Context, name string) error {
 		return nil
 	}
 	var queued int
-	_, _ = s.node.Read(ctx, true, func(s *fsm.State) { queued = s.QueueLength(name) }) // the error is ignored, as in blockedMS
+	_, _ = s.node.Read(ctx, StaleRead, func(s *fsm.State) { queued = s.QueueLength(name) }) // the error is ignored, as in blockedMS
 	// Like any lease_held refusal, it has the queue's length and the time waited, here 0. The block is shown as a
 	// grace.
 	return &problem.Error{Code: wire.CodeLeaseHeld, Detail: blockedDetail(name, ms), GraceMS: &ms, QueueLength: new(uint64(queued)), WaitedMS: new(uint64)}
@@ -192,7 +187,7 @@ func (s *Service) explainBlock(ctx context.Context, name string, refusal error) 
 // blockedMS returns for how many more milliseconds a name is blocked, or 0. It uses a stale read, so call it just
 // after a linearizable read or an applied entry has proved that this node's state is current.
 func (s *Service) blockedMS(ctx context.Context, name string) (ms uint64) {
-	_, _ = s.node.Read(ctx, true, func(s *fsm.State) { ms = s.BlockedMS(name) }) // fails only on a removed or replaced node
+	_, _ = s.node.Read(ctx, StaleRead, func(s *fsm.State) { ms = s.BlockedMS(name) }) // fails only on a removed or replaced node
 	return ms
 }
 

@@ -13,10 +13,6 @@ import (
 )
 
 // This file has two operations for operators: deleting keys by prefix, and recording that a backup was saved.
-//
-// Both call KeyAtLeader, which returns the request's idempotency key or makes one; its argument 0 means that the
-// request does not wait. On a follower it fails, and the request is forwarded. Both also call Service.Read with stale
-// set to false, for a linearizable read.
 
 // A DeletePrefix is a request for one step of a deletion by prefix. A step handles a limited number of keys, and its
 // answer says where the next step continues.
@@ -41,17 +37,17 @@ func (s *Service) DeletePrefix(ctx context.Context, c *Caller, req DeletePrefix)
 		var keys []*fsm.Key
 		var o *fsmpb.Outcome
 		var refusal error
-		r.Meta, err = s.Read(ctx, req.Attempt, false, func(s *fsm.State) {
+		r.Meta, err = s.Read(ctx, req.Attempt, LinearizableRead, func(s *fsm.State) {
 			keys, o = s.PlanDeletion(command)
 			refusal = checkTerraformState(s, req.Prefix)
 		})
 		if err := cmp.Or(err, refusal); err != nil {
 			return r, err
 		}
-		r.Value, err = deletedPrefix(requestInfo{caller: c}, o, keys, true) // true: a dry run
+		r.Value, err = deletedPrefix(requestInfo{caller: c}, o, keys, req.DryRun)
 		return r, err
 	}
-	key, err := s.KeyAtLeader(req.Attempt, 0)
+	key, err := s.KeyAtLeader(req.Attempt, NoWait)
 	if err != nil {
 		return r, err
 	}
@@ -67,8 +63,8 @@ func (s *Service) DeletePrefix(ctx context.Context, c *Caller, req DeletePrefix)
 	}
 	r.Meta = (Meta{Index: reply.Index, Key: key.text})
 	if err == nil {
-		// This is no dry run (false), so there are no keys to list (nil).
-		r.Value, err = deletedPrefix(requestInfo{c, req.Prefix, key}, reply.Outcome, nil, false)
+		// Only a dry run has keys to list.
+		r.Value, err = deletedPrefix(requestInfo{c, req.Prefix, key}, reply.Outcome, nil, req.DryRun)
 	}
 	c.auditDeletion(req, r.Value, err)
 	return r, err
@@ -96,7 +92,7 @@ func deletedPrefix(info requestInfo, o *fsmpb.Outcome, keys []*fsm.Key, dryRun b
 	if o.Field == "as_of" { // the state machine has refused this field
 		return nil, invalidAsOf()
 	}
-	if p := info.refusal(o, 0); p != nil { // 0: the request has not waited
+	if p := info.refusal(o, notWaited); p != nil {
 		return nil, p
 	}
 	deletion := o.Deletion
@@ -127,13 +123,14 @@ func (s *Service) BackupSaved(ctx context.Context, c *Caller, a Attempt, req wir
 	if err := cmp.Or(c.MayBackUp(), checkRange("index", req.Index, 1, wire.MaxNumber)); err != nil {
 		return r, err
 	}
-	key, err := s.KeyAtLeader(a, 0)
+	key, err := s.KeyAtLeader(a, NoWait)
 	if err != nil {
 		return r, err
 	}
 	var clusterID string
 	var index uint64
-	switch r.Meta, err = s.Read(ctx, a, false, func(s *fsm.State) { clusterID, index = s.ClusterID(), s.Index() }); {
+	r.Meta, err = s.Read(ctx, a, LinearizableRead, func(s *fsm.State) { clusterID, index = s.ClusterID(), s.Index() })
+	switch {
 	case err != nil:
 		return r, err
 	case req.ClusterID != clusterID:

@@ -104,9 +104,7 @@ func (s *Service) Write(ctx context.Context, c *Caller, req Write) (r Result[*fs
 	if err := mayWrite(c, req.Name, command); err != nil {
 		return r, err
 	}
-	// Get or make the idempotency key; 0 means that the request does not wait. On a follower this fails, and the
-	// request is forwarded.
-	key, err := s.KeyAtLeader(req.Attempt, 0)
+	key, err := s.KeyAtLeader(req.Attempt, NoWait)
 	if err != nil {
 		return r, err
 	}

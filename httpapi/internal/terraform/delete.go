@@ -36,8 +36,7 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, req Request, lo
 		return r, err
 	}
 	// Call KeyAtLeader only for its error, which makes a follower forward the request with an idempotency key.
-	// 0 means that the request does not wait at the leader.
-	if _, err := b.service.KeyAtLeader(req.Attempt, 0); err != nil {
+	if _, err := b.service.KeyAtLeader(req.Attempt, service.NoWait); err != nil {
 		return r, err
 	}
 	unlock, err := b.nameLocks.lock(ctx, req.Name)
@@ -51,7 +50,7 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, req Request, lo
 		holder  *fsm.Holder
 		decided *fsmpb.Outcome // the outcome of an earlier attempt of this request, if any
 	)
-	r.Meta, err = b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) { // false: linearizable, not stale
+	r.Meta, err = b.service.Read(ctx, req.Attempt, service.LinearizableRead, func(s *fsm.State) {
 		holder, decided = s.LastHolder(req.Name), s.Decided(c.Principal, digest.Request(req.Key))
 	})
 	switch {
@@ -75,7 +74,8 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, req Request, lo
 	if err != nil {
 		return r, err
 	}
-	if r.Value = deletedAnswer(req.Name, written.Value); r.Value.Deleted {
+	r.Value = deletedAnswer(req.Name, written.Value)
+	if r.Value.Deleted {
 		b.log.Info("deleted a Terraform state", "name", req.Name, "only_earlier", onlyEarlier, "principal", c.Principal, "from", c.From)
 	}
 	return r, nil
@@ -90,9 +90,9 @@ func (w writer) deleteStates(ctx context.Context, d service.Digest, onlyEarlier 
 	}
 	lastKeyOp := deleteOp(w.Name+lastKey, versionOf(inv.last))
 	if onlyEarlier {
-		// Read the newest state (0 runs back). Refuse if it is damaged, because the earlier ones are then all that is
-		// left.
-		if _, err := w.backend.read(ctx, w.Request, 0); err != nil && codeOf(err) != wire.CodeNotFound {
+		const newest = 0
+		// Refuse if the newest state is damaged, because the earlier ones are then all that is left.
+		if _, err := w.backend.read(ctx, w.Request, newest); err != nil && codeOf(err) != wire.CodeNotFound {
 			return r, err
 		}
 		lastKeyOp.Kind = fsmpb.WriteOp_KIND_FENCE // keep lastKey, and only check its version
@@ -127,7 +127,7 @@ func (w writer) dropUnfinished(ctx context.Context) error {
 
 // inventory returns the name's current keys, from a linearizable read.
 func (w writer) inventory(ctx context.Context) (inv *inventory, err error) {
-	_, err = w.backend.service.Read(ctx, w.Attempt, false, func(s *fsm.State) { inv = takeInventory(s, w.Name) })
+	_, err = w.backend.service.Read(ctx, w.Attempt, service.LinearizableRead, func(s *fsm.State) { inv = takeInventory(s, w.Name) })
 	return inv, err
 }
 

@@ -17,7 +17,7 @@ import (
 // Terraform sends no idempotency keys, so this package derives them, in order to recognize retries: for an acquire from
 // the lock's ID and the request's body, and for a release from the token (unlockKey). findLock looks up the requests
 // that the cluster remembers under them. Its lockRecord has the token that the lock was granted (0 if none), and an
-// unused idempotency key for the next acquire. All reads here are linearizable (stale is false).
+// unused idempotency key for the next acquire.
 
 // LockedError refuses a LOCK. It describes the lock that is in the way, in the form that Terraform shows to its user.
 type LockedError struct{ Lock wire.TerraformLock }
@@ -57,7 +57,7 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, req Request, l
 		heldRefusal *problem.Error // what an acquire would get now, if any
 		alreadyHeld bool           // the caller already holds a live lock with this ID
 	)
-	meta, err := b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) {
+	meta, err := b.service.Read(ctx, req.Attempt, service.LinearizableRead, func(s *fsm.State) {
 		record, last, heldRefusal = findLock(s, c, req.Name, lock.ID, body), s.LastHolder(req.Name), service.Held(s, c, req.Name)
 		alreadyHeld = checkLock(last, lock.ID) == nil && last.Principal == c.Principal && s.TimeLeftMS(req.Name, last.Token) > 0
 	})
@@ -124,7 +124,7 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, req Request, id
 		record          lockRecord
 		alreadyUnlocked bool // an earlier UNLOCK by the caller has released this lock
 	)
-	if _, err := b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) {
+	if _, err := b.service.Read(ctx, req.Attempt, service.LinearizableRead, func(s *fsm.State) {
 		holder, record = s.LastHolder(req.Name), findLock(s, c, req.Name, id, body)
 		token := record.token
 		// An UNLOCK's body may contain only the ID, and then findLock finds no grant. If the last holder does not have

@@ -53,8 +53,7 @@ func (b *Backend) Get(ctx context.Context, c *service.Caller, req Request, back 
 // read is Get without the permission check.
 func (b *Backend) read(ctx context.Context, req Request, back int) (r service.Result[*State], err error) {
 	var damage error
-	// false asks for a linearizable read.
-	if r.Meta, err = b.service.Read(ctx, req.Attempt, false, func(s *fsm.State) { r.Value, damage = findState(s, req.Name, back) }); err != nil {
+	if r.Meta, err = b.service.Read(ctx, req.Attempt, service.LinearizableRead, func(s *fsm.State) { r.Value, damage = findState(s, req.Name, back) }); err != nil {
 		return r, err
 	}
 	if damage == nil && r.Value != nil {
@@ -168,7 +167,8 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 		if _, err := io.ReadFull(source, step); err != nil {
 			return err
 		}
-		if left -= len(step); left == 0 {
+		left -= len(step)
+		if left == 0 {
 			// Before the last bytes are sent, make sure that the data ends here. Reading to the end also checks gzip's
 			// checksum.
 			if _, err := io.ReadFull(source, make([]byte, 1)); err != io.EOF {
@@ -191,8 +191,8 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 // stillStored reports whether this node still stores the state.
 func (b *Backend) stillStored(ctx context.Context, state *State) (kept bool) {
 	head := state.parts[0]
-	// A stale read is enough. versionOf gives 0 if the head no longer exists.
-	_, _ = b.node.Read(ctx, true, func(s *fsm.State) { // fails only on a removed or replaced node
+	// versionOf gives 0 if the head no longer exists.
+	_, _ = b.node.Read(ctx, service.StaleRead, func(s *fsm.State) { // fails only on a removed or replaced node
 		kept = *versionOf(stored(s, head.Lease, head.Key)) == head.Version
 	})
 	return kept

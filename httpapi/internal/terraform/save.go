@@ -100,19 +100,20 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 		inv                   *inventory
 		decided, plainDecided *fsmpb.Outcome // the remembered outcomes of id and plainID, or nil
 	)
-	// This read is linearizable (stale is false). newestToken returns the token of the caller's latest remembered lock
-	// with this ID, or 0.
-	if r.Meta, err = s.backend.service.Read(ctx, s.Attempt, false, func(state *fsm.State) {
+	// newestToken returns the token of the caller's latest remembered lock with this ID, or 0.
+	if r.Meta, err = s.backend.service.Read(ctx, s.Attempt, service.LinearizableRead, func(state *fsm.State) {
 		holder, inv, decided = state.LastHolder(s.Name), takeInventory(state, s.Name), state.Decided(s.caller.Principal, s.id)
 		s.token, plainDecided = newestToken(state, s.caller, s.Name, s.lock), state.Decided(s.caller.Principal, s.plainID)
 	}); err != nil {
 		return r, err
 	}
 	lockErr := checkLock(holder, s.lock)
-	if s.lockValid = lockErr == nil; s.lockValid {
+	s.lockValid = lockErr == nil
+	if s.lockValid {
 		s.token = holder.Token
 	}
-	if r.Value = s.savedBefore(inv, decided, plainDecided); r.Value != nil {
+	r.Value = s.savedBefore(inv, decided, plainDecided)
+	if r.Value != nil {
 		return r, nil
 	}
 	if lockErr != nil {
@@ -164,15 +165,19 @@ func (s *saving) savedBefore(inv *inventory, decided ...*fsmpb.Outcome) *wire.Pu
 		}
 	}
 	// A plain state has no header, and a later state of the same run may have replaced this one. So check the
-	// remembered outcomes too. In each, ops[0] is the put of the head, and its watermark is the writer's token. An
-	// outcome counts if that write succeeded, the newest stored state is at least as new, and one of these holds:
-	//   - The write was made under the current lock.
-	//   - It was made under an earlier lock with the same ID, and the current lock has saved the newest state. Saving
-	//     this late duplicate would replace that state for good.
+	// remembered outcomes too. In each, ops[0] is the put of the head, and its watermark is the writer's token. A put
+	// under an earlier lock with the same ID counts only if the current lock has saved the newest state: saving this
+	// late duplicate would then replace that state for good.
 	for _, o := range decided {
-		if ops := o.GetOps(); len(ops) > 0 && len(inv.runs) > 0 && inv.runs[0].head.Version >= ops[0].Version &&
-			(ops[0].Watermark >= s.token || s.lockValid && inv.runs[0].head.Token == s.token) {
-			return &wire.Put{Key: ops[0].Key, Version: ops[0].Version, Watermark: ops[0].Watermark}
+		ops := o.GetOps()
+		if len(ops) == 0 || len(inv.runs) == 0 {
+			continue
+		}
+		put, newest := ops[0], inv.runs[0].head
+		putUnderCurrentLock := put.Watermark >= s.token
+		currentLockSavedNewest := s.lockValid && newest.Token == s.token
+		if newest.Version >= put.Version && (putUnderCurrentLock || currentLockSavedNewest) {
+			return &wire.Put{Key: put.Key, Version: put.Version, Watermark: put.Watermark}
 		}
 	}
 	return nil

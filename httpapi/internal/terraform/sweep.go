@@ -54,12 +54,12 @@ func (b *Backend) sweep(ctx context.Context, c *service.Caller) {
 	for _, name := range b.allNames(ctx) {
 		abandoned := func(s *fsm.State) bool { return stored(s, name, name+nextKey) != nil && s.LastHolder(name) == nil }
 		var found bool
-		// Check with a cheap stale read (true) first.
-		if _, err := b.node.Read(ctx, true, func(s *fsm.State) { found = abandoned(s) }); err != nil || !found {
+		// Check with a cheap stale read first.
+		if _, err := b.node.Read(ctx, service.StaleRead, func(s *fsm.State) { found = abandoned(s) }); err != nil || !found {
 			continue
 		}
 		// The stale read may be outdated, for example on a new leader, so confirm it with a linearizable read.
-		if _, err := b.node.Read(ctx, false, func(s *fsm.State) { found = abandoned(s) }); err != nil || !found {
+		if _, err := b.node.Read(ctx, service.LinearizableRead, func(s *fsm.State) { found = abandoned(s) }); err != nil || !found {
 			continue
 		}
 		// Deleting the parts needs a fencing token, so take the lock. "cleaning up" appears in the holder's label.
@@ -81,7 +81,7 @@ func (b *Backend) allNames(ctx context.Context) (names []string) {
 	seen := map[string]bool{}
 	for after, more := "", true; more; {
 		var page []*fsm.Key
-		if _, err := b.node.Read(ctx, true, func(s *fsm.State) { page, more = s.Keys(prefix, after, pageKeys) }); err != nil {
+		if _, err := b.node.Read(ctx, service.StaleRead, func(s *fsm.State) { page, more = s.Keys(prefix, after, pageKeys) }); err != nil {
 			break
 		}
 		for _, k := range page {

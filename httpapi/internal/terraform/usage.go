@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/service"
 )
 
 // Sizes summarizes the sizes of the newest states of all names, to show how close they are to the size limit.
@@ -45,7 +46,7 @@ func (b *Backend) measure(ctx context.Context) (sizes Sizes) {
 	for _, name := range b.allNames(ctx) {
 		var state *State
 		// 0 selects the newest state. It stays nil if it is missing or damaged, or if the read fails.
-		_, _ = b.node.Read(ctx, true, func(s *fsm.State) { state, _ = findState(s, name, 0) })
+		_, _ = b.node.Read(ctx, service.StaleRead, func(s *fsm.State) { state, _ = findState(s, name, 0) })
 		if state == nil {
 			continue
 		}
