@@ -84,7 +84,8 @@ func (a authenticator) identify(r *http.Request, caller *service.Caller) error {
 			}
 		}
 		// Bearer is the auth token itself. Token is what the policy knows about it, and is zero if it is unknown.
-		if caller.Token = policy.Token(caller.Bearer); access.Expired(caller.Token.Expires) {
+		caller.Token = policy.Token(caller.Bearer)
+		if access.Expired(caller.Token.Expires) {
 			return caller.Deny("the token of " + caller.Token.Principal + " expired at " + caller.Token.Expires.Format(time.RFC3339))
 		}
 		caller.Principal = caller.Token.Principal

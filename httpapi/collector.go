@@ -23,10 +23,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc("fencepost_"+name, help, nil, labels), kind, float64(v))
 	}
 	gauge := func(name, help string, v uint64) { send(prometheus.GaugeValue, name, help, v, nil) }
-	// oneIf[b] is 1 if b is true, and otherwise 0.
-	status, oneIf := c.node.Status(), map[bool]uint64{true: 1}
-	gauge("has_leader", "1 if this node knows a leader.", oneIf[status.IsLeader || status.LeaderURL != ""])
-	gauge("is_leader", "1 if this node leads.", oneIf[status.IsLeader])
+	status := c.node.Status()
+	gauge("has_leader", "1 if this node knows a leader.", oneIf(status.IsLeader || status.LeaderURL != ""))
+	gauge("is_leader", "1 if this node leads.", oneIf(status.IsLeader))
 	gauge("watchers", "Watches served by this node.", uint64(status.Watchers))
 
 	var counts fsm.Counts
@@ -62,4 +61,11 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	} {
 		counter("stale_writes_refused", "Guarded writes refused for their token", n, prometheus.Labels{"reason": reason})
 	}
+}
+
+func oneIf(b bool) uint64 {
+	if b {
+		return 1
+	}
+	return 0
 }

@@ -19,8 +19,8 @@ func (hs histories) get(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	// The second argument estimates the answer's size in bytes.
-	return x.ok(history, 192*len(history.Holders)+320*len(history.Refusals)+256)
+	estimatedBytes := 192*len(history.Holders) + 320*len(history.Refusals) + 256
+	return x.ok(history, estimatedBytes)
 }
 
 func (hs histories) refusals(x *exchange) error {
@@ -28,8 +28,9 @@ func (hs histories) refusals(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	// Gaps are the ranges of the log for which records may be missing. The second argument is again a size estimate.
-	return x.ok(&wire.Refusals{Refusals: history.Refusals, Gaps: history.Gaps}, 320*len(history.Refusals)+256)
+	estimatedBytes := 320*len(history.Refusals) + 256
+	// Gaps are the ranges of the log for which records may be missing.
+	return x.ok(&wire.Refusals{Refusals: history.Refusals, Gaps: history.Gaps}, estimatedBytes)
 }
 
 // read runs the request's query. Unless the client accepts a stale answer, it first waits until this node has applied

@@ -87,15 +87,14 @@ func (ks keys) get(x *exchange) error {
 	tag := entityTag(key.Version)
 	header["Etag"] = []string{tag}
 	header[wire.HeaderFencingToken] = []string{strconv.FormatUint(key.Token, 10)} // the token that wrote the value
-	// As RFC 9110, 13.2.2 requires, If-Match comes first. It accepts no weak tags (false), while If-None-Match does
-	// (true).
-	if match := x.r.Header["If-Match"]; len(match) > 0 && !listsTag(match, tag, false) {
+	// As RFC 9110, 13.2.2 requires, If-Match comes first.
+	if match := x.r.Header["If-Match"]; len(match) > 0 && !listsTag(match, tag, strongOnly) {
 		return &problem.Error{
 			Code: wire.CodeVersionMismatch, Version: new(key.Version),
 			Detail: "the key has version " + strconv.FormatUint(key.Version, 10) + ": If-Match must list " + tag + ", with the quotes and without W/",
 		}
 	}
-	if listsTag(x.r.Header["If-None-Match"], tag, true) {
+	if listsTag(x.r.Header["If-None-Match"], tag, strongOrWeak) {
 		x.w.WriteHeader(http.StatusNotModified)
 		return nil
 	}
@@ -103,8 +102,8 @@ func (ks keys) get(x *exchange) error {
 		return err
 	}
 	if acceptsJSON(x.r) {
-		// true includes the value. The second argument of ok estimates the answer's size in bytes.
-		return x.ok(keyDocument(key, true), len(key.Key)+base64.StdEncoding.EncodedLen(len(key.Value))+192)
+		estimatedBytes := len(key.Key) + base64.StdEncoding.EncodedLen(len(key.Value)) + 192
+		return x.ok(keyDocument(key, includeValue), estimatedBytes)
 	}
 	// The value is whatever some client wrote, so a browser must not run it as a page of this origin.
 	header["Content-Security-Policy"] = []string{"sandbox"}
@@ -112,6 +111,12 @@ func (ks keys) get(x *exchange) error {
 }
 
 func entityTag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
+
+// Values for the argument weak of listsTag.
+const (
+	strongOnly   = false
+	strongOrWeak = true
+)
 
 // listsTag reports whether the lines of an If-Match or If-None-Match header contain tag, or are "*". If weak is true,
 // a listed tag with the prefix W/ matches, too. Each line is read up to its first syntax error.
@@ -166,7 +171,8 @@ func (ks keys) list(x *exchange) error {
 	page, more := r.Value.Items, r.Value.More
 	answerBytes, valueBytes := 64, 0 // the estimated size of the answer, and the total size of its values
 	for i, k := range page {
-		if valueBytes += len(k.Value); x.query.values && valueBytes > x.limits.PageBytes && i > 0 {
+		valueBytes += len(k.Value)
+		if x.query.values && valueBytes > x.limits.PageBytes && i > 0 {
 			page, more = page[:i], true
 			break
 		}
@@ -191,6 +197,9 @@ func (ks keys) list(x *exchange) error {
 	}
 	return x.ok(answer, answerBytes)
 }
+
+// includeValue is the argument withValue of keyDocument for a read of one key.
+const includeValue = true
 
 // keyDocument converts a key to its JSON form.
 func keyDocument(k *fsm.Key, withValue bool) *wire.Key {

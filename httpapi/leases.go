@@ -147,7 +147,8 @@ func (l leases) renewMany(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	return x.ok(r.Value, 96*len(r.Value.Results)) // the second argument estimates the answer's size in bytes
+	estimatedBytes := 96 * len(r.Value.Results)
+	return x.ok(r.Value, estimatedBytes)
 }
 
 func (l leases) release(x *exchange) error {
@@ -179,7 +180,8 @@ func (l leases) list(x *exchange) error {
 	if r.Value.More {
 		answer.Next = page[len(page)-1].Name
 	}
-	return x.ok(answer, 384*len(page)+64) // the second argument estimates the answer's size in bytes
+	estimatedBytes := 384*len(page) + 64
+	return x.ok(answer, estimatedBytes)
 }
 
 // unblock answers POST /v1/unblock. After a restore or recovery, the names of the earlier leases are blocked for a

@@ -19,10 +19,9 @@ type members struct {
 // status answers GET /v1/cluster. Normally the leader answers. A node answers from its own view if the client accepts
 // a stale answer, or if the node knows no leader, because that is when an operator needs the status.
 func (m members) status(x *exchange) error {
-	// local: the client accepts a stale answer, or this node knows no leader and got the request directly from the
-	// client. Otherwise a follower returns NotLeaderError, which makes ServeHTTP forward the request.
-	if local := x.query.stale || x.status.LeaderURL == "" && !x.forwarded(); !local && !x.status.IsLeader {
-		return &service.NotLeaderError{}
+	ownViewSuffices := x.query.stale || x.status.LeaderURL == "" && !x.forwarded()
+	if !ownViewSuffices && !x.status.IsLeader {
+		return &service.NotLeaderError{} // makes ServeHTTP forward the request
 	}
 	ctx := x.r.Context()
 	// Normally the answering node probes each member for its health. "Prefer: return=minimal" skips the probes. Every
@@ -74,8 +73,8 @@ func (m members) transfer(x *exchange) error {
 }
 
 // formation answers GET /v1/cluster/formation, by which nodes ask each other for their status, such as when they form
-// a cluster. 384 is an estimate of the answer's size in bytes.
-func (m members) formation(x *exchange) error { return x.ok(m.service.PeerStatus(), 384) }
+// a cluster.
+func (m members) formation(x *exchange) error { return x.ok(m.service.PeerStatus(), usualAnswerBytes) }
 
 // whoami answers GET /v1/whoami with the caller's principal and permissions.
 func whoami(x *exchange) error {

@@ -42,8 +42,9 @@ type query struct {
 // parse sets q's defaults, and then parses the raw query string into q. allowed lists the route's parameters, with a
 // space before and after each. parse refuses any other parameter. Only "kind" may be given more than once.
 func (q *query) parse(raw, allowed string, limits *service.Limits) error {
-	// The defaults: the usual page size, the usual TTL of a Terraform lock, and a watch that waits for new events.
-	q.limit, q.ttlMS, q.watch.follow = limits.DefaultItems, document.Milliseconds(terraform.LockTTL), true
+	q.limit = limits.DefaultItems
+	q.ttlMS = document.Milliseconds(terraform.LockTTL)
+	q.watch.follow = true
 	if raw == "" {
 		return nil
 	}

@@ -51,8 +51,8 @@ func (w *recorder) Write(b []byte) (n int, err error) {
 		var wrote int
 		w.extendDeadline()
 		wrote, err = w.ResponseWriter.Write(b[n:min(len(b), n+pieceBytes)])
-		// Yield after each full step, if more is to come.
-		if n += wrote; n%admission.StepBytes == 0 && n < len(b) {
+		n += wrote
+		if n%admission.StepBytes == 0 && n < len(b) {
 			w.low.Yield()
 		}
 	}

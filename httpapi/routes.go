@@ -73,8 +73,8 @@ func newRouter(m *metrics, all []operation) *router {
 			streamed[o.stream] = groups[path].routes[o.method+verb]
 		}
 	}
-	// The last field is the placeholder, unrouted. Its path, "none", labels such requests in the metrics.
-	return &router{r, streamed, &route{operation: operation{path: "none"}, seconds: m.seconds}}
+	// The path "none" labels unrouted requests in the metrics.
+	return &router{mux: r, streamed: streamed, unrouted: &route{operation: operation{path: "none"}, seconds: m.seconds}}
 }
 
 // allowed returns the value of the Allow header for the group.

@@ -36,8 +36,8 @@ func (bs backups) take(x *exchange) error {
 	request := x.forwarding()
 	if !x.query.stale {
 		// A node that is cut off from the leader can't catch up, so it tries to forward the request through a peer.
-		// The argument true requires an up-to-date answer. done says whether the request was dealt with that way.
-		if handled, err := bs.forwarder.ForwardIfCutOff(&x.w, request, true); handled {
+		const mustBeCurrent = true
+		if handled, err := bs.forwarder.ForwardIfCutOff(&x.w, request, mustBeCurrent); handled {
 			return err
 		}
 	}
@@ -154,7 +154,7 @@ func (bs backups) restore(x *exchange) error {
 		Restored: true, Index: restored.Index, ClusterID: restored.ClusterID, BackupIndex: restored.BackupIndex,
 		Taken: time.UnixMilli(restored.TakenUnixMS).UTC().Format(time.RFC3339Nano), Keys: restored.Keys, DataBytes: restored.DataBytes,
 		RenamedKeys: renamed,
-	}, 384) // 384 is an estimate of the answer's size in bytes
+	}, usualAnswerBytes)
 }
 
 // uploadReader records the error that interrupted an upload, to tell it from the other errors of Spool.

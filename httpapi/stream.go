@@ -117,7 +117,9 @@ func (s *operationStream) Accept(line []byte) (multiplex.Operation, error) {
 	// authenticate the request that opened the stream again. That must succeed, and yield the same principal.
 	if source := s.h.auth.access; source != nil && (source.Policy() != s.caller.Policy || access.Expired(s.caller.Token.Expires)) {
 		rechecked := s.caller
-		if rechecked.Principal = ""; s.h.auth.identify(s.r, &rechecked) != nil || rechecked.Principal != s.caller.Principal {
+		rechecked.Principal = ""
+		err := s.h.auth.identify(s.r, &rechecked)
+		if err != nil || rechecked.Principal != s.caller.Principal {
 			return nil, problem.New(wire.CodeUnauthenticated, "the credentials of this stream are no longer valid")
 		}
 		s.caller = rechecked // the new permissions may give the auth token another expiry
@@ -140,8 +142,7 @@ func (s *operationStream) Farewell(ctx context.Context, why error) []byte {
 	case errors.Is(why, multiplex.ErrClosed):
 		why = cluster.ErrShuttingDown
 	}
-	// The two false arguments say that this is not about a mutation, and that this node was not removed from the cluster.
-	p := s.h.problemOf(why, false, false, s.id, wire.StreamPath)
+	p := s.h.problemOf(why, problem.NotMutation, notRemoved, s.id, wire.StreamPath)
 	// If a client could provoke this refusal in a fast loop, and is getting very many, delay it.
 	if needsPacing(p) {
 		ticket := admission.Ticket{Control: s.h.admission, Client: s.client}

@@ -34,15 +34,16 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 	status, read := http.StatusOK, route.method == http.MethodGet
 	result, err := o.run(ctx, route, &ticket)
 	if err == nil {
+		b = s.appendAnswer(b, o.ID, o.index, `,"result":`, result)
 		// If the answer to a read is too large for a stream, discard it, and send a refusal instead.
-		if b = s.appendAnswer(b, o.ID, o.index, `,"result":`, result); read && len(b) > wire.MaxStreamRead {
+		if read && len(b) > wire.MaxStreamRead {
 			err = problem.TooLarge("result", int64(len(b)), wire.MaxStreamRead)
 			b = b[:0]
 		}
 	}
 	if err != nil {
-		// !read says that the operation is a mutation, and false that this node was not removed from the cluster.
-		p := h.problemOf(err, !read, false, s.id, route.path)
+		mutation := !read
+		p := h.problemOf(err, mutation, notRemoved, s.id, route.path)
 		status = p.Status
 		// As for a plain request, delay the refusal so that retries can't keep the node busy. A cheap refusal, such
 		// as of an invalid request, is delayed if the client gets very many; s.pause stops the reading of the stream
@@ -76,10 +77,9 @@ func (o *streamedOperation) run(ctx context.Context, route *route, ticket *admis
 			return nil, err
 		}
 	}
-	// Wait for an admission slot. The argument nil stands for a function that ranks waiting renewals, which streams
-	// don't carry. If the operation gets no slot, AwaitSlot delays the refusal. Before that it calls its last argument,
-	// which frees the operation's data.
-	if err := ticket.AwaitSlot(ctx, route.class, len(o.Body)+len(o.Value), nil, func() { o.Body, o.Value = nil, nil }); err != nil {
+	var noUrgency func() uint64 // only renewals have one, and streams don't carry them
+	dropBody := func() { o.Body, o.Value = nil, nil }
+	if err := ticket.AwaitSlot(ctx, route.class, len(o.Body)+len(o.Value), noUrgency, dropBody); err != nil {
 		return nil, err
 	}
 	return o.call(ctx, h, a)
@@ -149,7 +149,7 @@ func (o *streamedOperation) call(ctx context.Context, h *Handler, a service.Atte
 		if err != nil {
 			return o.result(r.Meta, nil, err)
 		}
-		return o.result(r.Meta, keyDocument(r.Value, true), nil) // true includes the key's value
+		return o.result(r.Meta, keyDocument(r.Value, includeValue), nil)
 	}
 	return o.write(ctx, h, a)
 }

@@ -78,23 +78,22 @@ func (ws watches) watch(x *exchange) error {
 		return err
 	}
 	request := x.forwarding()
-	// If this node is cut off, ForwardIfCutOff forwards the watch, and reports done. It calls Begin to start the answer, and
-	// to get the writer for the events. Its last argument requires an up-to-date answer, for a watch of past events.
+	// A forwarded watch calls Begin to start the answer, and to get the writer for the events.
 	request.Begin = func() io.Writer { beginWatch(x); return forwardedWatch{x} }
-	if handled, err := ws.forwarder.ForwardIfCutOff(&x.w, request, !params.follow); handled {
+	mustBeCurrent := !params.follow // so that no past event is missing
+	if handled, err := ws.forwarder.ForwardIfCutOff(&x.w, request, mustBeCurrent); handled {
 		return err
 	}
-	// This node must first catch up with the leader in two cases: if the watch is only for past events, so that none
-	// is missing, and if it begins at a time (since) instead of an index.
-	if !params.follow || params.from == 0 && !x.query.since.IsZero() {
+	beginsAtTime := params.from == 0 && !x.query.since.IsZero()
+	if mustBeCurrent || beginsAtTime {
 		if err := ws.forwarder.CatchUp(request); err != nil {
 			return err
 		}
 		x.status = request.Status // CatchUp has refreshed it
 		x.setIndex(x.status.Index)
 	}
-	// Include renewals if the client asks for them, and the watch selects all events or those of leases.
-	renewals := params.renewals && (params.categories == 0 || params.categories&leaseEvents != 0)
+	selectsLeases := params.categories == 0 || params.categories&leaseEvents != 0
+	renewals := params.renewals && selectsLeases
 	gap, err := ws.seek(x, renewals)
 	if err != nil {
 		return err

@@ -30,7 +30,8 @@ func (f *Forwarder) CatchUp(req *Request) error {
 	defer cancel()
 	index, err := f.readIndex(ctx, req)
 	for poll := time.Tick(catchUpPoll); err == nil; {
-		if req.Status = f.node.Status(); req.Status.Index >= index {
+		req.Status = f.node.Status()
+		if req.Status.Index >= index {
 			return nil
 		}
 		select {
@@ -46,8 +47,8 @@ func (f *Forwarder) CatchUp(req *Request) error {
 func (f *Forwarder) readIndex(ctx context.Context, req *Request) (uint64, error) {
 	switch {
 	case req.Status.IsLeader:
-		// false asks for a linearizable read. Only its index is needed, so it reads nothing.
-		info, err := f.node.Read(ctx, false, func(*fsm.State) {})
+		const stale = false
+		info, err := f.node.Read(ctx, stale, func(*fsm.State) {})
 		return info.Index, err
 	case req.Status.LeaderURL == "":
 		return 0, cluster.ErrNoLeader
@@ -84,8 +85,8 @@ func (f *Forwarder) askIndex(ctx context.Context, req *Request, to peers.Route) 
 	}
 	defer resp.Body.Close()
 	index, err := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
-	// The answer must have an index, come from this cluster, and have the status 200 or 404.
-	if err != nil || OfOtherCluster(resp.Header, req.Status.ClusterID) || resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNotFound {
+	wasRead := resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusNotFound
+	if err != nil || OfOtherCluster(resp.Header, req.Status.ClusterID) || !wasRead {
 		f.log.Debug("asking the leader for its index failed", "request_id", req.ID, "status", resp.StatusCode)
 		return 0, cluster.ErrNoLeader
 	}

@@ -74,7 +74,7 @@ func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, req *Request, to peer
 		}
 	}
 	if errors.Is(err, errUnreached) {
-		return forwardingError(false) // 503: the outcome is known, nothing was changed
+		return forwardingError(nothingChanged)
 	}
 	return err
 }
@@ -148,13 +148,13 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, req *Request, to peers.Rout
 	case resp.StatusCode == http.StatusUnauthorized && req.Principal != "":
 		// The leader has refused this node's signature. The client's credentials were not sent, and are not at fault.
 		if req.isMutation() && connections.Load() > 1 {
-			return forwardingError(true)
+			return forwardingError(maybeApplied)
 		}
 		return problem.New(wire.CodeNoLeader, "the leader does not accept this node's signature: their node_secret or their clocks differ")
 	case !req.isMutation():
 		return passStream(w, req, resp)
 	case notAccepted && connections.Load() > 1: // an earlier sending may have been applied, so the outcome is unknown
-		return forwardingError(true)
+		return forwardingError(maybeApplied)
 	case keyExpired:
 		return problem.TooLateToAsk()
 	}
@@ -183,6 +183,12 @@ func passStream(w http.ResponseWriter, req *Request, resp *http.Response) error 
 	return nil
 }
 
+// Values for the argument of forwardingError.
+const (
+	maybeApplied   = true
+	nothingChanged = false
+)
+
 // forwardingError returns the error for a request that got no usable answer: 504 if its outcome is unknown, and 503 if
 // it has definitely changed nothing.
 func forwardingError(outcomeUnknown bool) error {
@@ -196,8 +202,11 @@ func forwardingError(outcomeUnknown bool) error {
 // or its grant can't be claimed, the outcome is reported as unknown.
 func (f *Forwarder) passWhole(w http.ResponseWriter, req *Request, from peers.Route, resp *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
-	if err != nil || len(body) > maxAnswerBytes || !f.claimGrant(req, from, resp.Header) {
-		return forwardingError(true)
+	if err != nil || len(body) > maxAnswerBytes {
+		return forwardingError(maybeApplied)
+	}
+	if !f.claimGrant(req, from, resp.Header) {
+		return forwardingError(maybeApplied)
 	}
 	passHeader(w.Header(), resp.Header)
 	w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
@@ -218,8 +227,9 @@ func (f *Forwarder) claimGrant(req *Request, from peers.Route, answerHeader http
 	if connection.Gone(req.Context()) {
 		return false
 	}
-	// Deliver the grant if the node that made it (HeaderNode) accepts the claim, and the client is still connected.
-	if f.tellLeader(req, from, wire.HeaderClaim, attempt) == answerHeader.Get(wire.HeaderNode) && !connection.Gone(req.Context()) {
+	acceptedBy := f.tellLeader(req, from, wire.HeaderClaim, attempt)
+	grantedBy := answerHeader.Get(wire.HeaderNode)
+	if acceptedBy == grantedBy && !connection.Gone(req.Context()) {
 		return true
 	}
 	f.tellLeader(req, from, wire.HeaderUnclaim, attempt) // if this fails, the lease stays held until it expires
@@ -230,8 +240,12 @@ func (f *Forwarder) claimGrant(req *Request, from peers.Route, answerHeader http
 // returned. If it returns false, the acquire may still have its place in the queue, or the lease.
 func (f *Forwarder) Withdraw(req *Request) bool {
 	to := f.nextHop(req)
+	if to.URL == "" {
+		return false
+	}
 	// The leader takes an unclaim with the attempt number 0 for a withdrawal.
-	return to.URL != "" && f.tellLeader(req, to, wire.HeaderUnclaim, []string{"0"}) != ""
+	acceptedBy := f.tellLeader(req, to, wire.HeaderUnclaim, []string{"0"})
+	return acceptedBy != ""
 }
 
 // tellLeader sends the request again with one more header, even if the client has disconnected. That header is a claim,

@@ -94,7 +94,8 @@ func (f *Forwarder) ForwardIfCutOff(w http.ResponseWriter, req *Request, mustBeC
 	}
 	next := f.nextHop(req)
 	// nextHop may have waited, and this node may have found a leader meanwhile.
-	if req.Status = f.node.Status(); next.URL == "" || req.Status.LeaderURL != "" {
+	req.Status = f.node.Status()
+	if next.URL == "" || req.Status.LeaderURL != "" {
 		return false, nil
 	}
 	// A node of an older version answers such reads without catching up with the leader first. So ask for the leader's
