@@ -35,7 +35,11 @@ func (o *origins) check(x *exchange) error {
 	// browser.Check finds cross-site mutations, but lets all reads pass. So a request also counts as cross-site if the
 	// browser labels it so, unless it only follows a link to the web page.
 	crossSite := o.browser.Check(x.r) != nil || x.r.Header.Get("Sec-Fetch-Site") == "cross-site" && !followsLink(x)
-	if memberRead := x.isRead() && o.allowMember(x); crossSite && !memberRead {
+	memberRead := false
+	if x.isRead() {
+		memberRead = o.allowMember(x)
+	}
+	if crossSite && !memberRead {
 		return problem.New(wire.CodeForbidden, "a web page of another site can't do this")
 	}
 	if o.hasPermissions || x.r.TLS != nil || o.address == "" {
@@ -46,7 +50,6 @@ func (o *origins) check(x *exchange) error {
 	if host == ownHost || !strings.Contains(host, ".") || net.ParseIP(host) != nil {
 		return nil
 	}
-	// Excerpt shortens an overlong host name for the message.
 	return problem.New(wire.CodeForbidden, "use this node's address, and not "+problem.Excerpt(host, problem.MaxEcho)+", or set up permissions")
 }
 

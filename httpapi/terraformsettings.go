@@ -73,5 +73,5 @@ func (h *Handler) refuseTerraformSetting(x *exchange, err error) {
 	if h.settingWarnings.Allow() { // rate-limited, because even unauthenticated clients can get here
 		h.log.Warn("a Terraform backend is configured wrongly", "from", x.caller.From, "request_id", x.id, "error", err)
 	}
-	h.refuseUnreadState(x, err) // sends the refusal, and then discards the request's unread body
+	h.refuseUnreadState(x, err)
 }

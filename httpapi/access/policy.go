@@ -117,7 +117,8 @@ func (p *Policy) validate() error {
 			errs = append(errs, p.file.principalError(name, field, format, args...))
 		}
 		if err := checkName(name); err != nil {
-			report("", "%v", err) // "": the error is about the principal itself, and not one of its fields
+			const noField = ""
+			report(noField, "%v", err)
 		}
 		if principal == nil || principal.TokenHash == "" && principal.Certificate == "" {
 			report("token_sha256", "token_sha256 or certificate is missing")

@@ -36,7 +36,7 @@ func Save(path string, p *Policy) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	text, err := rewrite(string(old), p) // the new text, with the comments and layout of the old one
+	text, err := rewrite(string(old), p)
 	if err != nil {
 		return err
 	}
@@ -95,9 +95,11 @@ func lockPolicy(path string) (*os.File, error) {
 			f.Close()
 			return nil, err
 		}
-		// While this call waited for the lock, another editor may have created or replaced the file. The lock counts
-		// only if the file was missing and still is, or if path still names the file that was locked.
-		if current, err := os.Stat(path); missing && err != nil || err == nil && os.SameFile(locked, current) {
+		// While this call waited for the lock, another editor may have created or replaced the file.
+		current, err := os.Stat(path)
+		stillMissing := missing && err != nil
+		stillSameFile := err == nil && os.SameFile(locked, current)
+		if stillMissing || stillSameFile {
 			return f, nil
 		}
 		f.Close()

@@ -23,9 +23,9 @@ func (p *Policy) Token(token string) Token {
 	case principal == nil:
 		return Token{}
 	case strings.EqualFold(hash, principal.OldTokenHash):
-		return Token{name, principal.OldTokenExpires, true}
+		return Token{Principal: name, Expires: principal.OldTokenExpires, Old: true}
 	default:
-		return Token{name, principal.TokenExpires, false}
+		return Token{Principal: name, Expires: principal.TokenExpires}
 	}
 }
 

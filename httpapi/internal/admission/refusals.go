@@ -24,8 +24,8 @@ const (
 	RefusalQueue = time.Second
 )
 
-// A refusalLimiter limits the rate of refusals. Each refusal adds some time to its client's backlog, which shrinks as real
-// time passes.
+// A refusalLimiter limits the rate of refusals. Each refusal adds some time to its client's backlog, which shrinks as
+// real time passes.
 type refusalLimiter struct {
 	mu          sync.Mutex           // guards what follows
 	backlogEnds map[string]time.Time // for each recently refused client, the time at which its backlog will be empty

@@ -44,8 +44,9 @@ func join(h, other *wire.History, index uint64) {
 	otherGaps := append(other.Gaps, wire.Gap{Missing: wire.MissingBoth, Reason: wire.GapNotRecorded, AfterIndex: index, ThroughIndex: wire.MaxNumber})
 	for _, ownGap := range h.Gaps {
 		for _, otherGap := range otherGaps {
-			// Keep the overlap if it is not empty, and the other history lacks the same kind of records there.
-			if g := overlap(ownGap, otherGap); g.AfterIndex < g.ThroughIndex && (otherGap.Missing == ownGap.Missing || otherGap.Missing == wire.MissingBoth) {
+			g := overlap(ownGap, otherGap)
+			otherLacksThemToo := otherGap.Missing == ownGap.Missing || otherGap.Missing == wire.MissingBoth
+			if g.AfterIndex < g.ThroughIndex && otherLacksThemToo {
 				commonGaps = append(commonGaps, g)
 			}
 		}

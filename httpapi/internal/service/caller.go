@@ -71,7 +71,8 @@ func (c *Caller) allowed(a access.Action, name string) bool {
 // isAdmin reports whether the caller has the admin permission. That applies to no particular name, so the name is "".
 func (c *Caller) isAdmin() bool { return c.allowed(access.Admin, "") }
 
-// RequireAuthenticated checks that the caller has authenticated, or does not need to. Its refusal, unauthenticated, gives no reason.
+// RequireAuthenticated checks that the caller has authenticated, or does not need to. Its refusal, unauthenticated,
+// gives no reason.
 func (c *Caller) RequireAuthenticated() error {
 	if c.unrestricted() || c.Principal != "" {
 		return nil
@@ -96,8 +97,8 @@ func (c *Caller) May(a access.Action, name string) error {
 	return c.Deny(c.Principal + " may not " + string(a) + " " + name)
 }
 
-// RequireAdmin checks that the caller is an admin, and writes the call to the audit log. Operations that affect the whole
-// cluster require it.
+// RequireAdmin checks that the caller is an admin, and writes the call to the audit log. Operations that affect the
+// whole cluster require it.
 func (c *Caller) RequireAdmin() error {
 	if err := c.May(access.Admin, ""); err != nil {
 		return err
@@ -119,8 +120,8 @@ func (c *Caller) MayBackUp() error {
 	return nil
 }
 
-// RequireNodeOrAdmin checks that the caller is an admin, or a node that asks for itself. The calls by which nodes find each
-// other require it.
+// RequireNodeOrAdmin checks that the caller is an admin, or a node that asks for itself. The calls by which nodes find
+// each other require it.
 func (c *Caller) RequireNodeOrAdmin() error {
 	if c.Node && c.Principal == "" {
 		return nil

@@ -24,11 +24,16 @@ func stored(s *fsm.State, name, key string) *fsm.Key {
 	return nil
 }
 
-// versionOf returns k's version, for use as the condition of a write. If k is nil, that is version 0, which demands
-// that the key has no value.
+// anyVersion returns the condition of a write that every key meets.
+func anyVersion() *uint64 { return nil }
+
+// noValue returns the condition of a write that only a key without a value meets.
+func noValue() *uint64 { return new(uint64) }
+
+// versionOf returns k's version, for use as the condition of a write. k may be nil.
 func versionOf(k *fsm.Key) *uint64 {
 	if k == nil {
-		return new(uint64)
+		return noValue()
 	}
 	return new(k.Version)
 }
@@ -107,8 +112,9 @@ func (inv *inventory) target() (best *slot) {
 		return sl.head.Version
 	}
 	for i := range inv.slots {
-		// A slot qualifies if no other lease has a key in it, and it does not hold the newest state (inv.runs[0]).
-		if sl := &inv.slots[i]; sl.foreign == "" && slices.Index(inv.runs, sl) != 0 && (best == nil || worth(sl) < worth(best)) {
+		sl := &inv.slots[i]
+		holdsNewest := slices.Index(inv.runs, sl) == 0
+		if sl.foreign == "" && !holdsNewest && (best == nil || worth(sl) < worth(best)) {
 			best = sl
 		}
 	}
@@ -124,7 +130,8 @@ func (inv *inventory) earlierToKeep(token uint64) (kept []*slot) {
 		if sl.head.Token == token {
 			continue
 		}
-		if bytes += sl.bytes; bytes > EarlierBytes || len(kept) == StateRuns-1 {
+		bytes += sl.bytes
+		if bytes > EarlierBytes || len(kept) == StateRuns-1 {
 			break
 		}
 		kept = append(kept, sl)
@@ -144,13 +151,13 @@ func (inv *inventory) deleteOps(chosen func(*slot) bool) (ops []*fsmpb.WriteOp) 
 			ops = append(ops, deleteOp(sl.key, versionOf(sl.head)))
 		}
 		for _, k := range sl.parts {
-			ops = append(ops, deleteOp(k.Key, nil))
+			ops = append(ops, deleteOp(k.Key, anyVersion()))
 		}
 	}
 	return ops
 }
 
-// deleteOp and putOp return an operation that requires the key to have ifVersion. nil means any version.
+// deleteOp and putOp return an operation that requires the key to have ifVersion.
 func deleteOp(key string, ifVersion *uint64) *fsmpb.WriteOp {
 	return &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_DELETE, Key: key, IfVersion: ifVersion}
 }

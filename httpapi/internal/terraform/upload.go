@@ -21,10 +21,6 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// The last argument of putOp, deleteOp and expectOp is the version that the key must have, or else the whole write
-// fails. nil means any version, and new(uint64), which is version 0, means that the key must have no value. expectOp
-// only makes that check, and changes no value.
-
 const (
 	// partsInFlight is the most writes that all uploads together have in flight. Renewals have to queue behind them.
 	partsInFlight = 2
@@ -136,9 +132,9 @@ func (u *upload) add(ctx context.Context, part []byte) error {
 			return err
 		}
 	}
-	ops := []*fsmpb.WriteOp{putOp(partKey(u.slot.key, number), part, nil), expectOp(u.Name+nextKey, new(u.nextKeyVersion))}
+	ops := []*fsmpb.WriteOp{putOp(partKey(u.slot.key, number), part, anyVersion()), expectOp(u.Name+nextKey, new(u.nextKeyVersion))}
 	if !u.compress { // a leader of an older version ignores nextKey, so also check that the slot still has no head
-		ops = append(ops, expectOp(u.slot.key, new(uint64)))
+		ops = append(ops, expectOp(u.slot.key, noValue()))
 	}
 	_, err := u.write(ctx, ops...)
 	return err
@@ -152,7 +148,7 @@ func (u *upload) begin(ctx context.Context) error {
 	// its version, and otherwise it must still be missing.
 	ops := []*fsmpb.WriteOp{putOp(u.Name+nextKey, []byte(u.slot.key), versionOf(u.inv.next)), expectOp(u.Name+lastKey, versionOf(u.inv.last))}
 	if u.slot.head == nil {
-		ops = append(ops, expectOp(u.slot.key, new(uint64)))
+		ops = append(ops, expectOp(u.slot.key, noValue()))
 	}
 	r, err := u.write(ctx, append(ops, u.inv.deleteOps(func(sl *slot) bool { return sl == u.slot || sl.head == nil })...)...)
 	u.nextKeyVersion = r.Value.GetVersion()
@@ -162,13 +158,13 @@ func (u *upload) begin(ctx context.Context) error {
 // commitOps returns the operations of the last write. They put the head, which makes the state the newest, update the
 // two marker keys, and delete the states that are no longer kept.
 func (u *upload) commitOps(contentType string) []*fsmpb.WriteOp {
-	head, next := putOp(u.slot.key, u.head, new(uint64)), deleteOp(u.Name+nextKey, new(u.nextKeyVersion))
+	head, next := putOp(u.slot.key, u.head, noValue()), deleteOp(u.Name+nextKey, new(u.nextKeyVersion))
 	head.ContentType = contentType
 	ops := []*fsmpb.WriteOp{head, next, putOp(u.Name+lastKey, []byte(u.slot.key), versionOf(u.inv.last))}
 	if !u.began { // the state has only one part, so begin has not run: empty the slot in this write
 		head.IfVersion, next.IfVersion = versionOf(u.slot.head), versionOf(u.inv.next)
 		for _, k := range u.slot.parts {
-			ops = append(ops, deleteOp(k.Key, nil))
+			ops = append(ops, deleteOp(k.Key, anyVersion()))
 		}
 	}
 	kept := u.inv.earlierToKeep(u.token) // the newest states of earlier runs, as far as the limits allow
