@@ -108,7 +108,7 @@ func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
 	p.Text("## Connections and buffers")
 	p.Table("what", "limit")
 	p.Row("request headers", showBytes(s.maxHeaderBytes)+", within "+showTime(s.readHeaderBound))
-	p.Row("slowest request body", showBytes(s.leastBytesPerSecond)+" a second, with no pause of "+showTime(s.bodyPause))
+	p.Row("slowest request body", showBytes(s.minBytesPerSecond)+" a second, with no pause of "+showTime(s.bodyPause))
 	p.Row("idle connection", showTime(s.idleBound))
 	p.Row("a watcher that reads nothing", showTime(s.watchWriteBound))
 	p.Row("in-flight bytes of large requests, and of large responses", showBytes(admission.TransferBytes)+" each")

@@ -142,7 +142,7 @@ func integerConstant(pkg *types.Package, name string) (int64, error) {
 // serverLimits are the constants of these names in package httpapi. They limit the size of a request's headers, and how
 // slow a client may be: in sending headers or a body, between requests, and in reading a watch.
 type serverLimits struct {
-	maxHeaderBytes, leastBytesPerSecond                    int64
+	maxHeaderBytes, minBytesPerSecond                    int64
 	readHeaderBound, bodyPause, idleBound, watchWriteBound time.Duration
 }
 
@@ -155,7 +155,7 @@ func (s *source) serverLimits() (serverLimits, error) {
 	}
 	limits := serverLimits{
 		maxHeaderBytes:      number("maxHeaderBytes"),
-		leastBytesPerSecond: number("leastBytesPerSecond"),
+		minBytesPerSecond: number("minBytesPerSecond"),
 		readHeaderBound:     time.Duration(number("readHeaderBound")),
 		bodyPause:           time.Duration(number("bodyPause")),
 		idleBound:           time.Duration(number("idleBound")),
