@@ -142,7 +142,7 @@ func integerConstant(pkg *types.Package, name string) (int64, error) {
 // serverLimits are the constants of these names in package httpapi. They limit the size of a request's headers, and how
 // slow a client may be: in sending headers or a body, between requests, and in reading a watch.
 type serverLimits struct {
-	maxHeaderBytes, minBytesPerSecond                    int64
+	maxHeaderBytes, minBytesPerSecond                      int64
 	readHeaderBound, bodyPause, idleBound, watchWriteBound time.Duration
 }
 
@@ -154,12 +154,12 @@ func (s *source) serverLimits() (serverLimits, error) {
 		return n
 	}
 	limits := serverLimits{
-		maxHeaderBytes:      number("maxHeaderBytes"),
+		maxHeaderBytes:    number("maxHeaderBytes"),
 		minBytesPerSecond: number("minBytesPerSecond"),
-		readHeaderBound:     time.Duration(number("readHeaderBound")),
-		bodyPause:           time.Duration(number("bodyPause")),
-		idleBound:           time.Duration(number("idleBound")),
-		watchWriteBound:     time.Duration(number("watchWriteBound")),
+		readHeaderBound:   time.Duration(number("readHeaderBound")),
+		bodyPause:         time.Duration(number("bodyPause")),
+		idleBound:         time.Duration(number("idleBound")),
+		watchWriteBound:   time.Duration(number("watchWriteBound")),
 	}
 	return limits, errors.Join(errs...)
 }
