@@ -330,7 +330,7 @@ func TestOldRecordsLeaveAsFastAsTheyCame(t *testing.T) {
 		const count = 6000
 		for i := range count {
 			_, err := l.Release(t.Context(), time.Now(), &fsmpb.Release{
-				Name: "x", Token: 1, Request: &fsmpb.Request{Key: fmt.Sprint(i), Path: "p", UntilMs: fsm.KeepServerMadeMS},
+				Name: "x", Token: 1, Request: &fsmpb.Request{Key: fmt.Sprint(i), Path: "p", UntilMs: fsm.KeepExpiringKeyMS},
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -343,7 +343,7 @@ func TestOldRecordsLeaveAsFastAsTheyCame(t *testing.T) {
 		if got := requests(); got != count {
 			t.Fatalf("%d requests are remembered, want %d", got, count)
 		}
-		time.Sleep(fsm.KeepServerMadeMS*time.Millisecond + 4*time.Second)
+		time.Sleep(fsm.KeepExpiringKeyMS*time.Millisecond + 4*time.Second)
 		if got := requests(); got > 0 {
 			t.Fatalf("%d of %d are still remembered %s after they were due", got, count, 4*time.Second)
 		}

@@ -205,7 +205,7 @@ func (n *Node) startLoopsBeforeRaft() {
 	for _, c := range n.cfg.certificates() { // reload changed files even while nobody connects
 		n.wg.Go(func() {
 			for await.Sleep(n.life.closed, time.Second) {
-				c.Look() // reloads the files
+				c.ReloadIfDue()
 			}
 		})
 	}

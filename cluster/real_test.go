@@ -82,7 +82,7 @@ func BenchmarkCommit(b *testing.B) {
 			r, err := n.Write(b.Context(), time.Now(), &fsmpb.Write{
 				Tokens:  []*fsmpb.LeaseToken{{Token: g.Outcome.Token}},
 				Ops:     []*fsmpb.WriteOp{{Kind: fsmpb.WriteOp_KIND_PUT, Key: key, Value: value}},
-				Request: &fsmpb.Request{Key: fmt.Sprint(seq.Add(1)), Path: key, UntilMs: n.Status().ClockMS + fsm.KeepServerMadeMS},
+				Request: &fsmpb.Request{Key: fmt.Sprint(seq.Add(1)), Path: key, UntilMs: n.Status().ClockMS + fsm.KeepExpiringKeyMS},
 			})
 			if err != nil || r.Outcome.Code != fsmpb.Code_CODE_OK {
 				b.Fatal(r.Outcome, err)

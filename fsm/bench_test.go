@@ -121,7 +121,7 @@ func BenchmarkApplyKeyedWrites(b *testing.B) {
 				c := &fsmpb.Writes{}
 				for i := range uint64(16) {
 					w := writeOf(tokens[i], putOf(fmt.Sprint("key/", (now*16+i)%256), "value")).GetWrite()
-					w.Request = &fsmpb.Request{Path: "PUT /v1/kv/key", Digest: digest, UntilMs: now + KeepServerMadeMS}
+					w.Request = &fsmpb.Request{Path: "PUT /v1/kv/key", Digest: digest, UntilMs: now + KeepExpiringKeyMS}
 					if open {
 						w.Request.Key = lanes[(now*16+i)%256].NextKey(w.Request.UntilMs)
 					} else {

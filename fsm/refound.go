@@ -10,9 +10,9 @@ func (s *State) Refound(clusterID string) {
 	s.clusterID = clusterID
 }
 
-// LongestTTLMS returns the longest TTL and the longest grace among all holders, former holders and waiters, for the
+// LongestTTLAndGraceMS returns the longest TTL and the longest grace among all holders, former holders and waiters, for the
 // report of a recovery. It scans all of them.
-func (s *State) LongestTTLMS() (ttl, grace uint64) {
+func (s *State) LongestTTLAndGraceMS() (ttl, grace uint64) {
 	consider := func(t, g uint64) { ttl, grace = max(ttl, t), max(grace, g) }
 	s.leases.Scan(func(_ string, l *Lease) bool {
 		for _, h := range l.Holders {

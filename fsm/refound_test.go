@@ -32,7 +32,7 @@ func TestP7_LongestTTL(t *testing.T) {
 	s := New()
 	expect := func(ttl, grace uint64) {
 		t.Helper()
-		if gotTTL, gotGrace := s.LongestTTLMS(); gotTTL != ttl || gotGrace != grace {
+		if gotTTL, gotGrace := s.LongestTTLAndGraceMS(); gotTTL != ttl || gotGrace != grace {
 			t.Errorf("longest TTL %d and grace %d, want %d and %d", gotTTL, gotGrace, ttl, grace)
 		}
 	}

@@ -255,9 +255,9 @@ func worthRemembering(o *fsmpb.Outcome) bool {
 }
 
 // expiringKeyGoneMS returns when to forget a request with an expiring idempotency key: when that key expires, but at
-// least KeepServerMadeMS from now. So a retry either finds the record or gets key_expired (P11).
+// least KeepExpiringKeyMS from now. So a retry either finds the record or gets key_expired (P11).
 func (s *State) expiringKeyGoneMS(id *fsmpb.Request) uint64 {
-	return max(id.UntilMs, s.clockMS+KeepServerMadeMS)
+	return max(id.UntilMs, s.clockMS+KeepExpiringKeyMS)
 }
 
 // keepWhileHeld is the goneMS of a grant that is remembered for as long as its holder lasts.

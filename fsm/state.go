@@ -12,9 +12,9 @@ import (
 
 // How long the state keeps records that are no longer active, in milliseconds of cluster time.
 const (
-	KeepEndedMS      = 10 * 60 * 1000 // the record of an ended lease; also how long an expired token stays on record
-	KeepRequestMS    = 10 * 60 * 1000 // a remembered request with a client-chosen idempotency key
-	KeepServerMadeMS = 30 * 1000      // a request with an expiring idempotency key; longer if the key is still valid
+	KeepEndedMS       = 10 * 60 * 1000 // the record of an ended lease; also how long an expired token stays on record
+	KeepRequestMS     = 10 * 60 * 1000 // a remembered request with a client-chosen idempotency key
+	KeepExpiringKeyMS = 30 * 1000      // a request with an expiring idempotency key; longer if the key is still valid
 )
 
 // A due is a piece of pending work for the Advance command, such as a holder to expire or a record to remove. The state

@@ -40,7 +40,7 @@ func newCertified(t *testing.T) certified {
 	}
 	time.Sleep(time.Hour - 20*time.Second)
 	return certified{trust, &tls.ConnectionState{VerifiedChains: chains}, map[string]func(){
-		"dropped": func() { testca.New(t).Write(clientsDir); trust.Look() }, // it stays in --tls-ca
+		"dropped": func() { testca.New(t).Write(clientsDir); trust.ReloadIfDue() }, // it stays in --tls-ca
 		"expired": func() { time.Sleep(20*time.Second + time.Millisecond) },
 	}}
 }

@@ -238,7 +238,7 @@ func TestFilesAreReadAnewAndBrokenOnesKeepTheOld(t *testing.T) {
 		spoil()
 		for range 10 {
 			b.pass(3 * time.Second)
-			s.Look()
+			s.ReloadIfDue()
 		}
 		if told := b.told(); strings.Count(told, "cannot be used") != 1 || !strings.Contains(told, b.dir) {
 			t.Errorf("%s: told other than once, or not which file: %s", what, told)
@@ -250,7 +250,7 @@ func TestFilesAreReadAnewAndBrokenOnesKeepTheOld(t *testing.T) {
 			put(name, text)
 		}
 		b.pass(3 * time.Second)
-		s.Look()
+		s.ReloadIfDue()
 	}
 	b.told()
 	b.ca.Issue(b.dir, "n1", b.now(), b.now().Add(day), "localhost")
@@ -273,7 +273,7 @@ func TestTheEndIsToldAtEachStageOnce(t *testing.T) {
 		b.told()
 		for range 5 {
 			b.pass(stage.pass / 5)
-			s.Look()
+			s.ReloadIfDue()
 		}
 		got := b.told()
 		if stage.want == "" && got != "" || stage.want != "" && (strings.Count(got, stage.want) != 1 || strings.Count(got, "\n") != 1) {
@@ -400,7 +400,7 @@ func TestFilesThatHangKeepTheOld(t *testing.T) {
 			t.Fatal("the files are read no more")
 		}
 		b.pass(3 * time.Second)
-		s.Look()
+		s.ReloadIfDue()
 		time.Sleep(time.Millisecond) // who reads them still may end that
 	}
 }

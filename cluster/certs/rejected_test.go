@@ -18,19 +18,19 @@ func TestHalfOfACAFileDropsNoCA(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.pass(3 * time.Second)
-		if s.Look(); s.Rejected() == nil || !strings.Contains(s.Rejected().Error(), "ends in the middle") {
+		if s.ReloadIfDue(); s.Rejected() == nil || !strings.Contains(s.Rejected().Error(), "ends in the middle") {
 			t.Errorf("got %v", s.Rejected())
 		}
 	})
 }
 
 func TestRejectedFilesAreReportedUntilRepaired(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // in which Look waits for a slow disk
+	synctest.Test(t, func(t *testing.T) { // in which ReloadIfDue waits for a slow disk
 		b := newBench(t)
 		s, files := b.node("n1", day), b.files("n1")
 		look := func() error {
 			b.pass(3 * time.Second)
-			s.Look()
+			s.ReloadIfDue()
 			return s.Rejected()
 		}
 		for _, path := range []string{files.Cert, files.Key, files.CA} {

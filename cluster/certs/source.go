@@ -122,10 +122,10 @@ func Open(f Files, o Options) (*Source, error) {
 	return s, nil
 }
 
-// Look reloads the files, and logs any change or problem. It does nothing if the last reload was less than
-// reloadInterval ago. Each handshake does the same. A process that may go long without handshakes should call Look
+// ReloadIfDue reloads the files, and logs any change or problem. It does nothing if the last reload was less than
+// reloadInterval ago. Each handshake does the same. A process that may go long without handshakes should call it
 // periodically.
-func (s *Source) Look() { s.reloadIfDue() }
+func (s *Source) ReloadIfDue() { s.reloadIfDue() }
 
 // Reload reloads the files now, and waits until that is done. It returns an error if the files were rejected.
 func (s *Source) Reload() error {
@@ -154,7 +154,7 @@ func (s *Source) Rejected() error {
 	return nil
 }
 
-// reloadIfDue implements Look, and returns the set to use. If the reload takes longer than reloadWait, reloadIfDue
+// reloadIfDue implements ReloadIfDue, and returns the set to use. If the reload takes longer than reloadWait, reloadIfDue
 // returns the old set, and the reload continues in the background. If another reload is already running, reloadIfDue
 // doesn't wait at all.
 func (s *Source) reloadIfDue() *certSet {

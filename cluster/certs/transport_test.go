@@ -42,7 +42,7 @@ func TestNoRequestUsesAPooledConnectionOfADroppedCA(t *testing.T) {
 	changed := s.Changed()
 	testca.New(t).Write(b.dir)
 	b.pass(time.Minute)
-	s.Look()
+	s.ReloadIfDue()
 	<-changed
 	if err := get(); err == nil || !strings.Contains(err.Error(), "unknown authority") {
 		t.Errorf("got %v, want an unknown authority", err)

@@ -174,7 +174,7 @@ func (r *Recovery) replay() error {
 func (r *Recovery) refound(o Options) error {
 	state, report := r.replayed.State, &r.report
 	report.RecoveredTo = state.PublicIndex(r.replayed.Index)
-	report.LongestTTLMS, report.LongestGraceMS = state.LongestTTLMS()
+	report.LongestTTLMS, report.LongestGraceMS = state.LongestTTLAndGraceMS()
 	report.Held, report.Keys = state.Counts().Held, state.Counts().Keys
 	for _, m := range state.Nodes() {
 		if m.Id == report.FormerID {

@@ -90,7 +90,7 @@ func (s *tlsLayer) closeInvalid(done <-chan struct{}) {
 		s.mu.Lock()
 		for c := range s.open {
 			// A certificate has expired, or the CAs that vouched for the peer are no longer among the trusted ones.
-			if now.After(c.expiresAt) || s.certs.Dropped(c.chains) {
+			if now.After(c.expiresAt) || s.certs.CAsRemoved(c.chains) {
 				expired = append(expired, c)
 			}
 		}

@@ -56,7 +56,7 @@ func TestDroppingACAClosesItsConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	ahead.Store(int64(time.Minute))
-	own.TLS.Look()
+	own.TLS.ReloadIfDue()
 	if _, err := fromOld.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the old CA's connection is still open: %v", err)
 	}

@@ -34,12 +34,12 @@ const (
 	ExitSignal        = 128 // plus the number of the signal that killed the command, as in shells
 )
 
-// LossParts is a divisor of the TTL. When renewals fail, the command gets TERM at most TTL/LossParts, a fifth of the
-// TTL, before the lease's deadline.
+// TermLeadDivisor limits how early a command is stopped. When renewals fail, it gets TERM at most
+// TTL/TermLeadDivisor before the lease's deadline.
 //
 // This leaves enough time to retry renewals. The first renewal is sent after 33% of the TTL. The deadline is at 90%, so
 // TERM comes at 70% at the earliest. More than a third of the TTL lies in between.
-const LossParts = 5
+const TermLeadDivisor = 5
 
 // A Claim holds the parameters for acquiring a lease. Each field sets the client's option of the same name.
 type Claim struct {

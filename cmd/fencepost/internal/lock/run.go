@@ -175,7 +175,7 @@ func (k *lock) runCommand(l *client.Lease, recordSuccess func() error) error {
 		k.release(l, releaseTimeout)
 		return err
 	}
-	sv := &supervisor{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, termLead: min(k.KillAfter, k.TTL/LossParts)}
+	sv := &supervisor{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, termLead: min(k.KillAfter, k.TTL/TermLeadDivisor)}
 	sv.messages = k.Stderr
 	status, lost := sv.run()
 	k.setDetails(detailsOfExit(began, k.now(), status))

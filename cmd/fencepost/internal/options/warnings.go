@@ -121,8 +121,8 @@ func (r *flagReview) checkValues() {
 			r.warnings = append(r.warnings, "--auth-file has other hard links, which keep the old content: a node that reads one of them still accepts the old tokens")
 		}
 	case "lock":
-		// If renewals fail, lock sends TERM at most a fifth of the TTL (LossParts is 5) before it must send KILL.
-		requested, limit := r.duration("kill-after"), r.duration("ttl")/lock.LossParts
+		// If renewals fail, lock sends TERM at most a fifth of the TTL before it must send KILL.
+		requested, limit := r.duration("kill-after"), r.duration("ttl")/lock.TermLeadDivisor
 		r.warnIf("kill-after", requested > limit, "%s is more than a fifth of --ttl: using %s if the lease runs out", requested, limit)
 	case "kv move":
 		r.warnIf("to-token", r.text("open") == "true", "is ignored with --open")
