@@ -99,7 +99,7 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 			return true
 		}
 		// A refusal whose writer is unknown may still belong to this lease.
-		if !r.isMarker() && r.Lease == "" && r.tokenWasIssued() && !r.endedBefore(q.SinceMS) {
+		if !r.isMarker() && r.Lease == "" && r.tokenMayBeIssued() && !r.endedBefore(q.SinceMS) {
 			unknown.note(r)
 		}
 		return false

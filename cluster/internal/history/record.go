@@ -67,8 +67,9 @@ func (r *Record) position() uint64 {
 func (r *Record) isOpen() bool   { return r.kind == kindTenure && r.Index == 0 }
 func (r *Record) isMarker() bool { return r.kind >= kindTrimmed }
 
-// tokenWasIssued reports whether a refusal's token came from a grant.
-func (r *Record) tokenWasIssued() bool { return r.Reason != fsmpb.Reason_REASON_NONE }
+// tokenMayBeIssued reports whether a refusal's token may have come from a grant: it was below the index of the
+// refusing entry.
+func (r *Record) tokenMayBeIssued() bool { return r.Reason != fsmpb.Reason_REASON_NONE }
 
 // A group is a set of records that share a limit on their number when a file grows too large. Within a group, newer
 // records displace older ones.
@@ -82,7 +83,7 @@ type group struct {
 
 func (r *Record) group() group {
 	// If no lease is known, the refusals of tokens that were never issued all share the group without lease names.
-	if r.Lease == "" && r.KeyLease == "" && r.tokenWasIssued() {
+	if r.Lease == "" && r.KeyLease == "" && r.tokenMayBeIssued() {
 		return group{token: r.Token}
 	}
 	return group{lease: r.Lease, keyLease: r.KeyLease}

@@ -209,7 +209,7 @@ func (s *settings) set(key string, value any) {
 	comment, anchor := n.LineComment, n.Anchor
 	n.Encode(value) // can't fail for strings, numbers and lists
 	if n.Kind == yaml.SequenceNode {
-		n.Style = yaml.FlowStyle // planWrite a list on one line: [a, b]
+		n.Style = yaml.FlowStyle // write a list on one line: [a, b]
 	}
 	n.LineComment, n.Anchor = comment, anchor
 	s.changed = true
