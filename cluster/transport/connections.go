@@ -139,6 +139,7 @@ func (s *streamLayer) greet(raw net.Conn) {
 		c.Close()
 		return
 	}
+	// The peer is a member, so from now on a waiting read retries by a timer (eager.go).
 	if eager, ok := raw.(*eagerConn); ok {
 		eager.interval = requestInterval
 	}
