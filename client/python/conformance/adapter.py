@@ -33,8 +33,11 @@ output = threading.Lock()
 
 
 def say(request: Fields, **fields: Any) -> None:
+    line = json.dumps({"id": request["id"], **fields}) + "\n"
     with output:
-        print(json.dumps({"id": request["id"], **fields}), flush=True)
+        # print would write the line break separately, and a cancellation's KeyboardInterrupt could come before it.
+        sys.stdout.write(line)
+        sys.stdout.flush()
 
 
 def say_error(request: Fields, error: BaseException) -> None:
