@@ -51,10 +51,11 @@ func TestUpgradeFromEachReleaseUnderAHolder(t *testing.T) {
 }
 
 // editExampleConfig sets up a cluster as the manual of 0.1.0 says, which had no 'init'.
+// That cluster has permissions but no TLS, so its endpoints need http://.
 func (s *site) editExampleConfig() {
 	s.t.Helper()
 	n1 := s.nodes[0]
-	n1.write(initFolder+"/admin/fencepost.yaml", "endpoints: [10.0.0.1:7001, 10.0.0.2:7001, 10.0.0.3:7001]\n")
+	n1.write(initFolder+"/admin/fencepost.yaml", "endpoints: [http://10.0.0.1:7001, http://10.0.0.2:7001, http://10.0.0.3:7001]\n")
 	n1.run("cd " + initFolder + `
 		token=$(fencepost auth add admin --admin --read '' --write '' --acquire '' --auth-file auth.yaml)
 		echo "auth-token: $token" >>admin/fencepost.yaml`)
