@@ -26,6 +26,9 @@ const (
 	partsInFlight = 2
 	// SaveBytes is the memory that Put needs in addition to the state, for its compressor and parts.
 	SaveBytes = 2 << 20
+	// compressionLevel is gzip's fastest level that shrinks an encrypted state, which is Base64, by a quarter. The
+	// lower levels store a block as it is if it has no repetitions.
+	compressionLevel = 7
 )
 
 // An upload writes one state into a slot. Each of its writes fails if another upload or a deletion has come in
@@ -91,10 +94,9 @@ func (u *upload) addPlain(ctx context.Context, state []byte) error {
 
 // addCompressed compresses the state step by step, and adds each part as soon as it is full.
 func (u *upload) addCompressed(ctx context.Context, state []byte) error {
-	// The errors are ignored, because the level is valid and writing to a buffer can't fail. Higher levels take
-	// several times as long, and gain nothing on encrypted states.
+	// The errors are ignored, because the level is valid and writing to a buffer can't fail.
 	var compressed bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&compressed, gzip.BestSpeed)
+	z, _ := gzip.NewWriterLevel(&compressed, compressionLevel)
 	for step := range slices.Chunk(state, stepBytes) {
 		_, _ = z.Write(step)
 		if err := u.addFullParts(ctx, &compressed); err != nil {
