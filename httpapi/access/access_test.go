@@ -106,7 +106,7 @@ func TestNodesSignTheirRequests(t *testing.T) {
 
 // The file is checked as a whole, and every mistake in it is named.
 func TestFileIsValidatedWhole(t *testing.T) {
-	secret := strings.Repeat("x", minSecret)
+	secret := strings.Repeat("x", minSecretLength)
 	hash := Hash("a")
 	for _, tt := range []struct{ text, want string }{
 		{"node_secret: short", "at least 32"},

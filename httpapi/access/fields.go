@@ -105,7 +105,7 @@ func (f *fileText) principalError(principal, field, format string, args ...any) 
 // invalid field. It quotes no value, because that may be a secret.
 func (f *fileText) explain(decodeErr error) error {
 	if f == nil { // the file is not valid YAML, so it has no fields to check
-		return withoutValues(decodeErr) // the same error, without any text that it quotes from the file
+		return withoutValues(decodeErr)
 	}
 	// Check the top-level fields, and then those of each principal.
 	errs := checkFields(f.top, "", checkTopField)

@@ -94,20 +94,20 @@ type Source struct {
 	reloadBegan atomic.Pointer[time.Time]     // when the running reload began; nil if none is running
 	replaced    atomic.Pointer[chan struct{}] // closed, and replaced by a new channel, when the policy changes
 
-	reloading sync.Mutex    // held during a reload; guards the fields below
-	version   string        // a fingerprint of the file whose policy is in use, from versionOf
-	lastError string        // the last reload's error, so that it is logged only once; empty after a success
-	settle    time.Duration // how long reload waits for further changes; 0 until Reload sets it to settleTime
+	reloading   sync.Mutex    // held during a reload; guards the fields below
+	fingerprint string        // of the file whose policy is in use
+	lastError   string        // the last reload's error, so that it is logged only once; empty after a success
+	settle      time.Duration // how long reload waits for further changes; 0 until Reload sets it to settleTime
 }
 
 // Open loads a permissions file. Call Run to follow its changes.
 func Open(path string, log hclog.Logger) (*Source, error) {
-	version := versionOf(path) // first, so that a change during Load is noticed later
+	fingerprint := fingerprintOf(path) // first, so that a change during Load is noticed later
 	p, err := Load(path)
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{path: path, log: log, version: version}
+	s := &Source{path: path, log: log, fingerprint: fingerprint}
 	s.use(p)
 	return s, nil
 }
@@ -167,9 +167,8 @@ func (s *Source) Rejected() error {
 		return *err
 	}
 	// The node secret was replaced without a rotation, so the node still accepts one that is no longer in the file.
-	// replacedSecret is the message that explains this to the operator.
 	if s.Policy().keepsReplacedSecret() {
-		return fmt.Errorf("%s: %s", s.path, replacedSecret)
+		return fmt.Errorf("%s: %s", s.path, replacedSecretMessage)
 	}
 	return nil
 }
@@ -179,14 +178,14 @@ func (s *Source) Rejected() error {
 func (s *Source) reload() (settled bool) {
 	s.reloadBegan.Store(new(time.Now()))
 	defer s.reloadBegan.Store(nil)
-	version := versionOf(s.path)
-	if version != "" && version == s.version && s.lastError == "" {
+	fingerprint := fingerprintOf(s.path)
+	if fingerprint != "" && fingerprint == s.fingerprint && s.lastError == "" {
 		return true
 	}
 	p, err := Load(s.path)
 	if err == nil {
 		<-time.After(s.settle)
-		if versionOf(s.path) != version {
+		if fingerprintOf(s.path) != fingerprint {
 			return false
 		}
 	}
@@ -199,18 +198,18 @@ func (s *Source) reload() (settled bool) {
 		s.lastError = err.Error()
 		return true
 	}
-	s.version, s.lastError = version, ""
+	s.fingerprint, s.lastError = fingerprint, ""
 	s.use(p)
 	s.log.Info("the permissions were read anew", "principals", len(p.Principals), "digest", p.Digest())
 	if p.keepsReplacedSecret() {
-		s.log.Error(replacedSecret)
+		s.log.Error(replacedSecretMessage)
 	}
 	return true
 }
 
-// versionOf returns a fingerprint of a file's content and mode, or "" if the file can't be read. Comparing
+// fingerprintOf returns a fingerprint of a file's content and mode, or "" if the file can't be read. Comparing
 // modification times instead would miss chmod, chown and 'cp -p'.
-func versionOf(path string) string {
+func fingerprintOf(path string) string {
 	info, err := os.Stat(path)
 	text, readErr := os.ReadFile(path)
 	if err != nil || readErr != nil {

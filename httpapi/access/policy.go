@@ -85,9 +85,8 @@ type Policy struct {
 	OldNodeSecret string                `yaml:"old_node_secret,omitempty"`
 	Principals    map[string]*Principal `yaml:"principals"`
 
-	// These map the hash of an auth token, and the common name of a certificate, to the principal's name. validate
-	// builds them.
-	tokens, certificates map[string]string
+	// validate builds these indexes of Principals. A certificate is found by its common name.
+	nameByTokenHash, nameByCertificate map[string]string
 	// secrets are the node secrets that a running node accepts, oldest first. A Source sets them. If the secret was
 	// replaced without a rotation, they include earlier ones that are no longer in the file.
 	secrets []string
@@ -97,20 +96,20 @@ type Policy struct {
 }
 
 const (
-	minSecret = 32  // the least length of a node secret, in characters
-	maxName   = 128 // the greatest length of a principal's name, in bytes
+	minSecretLength       = 32
+	maxPrincipalNameBytes = 128
 )
 
-// validate returns all errors in the policy, joined. It also builds p.tokens and p.certificates.
+// validate returns all errors in the policy, joined. It also builds p.nameByTokenHash and p.nameByCertificate.
 func (p *Policy) validate() error {
 	var errs []error
-	if len(p.NodeSecret) < minSecret {
-		errs = append(errs, p.file.withLine(fmt.Errorf("node_secret must have at least %d characters", minSecret), "node_secret"))
+	if len(p.NodeSecret) < minSecretLength {
+		errs = append(errs, p.file.withLine(fmt.Errorf("node_secret must have at least %d characters", minSecretLength), "node_secret"))
 	}
-	if p.OldNodeSecret != "" && (len(p.OldNodeSecret) < minSecret || p.OldNodeSecret == p.NodeSecret) {
-		errs = append(errs, p.file.withLine(fmt.Errorf("old_node_secret must have at least %d characters, and differ from node_secret", minSecret), "old_node_secret"))
+	if p.OldNodeSecret != "" && (len(p.OldNodeSecret) < minSecretLength || p.OldNodeSecret == p.NodeSecret) {
+		errs = append(errs, p.file.withLine(fmt.Errorf("old_node_secret must have at least %d characters, and differ from node_secret", minSecretLength), "old_node_secret"))
 	}
-	p.tokens, p.certificates = map[string]string{}, map[string]string{}
+	p.nameByTokenHash, p.nameByCertificate = map[string]string{}, map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
 		principal := p.Principals[name]
 		report := func(field, format string, args ...any) {
@@ -133,11 +132,11 @@ func (p *Policy) validate() error {
 			if t.hash == "" && !t.expires.IsZero() {
 				report(expiresField, "%s needs %s", expiresField, hashField)
 			}
-			if other := register(p.tokens, strings.ToLower(t.hash), name); other != "" {
+			if other := register(p.nameByTokenHash, strings.ToLower(t.hash), name); other != "" {
 				report(hashField, "has the same token as %q", other)
 			}
 		}
-		if other := register(p.certificates, principal.Certificate, name); other != "" {
+		if other := register(p.nameByCertificate, principal.Certificate, name); other != "" {
 			report("certificate", "has the same certificate as %q", other)
 		}
 	}
@@ -158,8 +157,8 @@ func register(owners map[string]string, credential, name string) (other string) 
 
 // checkName accepts only names of principals that are safe in an HTTP header and in a log line.
 func checkName(name string) error {
-	if name == "" || len(name) > maxName || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return fmt.Errorf("its name must have 1 to %d printable ASCII characters, without spaces", maxName)
+	if name == "" || len(name) > maxPrincipalNameBytes || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return fmt.Errorf("its name must have 1 to %d printable ASCII characters, without spaces", maxPrincipalNameBytes)
 	}
 	return nil
 }
@@ -190,5 +189,5 @@ func (p *Policy) Digest() string {
 
 // ByCertificate returns the principal whose client certificate has this common name, or "" if there is none.
 func (p *Policy) ByCertificate(commonName string) (principal string) {
-	return p.certificates[commonName]
+	return p.nameByCertificate[commonName]
 }

@@ -15,7 +15,7 @@ import (
 func typedFile(t *testing.T, lines string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "auth.yaml")
-	text := "node_secret: " + strings.Repeat("s", minSecret) + "\nprincipals:\n  p:\n    token_sha256: |\n      " + Hash("t") + "\n    " + lines + "\n"
+	text := "node_secret: " + strings.Repeat("s", minSecretLength) + "\nprincipals:\n  p:\n    token_sha256: |\n      " + Hash("t") + "\n    " + lines + "\n"
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -35,10 +35,9 @@ func rewrite(old string, p *Policy) (string, error) {
 	}
 	// Edit a text with Unix line endings, and a final newline. Windows line endings are put back below.
 	text := strings.TrimSuffix(strings.ReplaceAll(old, "\r\n", "\n"), "\n") + "\n"
-	// The names of all principals in the old or the new policy.
-	names := slices.AppendSeq(slices.Collect(maps.Keys(before.Principals)), maps.Keys(p.Principals))
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
+	oldAndNewNames := slices.AppendSeq(slices.Collect(maps.Keys(before.Principals)), maps.Keys(p.Principals))
+	slices.Sort(oldAndNewNames)
+	for _, name := range slices.Compact(oldAndNewNames) {
 		if !reflect.DeepEqual(before.Principals[name], p.Principals[name]) {
 			text = setPrincipal(text, name, p.Principals[name])
 		}
@@ -86,26 +85,26 @@ func setPrincipal(text, name string, principal *Principal) string {
 	if sectionKey == nil {
 		return text + "principals:\n" + indent(entry, 2)
 	}
-	depth := sectionKey.Column + 1 // the indent of an entry: two spaces more than that of "principals:"
+	indentWidth := sectionKey.Column + 1 // two spaces more than that of "principals:"
 	if len(section.Content) == 0 {
 		// There are no principals yet. Remove an explicit empty value ({}, null or ~), so that an entry can follow.
 		lines[sectionKey.Line-1] = regexp.MustCompile(`^([^#:]*:) *(\{ *\}|null|~)`).ReplaceAllString(lines[sectionKey.Line-1], "$1")
 	} else {
-		depth = section.Content[0].Column - 1  // as the existing entries are indented
-		if section.Style&yaml.FlowStyle != 0 { // entries in braces can't be edited line by line
+		indentWidth = section.Content[0].Column - 1 // as the existing entries are indented
+		if section.Style&yaml.FlowStyle != 0 {      // entries in braces can't be edited line by line
 			return text
 		}
 	}
 	key, _ := field(section, name)
 	if key == nil { // a new principal goes at the end of the section
-		return strings.Join(slices.Insert(lines, blockEnd(lines, sectionKey), indent(entry, depth)), "")
+		return strings.Join(slices.Insert(lines, blockEnd(lines, sectionKey), indent(entry, indentWidth)), "")
 	}
 	from, to := key.Line-1, blockEnd(lines, key)
 	if principal == nil {
 		return strings.Join(slices.Delete(lines, from, to), "")
 	}
 	entry = carryComments(lines[from:to], entry, comments(doc))
-	return strings.Join(slices.Replace(lines, from, to, indent(entry, depth)), "")
+	return strings.Join(slices.Replace(lines, from, to, indent(entry, indentWidth)), "")
 }
 
 // setSecret sets the top-level field called name, or removes it if secret is empty. A new field goes after
@@ -170,9 +169,9 @@ func blockEnd(lines []string, key *yaml.Node) int {
 	return end
 }
 
-func indent(text string, depth int) (indented string) {
+func indent(text string, indentWidth int) (indented string) {
 	for line := range strings.Lines(text) {
-		indented += strings.Repeat(" ", depth) + line
+		indented += strings.Repeat(" ", indentWidth) + line
 	}
 	return indented
 }
@@ -182,7 +181,7 @@ func indent(text string, depth int) (indented string) {
 // comments that the parser has found in the file.
 func carryComments(oldLines []string, entry string, fileComments []string) string {
 	lines := strings.Split(strings.TrimSuffix(entry, "\n"), "\n")
-	pending := "" // comment lines to insert above the next field that still exists
+	pendingComments := "" // to insert above the next field that still exists
 	for _, line := range oldLines {
 		line = strings.TrimSpace(line)
 		comment := ""
@@ -197,12 +196,12 @@ func carryComments(oldLines []string, entry string, fileComments []string) strin
 		newIndex := slices.IndexFunc(lines, func(l string) bool { return strings.HasPrefix(strings.TrimSpace(l), name+":") })
 		if newIndex >= 0 && line != comment { // the line has a field that is also in the new entry
 			// Put the pending comments above the field's new line, and this line's comment behind it.
-			lines[newIndex], pending = strings.TrimRight(pending+lines[newIndex]+" "+comment, " "), ""
+			lines[newIndex], pendingComments = strings.TrimRight(pendingComments+lines[newIndex]+" "+comment, " "), ""
 		} else if comment != "" {
-			pending += "  " + comment + "\n"
+			pendingComments += "  " + comment + "\n"
 		}
 	}
-	return strings.Join(lines, "\n") + "\n" + pending
+	return strings.Join(lines, "\n") + "\n" + pendingComments
 }
 
 // comments returns the lines of all comments on n and its descendants.

@@ -15,7 +15,7 @@ import (
 
 func secrets(letters string) (all []string) {
 	for _, l := range letters {
-		all = append(all, strings.Repeat(string(l), minSecret))
+		all = append(all, strings.Repeat(string(l), minSecretLength))
 	}
 	return all
 }

@@ -16,19 +16,17 @@ func Save(path string, p *Policy) error {
 	if err := p.validate(); err != nil {
 		return err
 	}
-	// f is a temporary file. Commit renames it to path, and Discard removes it unless it was committed.
-	f, err := datadir.NewReplacement(path)
+	replacement, err := datadir.NewReplacement(path)
 	if err != nil {
 		return err
 	}
-	defer f.Discard()
-	// Give f the owner, group and mode of the file that it replaces.
-	if err := f.KeepAccess(); err != nil {
+	defer replacement.Discard()
+	if err := replacement.KeepAccess(); err != nil {
 		return fmt.Errorf("%w; nothing was changed: run the command as root", err)
 	}
 	// Load refuses a file that its group can write, or that other users can access at all.
-	if info, err := f.Stat(); err == nil && info.Mode().Perm()&0o027 != 0 {
-		if err := f.Chmod(0o600); err != nil {
+	if info, err := replacement.Stat(); err == nil && info.Mode().Perm()&0o027 != 0 {
+		if err := replacement.Chmod(0o600); err != nil {
 			return err
 		}
 	}
@@ -40,10 +38,10 @@ func Save(path string, p *Policy) error {
 	if err != nil {
 		return err
 	}
-	if _, err := f.WriteString(text); err != nil {
+	if _, err := replacement.WriteString(text); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	return f.Commit()
+	return replacement.Commit()
 }
 
 // Edit loads the permissions file at path, applies change to its policy, and saves the result. If there is no file,

@@ -61,6 +61,6 @@ func (p *Policy) secretsAfter(previous *Policy) []string {
 // keepsReplacedSecret reports whether the node still accepts a secret that is no longer in its file.
 func (p *Policy) keepsReplacedSecret() bool { return len(p.secrets) > len(p.writtenSecrets()) }
 
-// replacedSecret is the message for the operator while keepsReplacedSecret is true.
-const replacedSecret = "node_secret was replaced without a rotation, so this node still accepts the previous one. " +
+// replacedSecretMessage is shown to the operator while keepsReplacedSecret is true.
+const replacedSecretMessage = "node_secret was replaced without a rotation, so this node still accepts the previous one. " +
 	"Give all nodes this file, and only then restart them one by one; or change it back, and use 'fencepost auth rotate-secret'. The rest of the file is in use"

@@ -18,7 +18,7 @@ type Token struct {
 // Token looks up an auth token, and returns the zero Token if it is unknown. It does not check the expiry.
 func (p *Policy) Token(token string) Token {
 	hash := Hash(token)
-	name := p.tokens[hash] // p.tokens maps the hashes of current and old auth tokens to their principals' names
+	name := p.nameByTokenHash[hash]
 	switch principal := p.Principals[name]; {
 	case principal == nil:
 		return Token{}

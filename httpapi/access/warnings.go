@@ -45,7 +45,7 @@ func (p *Policy) tokenWarnings(name string) (warnings []error) {
 	if Expired(principal.TokenExpires) {
 		warnings = append(warnings, p.file.principalError(name, "token_expires", "its token expired at %s", principal.TokenExpires.Format(time.RFC3339)))
 	}
-	for _, t := range principal.tokenFields() { // the current and the old auth token; t.name is "token" or "old_token"
+	for _, t := range principal.tokenFields() {
 		expiresField, hashField := t.name+"_expires", t.name+"_sha256"
 		// Warn if the file has the field for the expiry, but without a value, and the auth token exists.
 		if _, yamlValue := p.file.find("principals", name, expiresField); yamlValue != nil && t.expires.IsZero() && t.hash != "" {
