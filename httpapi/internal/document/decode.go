@@ -143,15 +143,14 @@ func decodeError(document []byte, into any, err error) error {
 	if errors.Is(valueErr.Err, json.ErrUnknownName) {
 		return problem.Invalid(field, "is not a field of this request; the fields are: "+strings.Join(fieldNames(valueErr.GoType), ", "))
 	}
-	// want describes the field's Go type, and got the JSON value that was sent.
-	want := map[reflect.Kind]string{
+	expected := map[reflect.Kind]string{
 		reflect.Uint64: "a whole number", reflect.Uint32: "a whole number", reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "an array",
 	}[valueErr.GoType.Kind()]
-	got := map[jsontext.Kind]string{
+	sent := map[jsontext.Kind]string{
 		jsontext.KindNumber: cmp.Or(problem.Excerpt(string(valueErr.JSONValue), problem.MaxEcho), "a number"), // such as 0.5
 		jsontext.KindString: "a string", jsontext.KindBeginObject: "an object", jsontext.KindBeginArray: "an array",
 	}[valueErr.JSONKind]
-	return problem.Invalid(field, "must be "+cmp.Or(want, "a JSON object")+", not "+cmp.Or(got, valueErr.JSONKind.String()))
+	return problem.Invalid(field, "must be "+cmp.Or(expected, "a JSON object")+", not "+cmp.Or(sent, valueErr.JSONKind.String()))
 }
 
 // example returns the part of an error text that shows a small valid body for a request, or says where to find one.

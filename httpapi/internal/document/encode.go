@@ -34,7 +34,7 @@ func (e *Encoder) Append(b []byte, d any) []byte {
 	return w.bytes
 }
 
-// A steppedBuffer collects the encoder's output. After every 64 KiB (StepBytes), it lets other goroutines run.
+// A steppedBuffer collects the encoder's output. After every admission.StepBytes, it lets other goroutines run.
 type steppedBuffer struct {
 	bytes     []byte
 	yieldedAt int // the length of bytes when other goroutines last got to run

@@ -62,12 +62,11 @@ func normalize(document []byte, nullable []string) (normal []byte, nullErr error
 		if err != nil {
 			return document, problem.Invalid("body", "is not JSON")
 		}
-		// container is the kind of the enclosing object or array, and n counts the tokens read in it. In an object,
-		// names and values alternate, so n is odd after a name.
-		switch container, n := d.StackIndex(d.StackDepth()); {
+		// In an object, names and values alternate, so tokensRead is odd after a name.
+		switch container, tokensRead := d.StackIndex(d.StackDepth()); {
 		case nullErr != nil && t.Kind() != jsontext.KindNumber: // after the first refused null, copy all but numbers unchanged
 			err = e.WriteToken(t)
-		case t.Kind() == jsontext.KindString && container == jsontext.KindBeginObject && n%2 == 1: // a field's name
+		case t.Kind() == jsontext.KindString && container == jsontext.KindBeginObject && tokensRead%2 == 1: // a field's name
 			// PeekKind invalidates t, so copy it. If the value is a permitted null, drop both the name and the value.
 			name := t.Clone()
 			if d.PeekKind() == jsontext.KindNull && matchesAny(d.StackPointer(), nullable) {

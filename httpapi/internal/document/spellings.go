@@ -25,11 +25,9 @@ func mayBeOtherSpelling(err error) bool {
 // has.
 func withSpellings(opts []json.Options) json.Options {
 	strict := json.JoinOptions(opts...)
-	// bounds has the unmarshalers that are already in opts, which limit the length of arrays. It is nil if there are
-	// none.
-	bounds, _ := json.GetOption(strict, json.WithUnmarshalers)
+	arrayLimits, _ := json.GetOption(strict, json.WithUnmarshalers)
 	return json.JoinOptions(strict, json.WithUnmarshalers(json.JoinUnmarshalers(
-		bounds,
+		arrayLimits,
 		json.UnmarshalFromFunc(quotedNumber[uint64]),
 		json.UnmarshalFromFunc(quotedNumber[uint32]),
 		json.UnmarshalFromFunc(emptyArrayAsMap[string]),
