@@ -6,8 +6,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// clusterCalls describes the calls that show and change the cluster's members. Request and Answer are example bodies
-// or, if they are strings, media types. Problems are the error codes that a call has in addition to the common ones.
+// clusterCalls describes the calls that show and change the cluster's members.
 func clusterCalls() []Call {
 	return []Call{
 		{

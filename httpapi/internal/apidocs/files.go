@@ -6,8 +6,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// fileCalls describes the calls that serve the files built into the program: the web page and the OpenAPI document. A
-// string as Answer is the body's media type. The calls without an Answer redirect to /ui/.
+// fileCalls describes the calls that serve the files built into the program: the web page and the OpenAPI document.
+// The calls without an Answer redirect to /ui/.
 func fileCalls() []Call {
 	return []Call{
 		{

@@ -6,8 +6,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// keyCalls describes the calls of the key-value store. Request and Answer are example bodies or, if they are strings,
-// media types. Problems are the error codes that a call has in addition to the common ones.
+// keyCalls describes the calls of the key-value store.
 func keyCalls() []Call {
 	key := wire.Key{Key: "reports/today", ValueBase64: new("aGVsbG8="), Version: 57, Token: 41, Watermark: 41, ContentType: "text/plain", Lease: "jobs/nightly"}
 	return []Call{

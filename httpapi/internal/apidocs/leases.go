@@ -6,8 +6,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// leaseCalls describes the calls on leases. Request and Answer are example bodies. Problems are the error codes that a
-// call has in addition to the common ones; CodeKeyExpired and CodeKeyReused are about the idempotency key.
+// leaseCalls describes the calls on leases. CodeKeyExpired and CodeKeyReused are about the idempotency key.
 func leaseCalls() []Call {
 	held := wire.Holder{Holder: "worker-1", Token: 41, TTLMS: 10000, ExpiresInMS: 8211, Renewals: 3, Take: 1}
 	lease := wire.Lease{

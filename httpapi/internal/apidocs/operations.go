@@ -6,9 +6,8 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// operationsCalls describes the calls for operators: backups, permissions, health checks and metrics. Request and
-// Answer are example bodies or, if they are strings, media types. Problems are the error codes that a call has in
-// addition to the common ones; CodeKeyExpired and CodeKeyReused are about the idempotency key.
+// operationsCalls describes the calls for operators: backups, permissions, health checks and metrics.
+// CodeKeyExpired and CodeKeyReused are about the idempotency key.
 func operationsCalls() []Call {
 	return []Call{
 		{

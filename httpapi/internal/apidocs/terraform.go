@@ -6,9 +6,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// terraformCalls describes the calls with which Terraform stores and locks its state. Request and Answer are example
-// bodies or, if they are strings, media types. Problems are the error codes that a call has in addition to the common
-// ones; writeProblems returns those of every guarded write.
+// terraformCalls describes the calls with which Terraform stores and locks its state.
 func terraformCalls() []Call {
 	lock := wire.TerraformLock{ID: "0b2d5a3e-5f0c-4f0e-9a51-8c1f3f6f2f11", Operation: "OperationTypeApply", Who: "alice@laptop"}
 	return []Call{

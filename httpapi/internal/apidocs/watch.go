@@ -6,8 +6,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// watchCalls describes the call that watches events. Its Answer is the body's media type, and Problems are its error
-// codes in addition to the common ones.
+// watchCalls describes the call that watches events.
 func watchCalls() []Call {
 	return []Call{
 		{
