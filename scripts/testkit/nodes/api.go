@@ -103,10 +103,16 @@ func (a API) AwaitKey(n *Node, key, value string) {
 	})
 }
 
-// Metric returns the value of a node's metric that has no labels. The test ends if the node lacks it.
+// Metric returns the value of a node's metric that has no labels. It waits for a busy node to answer. The test ends if
+// the node lacks the metric.
 func (a API) Metric(n *Node, name string) int {
 	a.t.Helper()
-	for line := range strings.Lines(string(n.Do("GET", "/metrics", "", a.authorization()...).Raw)) {
+	var scrape Reply
+	poll.Eventually(a.t, n.Name+" serves its metrics", func() bool {
+		scrape = n.Do("GET", "/metrics", "", a.authorization()...)
+		return scrape.Err == nil && scrape.Status == http.StatusOK
+	})
+	for line := range strings.Lines(string(scrape.Raw)) {
 		text, found := strings.CutPrefix(line, name+" ")
 		if !found {
 			continue

@@ -49,6 +49,7 @@ func TestP11_TheRequestIsDuplicated(t *testing.T) {
 	t.Parallel()
 	c := testtools.StartStable(t)
 	p := newFaultProxy(t, c.Follower())
+	patient := client.WithAttemptTimeout(time.Minute) // an attempt that times out would cancel both requests
 	twins := func(f *faultproxy.Fault, field string, want uint64) {
 		t.Helper()
 		for _, a := range p.twins(f) {
@@ -60,7 +61,7 @@ func TestP11_TheRequestIsDuplicated(t *testing.T) {
 	first := c.API.Acquire("queued", time.Hour)
 
 	acquire := p.inject(faultproxy.Duplicate, "/acquire")
-	g, err := p.client(c).Grant(t.Context(), "free", client.Holder("a"), client.TTL(time.Hour))
+	g, err := p.client(c, patient).Grant(t.Context(), "free", client.Holder("a"), client.TTL(time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,14 +71,14 @@ func TestP11_TheRequestIsDuplicated(t *testing.T) {
 	}
 
 	renew := p.inject(faultproxy.Duplicate, "/renew")
-	if _, err := p.client(c).Renew(t.Context(), "free", g.Token, 0); err != nil {
+	if _, err := p.client(c, patient).Renew(t.Context(), "free", g.Token, 0); err != nil {
 		t.Fatal(err)
 	}
 	twins(renew, "token", g.Token)
 	wantHeld(c, "free", g.Token)
 
 	put := p.inject(faultproxy.Duplicate, "/k")
-	r, err := p.client(c).Put(t.Context(), "k", []byte("v"), client.Write{Token: g.Token})
+	r, err := p.client(c, patient).Put(t.Context(), "k", []byte("v"), client.Write{Token: g.Token})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +87,7 @@ func TestP11_TheRequestIsDuplicated(t *testing.T) {
 	onlyEvent(c, "put", "k")
 
 	wait := p.inject(faultproxy.Duplicate, "/acquire")
-	waiter := p.client(c)
+	waiter := p.client(c, patient)
 	got := make(chan uint64, 1)
 	go func() {
 		g, err := waiter.Grant(t.Context(), "queued", client.Holder("b"), client.TTL(time.Hour), client.Wait(time.Minute))
@@ -99,7 +100,7 @@ func TestP11_TheRequestIsDuplicated(t *testing.T) {
 	}()
 	c.API.AwaitQueue("queued", 1)
 	release := p.inject(faultproxy.Duplicate, "/release")
-	if released, err := p.client(c).Release(t.Context(), "queued", first); err != nil || !released {
+	if released, err := p.client(c, patient).Release(t.Context(), "queued", first); err != nil || !released {
 		t.Fatal(released, err)
 	}
 	second := <-got

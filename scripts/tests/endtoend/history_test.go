@@ -118,7 +118,8 @@ func TestHistoryLastsThroughSnapshotsAndRestarts(t *testing.T) {
 		c.expect(c.whole(jobs, n, "history", lease, "--since", "12h"), whole...)
 	}
 	c.expect(c.run(jobs, n1, 0, "watch", "--prefix", "nightly", "--since", "12h", "--no-follow"), "warning: events up to index .* are not kept", "!granted")
-	c.expect(c.whole(jobs, away, "history", lease, "--limit", "1"), "batch-3", "!batch-2 +2", "Gap: holders may be missing until .* --limit")
+	// The gap has a start only if the node had recorded an entry before it was killed.
+	c.expect(c.whole(jobs, away, "history", lease, "--limit", "1"), "batch-3", "!batch-2 +2", "Gap: holders may be missing (from .* )?until .* --limit")
 	c.expect(c.whole(jobs, away, "history", "never-used"), "No holder", "No refused write", "!Gap")
 	c.expect(c.whole(leaseOnly, away, "history", lease), "batch-1.*not permitted", "!report")
 	c.expect(c.whole(keyOnly, away, "history", "report"), "jobs +report", "!nightly|batch")
