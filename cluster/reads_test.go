@@ -89,7 +89,8 @@ func TestP9_ANewLeadersOldCommitIndexHidesNoLag(t *testing.T) {
 		l := s.leader()
 		successor := s.followers(l)[0]
 		restarted := s.followers(l)[1]
-		time.Sleep(time.Second)
+		// The leader may update a member's record at a round time. That entry would tell the successor of the commit.
+		time.Sleep(time.Second + time.Microsecond)
 		restarted.crash()
 		l.mustAcquire("job", time.Hour)
 		l.crash()
