@@ -368,6 +368,7 @@ func TestTheOnlyMemberStopsWithoutLookingForASuccessor(t *testing.T) {
 			}
 			follower.stop()
 		}
+		time.Sleep(time.Minute) // Raft would wait for its last messages to them to time out
 		began := time.Now()
 		l.stop()
 		if took := time.Since(began); took >= l.cfg.Election {

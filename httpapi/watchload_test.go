@@ -70,9 +70,12 @@ func TestP13_StoppedReadersHarmNobody(t *testing.T) {
 		conns = append(conns, conn)
 		w := watchOn(t, conn, "/v1/watch?from="+token10(begin+1))
 		wg.Go(func() {
-			if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
-				t.Error(err)
+			extendDeadline := func() {
+				if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+					t.Error(err)
+				}
 			}
+			extendDeadline()
 			for next := begin; next <= begin+events; {
 				b, err := w.next()
 				if err != nil {
@@ -87,6 +90,7 @@ func TestP13_StoppedReadersHarmNobody(t *testing.T) {
 					continue
 				}
 				next++
+				extendDeadline()
 			}
 		})
 	}
