@@ -123,6 +123,20 @@ func awaitReplaced(c *nodes.TestCluster, newCluster string, old ...*nodes.Node) 
 	}
 }
 
+// awaitAcquireNamesTheRecovery checks that the acquire command fails at old nodes, and says why. The error shows
+// only the last attempt. If --timeout expires during that attempt, the error has no cause, so the command is repeated.
+func awaitAcquireNamesTheRecovery(c *nodes.TestCluster, old []*nodes.Node) {
+	c.T.Helper()
+	poll.Eventually(c.T, "acquire at the old nodes names the recovery", func() bool {
+		out, code := asAdmin(c, old, "acquire", "other", "--timeout=3s")
+		c.T.Logf("acquire at the old nodes exits with %d: %s", code, out)
+		if code != cli.ExitUnavailable && code != cli.ExitUnknown {
+			c.T.Fatal("the old nodes have decided an acquire")
+		}
+		return strings.Contains(out, replacedCause)
+	})
+}
+
 func TestAnOldMajorityThatBootsStops(t *testing.T) {
 	t.Parallel()
 	for _, count := range []int{3, 5} {
@@ -153,9 +167,7 @@ func TestAnOldMajorityThatBootsStops(t *testing.T) {
 			if code != cli.ExitDone || asJSON.ClusterID != newCluster || !strings.HasPrefix(problems, "REPLACED") || !strings.Contains(problems, replacedCause) {
 				t.Errorf("as JSON, it exits with %d: %+v", code, asJSON)
 			}
-			if out, _ := asAdmin(c, old, "acquire", "other", "--timeout=3s"); !strings.Contains(out, replacedCause) {
-				t.Errorf("with the old endpoints alone: %s", out)
-			}
+			awaitAcquireNamesTheRecovery(c, old)
 			awaitMemberProblem(c, old[0], old[0])
 
 			c.Terminate(survivor)
