@@ -368,7 +368,8 @@ func TestTheOnlyMemberStopsWithoutLookingForASuccessor(t *testing.T) {
 			}
 			follower.stop()
 		}
-		time.Sleep(time.Minute) // Raft would wait for its last messages to them to time out
+		// Let Raft's last messages to the stopped followers time out. Otherwise the leader waits for that when it stops.
+		time.Sleep(time.Minute)
 		began := time.Now()
 		l.stop()
 		if took := time.Since(began); took >= l.cfg.Election {

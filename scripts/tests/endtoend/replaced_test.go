@@ -123,8 +123,8 @@ func awaitReplaced(c *nodes.TestCluster, newCluster string, old ...*nodes.Node) 
 	}
 }
 
-// awaitAcquireNamesTheRecovery checks that the acquire command fails at old nodes, and says why. The error shows
-// only the last attempt. If --timeout expires during that attempt, the error has no cause, so the command is repeated.
+// awaitAcquireNamesTheRecovery repeats the acquire command at old nodes until its error names the recovery.
+// One run is not enough: if --timeout expires during an attempt, the error says only "context deadline exceeded".
 func awaitAcquireNamesTheRecovery(c *nodes.TestCluster, old []*nodes.Node) {
 	c.T.Helper()
 	poll.Eventually(c.T, "acquire at the old nodes names the recovery", func() bool {
