@@ -53,7 +53,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: fencepost:0.13.0
+              image: fencepost:0.14.0-dev
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities:

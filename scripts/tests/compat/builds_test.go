@@ -45,8 +45,9 @@ var (
 	v0110   = &version{name: "f8a3e83", commit: "f8a3e8305815f01fea0157ea3254de7293140a52", logFormat: 4}
 	v0111   = &version{name: "1e4670c", commit: "1e4670ca7914ff94a2c859103bb4b6b0fe4ca6cf", logFormat: 4}
 	v0120   = &version{name: "927cff0", commit: "927cff0753a5583749fb8af640e5eb1542d45ef6", logFormat: 4}
+	v0130   = &version{name: "690405e", commit: "690405e94a09d6bc7a9d2641c84cde4527f92feb", logFormat: 4}
 	// releases are upgraded node by node. The oldest comes first.
-	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080, v090, v0100, v0110, v0111, v0120}
+	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080, v090, v0100, v0110, v0111, v0120, v0130}
 	older    = append([]*version{format1}, releases...)
 	current  = &version{name: "current"}
 	// Names are compared only with lastRelease, because each release was compared with the one before it.

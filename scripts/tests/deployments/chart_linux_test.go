@@ -47,6 +47,7 @@ var chartReleases = []chartRelease{
 	{"0.11.0", "0.11.0", "f8a3e8305815f01fea0157ea3254de7293140a52"},
 	{"0.11.1", "0.11.1", "1e4670ca7914ff94a2c859103bb4b6b0fe4ca6cf"},
 	{"0.12.0", "0.12.0", "927cff0753a5583749fb8af640e5eb1542d45ef6"},
+	{"0.13.0", "0.13.0", "690405e94a09d6bc7a9d2641c84cde4527f92feb"},
 }
 
 // scenario names the upgrade from this release, and its namespace.

@@ -30,6 +30,7 @@ var releases = []string{
 	"f8a3e8305815f01fea0157ea3254de7293140a52", // 0.11.0
 	"1e4670ca7914ff94a2c859103bb4b6b0fe4ca6cf", // 0.11.1
 	"927cff0753a5583749fb8af640e5eb1542d45ef6", // 0.12.0
+	"690405e94a09d6bc7a9d2641c84cde4527f92feb", // 0.13.0
 }
 
 // sampleSince returns the releases from that index on. With SAMPLE_SEED, it keeps only the newest,
