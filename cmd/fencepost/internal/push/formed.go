@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"slices"
 
+	"fencepost/cluster"
 	"fencepost/cmd/fencepost/internal/setup"
 )
 
-// This file keeps the nodes from forming a second, empty cluster, which would issue the first cluster's fencing
-// tokens again. Once a cluster has formed, a push turns on join-only in its folders and on its machines.
+// This file keeps the nodes from forming a second, empty cluster, which would lack the first cluster's keys and
+// jobs' records. Once a cluster has formed, a push turns on join-only in its folders and on its machines.
 //
 // --new-cluster removes join-only on the machines, but not in the folders. So any later push restores the setting,
 // even if this one is interrupted.
@@ -20,7 +21,7 @@ func (n *node) hasData() bool { return n.machine.data.ClusterID != "" }
 
 // clusterExists reports whether a node that the push has reached belongs to a cluster.
 func (p *push) clusterExists() bool {
-	return p.latestStatus() != nil || slices.ContainsFunc(p.withoutFailure(), (*node).hasData)
+	return len(p.latestStatuses()) > 0 || slices.ContainsFunc(p.withoutFailure(), (*node).hasData)
 }
 
 // hasFormed reports whether these nodes have ever formed a cluster. The cluster directory records the cluster's ID
@@ -48,7 +49,7 @@ func (p *push) refuseToReplaceCluster() error {
 	for _, n := range p.where(func(n *node) bool { return n.machine.strayDataDir != "" }) {
 		elsewhere += n.Name + " " + n.strayDataNote() + ".\n"
 	}
-	return fmt.Errorf("no machine was changed: none has the data of %s, so the nodes would form a new one, without keys and with low fencing tokens.\n%s"+
+	return fmt.Errorf("no machine was changed: none has the data of %s, so the nodes would form a new one, without keys or jobs' records.\n%s"+
 		"If the nodes have moved, bring their data directories. If the data is lost, follow 'All nodes are lost' in docs/operations/lost.md", cluster, elsewhere)
 }
 
@@ -59,8 +60,8 @@ func (p *push) wouldReplaceItself(n *node) bool {
 	if n.hasData() || n.machine.strayDataDir == "" {
 		return false
 	}
-	if latest := p.latestStatus(); latest != nil {
-		return slices.Contains(latest.Members, n.machine.strayMemberID)
+	if latest := p.latestStatuses(); len(latest) > 0 {
+		return slices.ContainsFunc(latest, func(s *cluster.PeerStatus) bool { return slices.Contains(s.Members, n.machine.strayMemberID) })
 	}
 	// No member has answered, so assume that the other data is still needed, unless the user wants a new cluster.
 	return !p.NewCluster
@@ -163,12 +164,13 @@ func (p *push) installJoinOnlyIfFormed(ctx context.Context) error {
 	if p.Start {
 		p.awaitCluster(ctx)
 	}
-	latest := p.latestStatus()
-	if latest == nil {
+	latest := p.latestStatuses()
+	if len(latest) == 0 {
 		return nil
 	}
-	if latest.ClusterID != p.export.ClusterID() {
-		if err := p.export.SetClusterID(latest.ClusterID); err != nil {
+	// If nodes of several clusters answer, the right one is unknown, so keep the saved ID.
+	if len(latest) == 1 && latest[0].ClusterID != p.export.ClusterID() {
+		if err := p.export.SetClusterID(latest[0].ClusterID); err != nil {
 			return err
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -348,21 +349,26 @@ func (p *push) rememberIntermediate(changes map[*node]map[string][]byte, until t
 	return nil
 }
 
-// latestStatus returns the status of the member that has applied the most entries, or nil if no member has answered.
-func (p *push) latestStatus() (latest *cluster.PeerStatus) {
+// latestStatuses returns, for each cluster of which a member has answered, the status of the member that has applied
+// the most entries. Usually there is one cluster. If there are more, their indexes don't tell which is the right one:
+// an empty cluster that has formed by mistake has the greatest.
+func (p *push) latestStatuses() []*cluster.PeerStatus {
+	latest := map[string]*cluster.PeerStatus{} // by cluster ID
 	for _, n := range p.withoutFailure() {
 		s := n.status
-		isMember := s != nil && s.ClusterID != "" && !s.Removed
-		if isMember && (latest == nil || s.Index > latest.Index) {
-			latest = s
+		if s == nil || s.ClusterID == "" || s.Removed || s.ReplacedBy != "" {
+			continue
+		}
+		if other := latest[s.ClusterID]; other == nil || s.Index > other.Index {
+			latest[s.ClusterID] = s
 		}
 	}
-	return latest
+	return slices.Collect(maps.Values(latest))
 }
 
-// membersWithoutFolder returns the names of the cluster's members that have no folder in the cluster directory.
+// membersWithoutFolder returns the names of the members that have no folder in the cluster directory, in order.
 func (p *push) membersWithoutFolder() (names []string) {
-	if latest := p.latestStatus(); latest != nil {
+	for _, latest := range p.latestStatuses() {
 		for _, id := range latest.Members {
 			name := id[:max(0, strings.LastIndex(id, "-"))] // an id is the name and a random suffix
 			if p.named(name) == nil {
@@ -370,5 +376,6 @@ func (p *push) membersWithoutFolder() (names []string) {
 			}
 		}
 	}
-	return names
+	slices.Sort(names)
+	return slices.Compact(names)
 }

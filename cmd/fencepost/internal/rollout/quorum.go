@@ -1,7 +1,6 @@
 package rollout
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -47,7 +46,10 @@ func checkKeepsQuorum(pods []survey.Answer, replicas int) error {
 	if err := checkKeepsMembers(pods, replicas); err != nil {
 		return err
 	}
-	newest := newestOf(pods)
+	newest, err := newestOf(pods)
+	if err != nil {
+		return err
+	}
 	members := newest.Members
 	if len(members) > replicas {
 		return fmt.Errorf("the cluster has %d members, but would have %d pods. First remove the others with 'fencepost cluster remove'", len(members), replicas)
@@ -71,18 +73,35 @@ func checkKeepsQuorum(pods []survey.Answer, replicas int) error {
 
 // checkKeepsMembers returns an error if one of the pods that Kubernetes would delete answers as a member.
 func checkKeepsMembers(pods []survey.Answer, replicas int) error {
-	members := newestOf(pods).Members
+	newest, err := newestOf(pods)
+	if err != nil {
+		return err
+	}
 	for _, pod := range slices.Backward(pods[replicas:]) {
-		if slices.Contains(members, pod.ID) {
+		if slices.Contains(newest.Members, pod.ID) {
 			return fmt.Errorf("%[1]s would lose its pod, but is still a member. First run 'fencepost cluster remove %[1]s'", pod.Name)
 		}
 	}
 	return nil
 }
 
-// newestOf returns the answer of the pod that has applied the most entries.
-func newestOf(pods []survey.Answer) survey.Answer {
-	return slices.MaxFunc(pods, func(a, b survey.Answer) int { return cmp.Compare(a.Index, b.Index) })
+// newestOf returns the answer of the member that has applied the most entries. It fails if the pods are members of
+// different clusters. Their indexes don't tell which is the right one: an empty cluster that has formed by mistake has
+// the greatest.
+func newestOf(pods []survey.Answer) (newest survey.Answer, err error) {
+	for _, pod := range pods {
+		if pod.ClusterID == "" || pod.Removed || pod.ReplacedBy != "" {
+			continue
+		}
+		if newest.ClusterID != "" && newest.ClusterID != pod.ClusterID {
+			return newest, fmt.Errorf("%s is in cluster %s, but %s is in cluster %s. First stop one of them: see 'Tell two clusters apart' in docs/operations/runbook.md. %s",
+				newest.URL, newest.ClusterID, pod.URL, pod.ClusterID, repairAdvice)
+		}
+		if newest.ClusterID == "" || pod.Index > newest.Index {
+			newest = pod
+		}
+	}
+	return newest, nil
 }
 
 // mayRejectSettings reports whether the new TLS settings or permissions, with which the hook asks, may be why a pod has

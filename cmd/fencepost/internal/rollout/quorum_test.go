@@ -13,7 +13,7 @@ import (
 )
 
 // answers describes pods by one letter each: Up, Down, Lagging, Silent (without a leader), Removed,
-// Empty, X (it refuses the credentials), or - (absent). The first so many are members.
+// Empty, X (it refuses the credentials), N (alone in a newer cluster), O (of an old cluster that was replaced), or - (absent). The first so many are members.
 func answers(states string, members int) (pods []survey.Answer) {
 	for i, state := range states {
 		name := fmt.Sprint("p", i)
@@ -28,6 +28,10 @@ func answers(states string, members int) (pods []survey.Answer) {
 			pod.PeerStatus = cluster.PeerStatus{Name: name, ID: name, ClusterID: "c", Index: 49_000, Removed: true}
 		case 'E':
 			pod.PeerStatus = cluster.PeerStatus{Name: name, ID: "new"}
+		case 'N':
+			pod.PeerStatus = cluster.PeerStatus{Name: name, ID: "newer", ClusterID: "n", Index: 1 << 50, Members: []string{"newer"}}
+		case 'O':
+			pod.PeerStatus = cluster.PeerStatus{Name: name, ID: "old", ClusterID: "o", Index: 1 << 50, Members: []string{"old"}, ReplacedBy: "c"}
 		case 'D':
 			pod = survey.Answer{URL: name, Err: syscall.ECONNREFUSED}
 		case 'X':
@@ -55,6 +59,9 @@ func TestOnlyARolloutThatKeepsTheQuorumPasses(t *testing.T) {
 		{"UUD--", 3, 3, ""},
 		{"D----", 1, 1, ""},
 		{"EE---", 0, 1, ""},
+		{"UUO--", 2, 3, ""},
+		{"NUU--", 3, 1, "p0 is in cluster n, but p1 is in cluster c"},
+		{"UUUN-", 3, 3, "p0 is in cluster c, but p3 is in cluster n"},
 		{"UUUUU", 5, 3, "remove p4"},
 		{"UUUUR", 4, 3, "remove p3"},
 		{"UUU--", 3, 1, "remove p2"},
@@ -87,7 +94,9 @@ func TestARollbackThatRestartsNothingOnlyHasToKeepTheMembers(t *testing.T) {
 			t.Errorf("%s: %v", states, err)
 		}
 	}
-	if checkKeepsMembers(answers("UUU--", 3), 1) == nil {
-		t.Error("two of three members may lose their pods")
+	for _, states := range []string{"UUU--", "NUU--"} {
+		if checkKeepsMembers(answers(states, 3), 1) == nil {
+			t.Errorf("%s: two of three members may lose their pods", states)
+		}
 	}
 }
