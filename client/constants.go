@@ -56,7 +56,7 @@ const (
 	ReasonExpired        = wire.ReasonExpired        // the lease was not renewed in time
 	ReasonReleased       = wire.ReasonReleased       // the lease was released
 	ReasonSuperseded     = wire.ReasonSuperseded     // somebody else has acquired the lease
-	ReasonRestored       = wire.ReasonRestored       // the cluster was restored from a backup
+	ReasonRestored       = wire.ReasonRestored       // the cluster has started again, empty or from a backup
 	ReasonEnded          = wire.ReasonEnded          // the lease ended too long ago to tell how
 	ReasonWrongLease     = wire.ReasonWrongLease     // the token belongs to another lease
 	ReasonBelowWatermark = wire.ReasonBelowWatermark // a newer token has written or fenced the key
@@ -96,7 +96,7 @@ const (
 	EventFenced   = wire.EventFenced   // a key was fenced
 	EventMoved    = wire.EventMoved    // a key was given to another lease, or opened to all
 	EventRefused  = wire.EventRefused  // a write was refused
-	EventRestored = wire.EventRestored // a backup has replaced all keys, and ended all leases: read them again
+	EventRestored = wire.EventRestored // the cluster has started, empty or from a backup: read its keys and leases again
 	EventGap      = wire.EventGap      // Watch.Since is too long ago: the events up to this index are no longer kept
 )
 

@@ -227,7 +227,7 @@ var lossTexts = map[string]string{
 	wire.ReasonExpired:     "it was not renewed in time",
 	wire.ReasonReleased:    "it was released",
 	wire.ReasonSuperseded:  "somebody else has it now",
-	wire.ReasonRestored:    "the cluster was restored from a backup",
+	wire.ReasonRestored:    "the cluster has started again, empty or from a backup",
 	wire.ReasonNewerIssued: "somebody else has acquired it",
 	wire.ReasonNotHeld:     "it has expired",
 	wire.ReasonNotOnRecord: "it was released, or ended some time ago",

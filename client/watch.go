@@ -69,8 +69,8 @@ type Event struct {
 //   - Another *[Error], if the cluster refuses the watch.
 //   - An *[OutcomeError] that matches [ErrUnavailable], when ctx ends or the Patience runs out.
 //
-// A watch does not notice if the cluster starts again empty. It then misses the new cluster's events
-// up to the index that it had already reached.
+// If the cluster starts again empty, the watch gets [EventRestored]. With 'fencepost dev' it doesn't,
+// and misses the new cluster's events up to the index that it had already reached.
 //
 // To read the current state and miss no later change, call [Client.Cluster], then list the keys or leases,
 // and then watch from the cluster's Index + 1. The first events may already be reflected in the list.

@@ -99,7 +99,7 @@ func (n *Node) RecordBackup(ctx context.Context, received time.Time, c *fsmpb.Ba
 	if err != nil {
 		return reply, err
 	}
-	c.UnixMs = uint64(max(0, n.restores.wallClock().UnixMilli()))
+	c.UnixMs = uint64(max(0, n.cfg.WallClock().UnixMilli()))
 	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: c}})
 }
 

@@ -50,6 +50,7 @@ func TestP9_AStopCancelsTheRunningSnapshot(t *testing.T) {
 		store := &simStore{InmemStore: raft.NewInmemStore()}
 		_, trans := raft.NewInmemTransport("n1")
 		cfg := DefaultConfig()
+		cfg.SmallTokens = true // fake time begins in 2000, which counts as a clock that is not set
 		cfg.Name, cfg.HTTPAddr, cfg.RaftAddr, cfg.SnapshotEntries = "n1", "n1:80", "n1", 1
 		cfg.Exit = func(why string) { t.Errorf("the node ended itself: %s", why) }
 		n, err := OpenOn(cfg, StandIns{ID: "id1", ClusterID: "c1", Voters: map[string]string{"id1": "n1"}, Logs: store, Stable: store, Snapshots: snaps, Transport: trans})
@@ -104,6 +105,7 @@ func renewing(t *testing.T, store *simStore, snaps raft.SnapshotStore) (n *Node,
 	t.Helper()
 	_, trans := raft.NewInmemTransport("n1")
 	cfg := DefaultConfig()
+	cfg.SmallTokens = true // fake time begins in 2000, which counts as a clock that is not set
 	cfg.Name, cfg.HTTPAddr, cfg.RaftAddr = "n1", "n1:80", "n1"
 	cfg.SnapshotEntries, cfg.TrailingEntries, cfg.TrailingBytes = 500, MinTrailingEntries, 1
 	cfg.Exit = func(why string) { t.Error(why) }

@@ -90,6 +90,12 @@ type Config struct {
 	TrailingEntries uint64
 	TrailingBytes   uint64
 
+	// SmallTokens lets a new cluster count its tokens from 1, which is easier to read in examples. It is unsafe: if
+	// the cluster starts again empty, it issues the same tokens again (firstjump.go).
+	SmallTokens bool
+	// WallClock returns the date and time, by which the index jumps. No lease expires by it.
+	WallClock func() time.Time
+
 	Version string // this program's human-readable version
 	Logger  hclog.Logger
 	// Exit must end the process immediately. It is called, from any goroutine, when continuing would be wrong:
@@ -125,6 +131,7 @@ func DefaultConfig() Config {
 		SnapshotEvery:    time.Hour,
 		TrailingEntries:  10_240,
 		TrailingBytes:    32 << 20,
+		WallClock:        time.Now,
 		Version:          "dev",
 		Logger:           hclog.NewNullLogger(),
 	}

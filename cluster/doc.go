@@ -50,8 +50,8 @@
 //   - A remembered request is one whose outcome the state keeps, so that a retry is applied only once (P11).
 //   - The log format is the version number of the commands in the log. A node understands a format if it can
 //     apply its commands (upgrade.go).
-//   - A public index is a Raft index plus the offset that restores and recoveries have added. Clients see only
-//     public indexes.
+//   - A public index is a Raft index plus the offset that jumps have added. The index jumps when a cluster is new,
+//     restored or recovered. Clients see only public indexes.
 //
 // # Files
 //
@@ -72,6 +72,7 @@
 //
 //	leadership.go        whether this node is ready to lead; its cluster clock; pauses of the process
 //	leader.go            the leader's work: becoming ready, and proposing Ticks and Advances
+//	firstjump.go         making a new cluster's tokens begin at the wall clock
 //	transfer.go          handing leadership over, on request or by the leadership rule
 //	yieldstall.go        making a leader resign that cannot commit
 //	leadrule.go          the leadership rule: who hands over, stands for election, or may take over

@@ -47,6 +47,8 @@ type eligibility struct {
 	copies    *copyGuard     // whether this node is a copy; also sends probes
 	monitor   *peers.Monitor // whether the followers reach this node while it leads
 
+	clockProblem func() string // why this node's wall clock keeps it from starting a new cluster, or ""
+
 	differingLists listFindings            // nodes whose member list differs from the leader's
 	appendError    atomic.Pointer[error]   // the error of the last append to the log; nil if it succeeded
 	appliedTerm    atomic.Uint64           // the term of the last applied command
@@ -143,6 +145,7 @@ func (e *eligibility) facts() leadFacts {
 		appendFails:     e.appendProblem(),
 		otherMemberList: e.refusesHandOver(),
 		addressRefused:  e.addresses.refusal(),
+		clockWrong:      e.clockProblem(),
 	}
 	f.apiUnreached, f.raftUnreached = e.monitor.Unreached()
 	if full := mb.diskError(); full != nil {

@@ -46,8 +46,8 @@ type PeerStatus struct {
 	// NoLeaderYet is true if the node has heard from no leader since it started. LastContactMS then counts from
 	// the start. Versions up to 0.11.0 never set it.
 	NoLeaderYet bool `json:"no_leader_yet,omitempty"`
-	// Unfit is true if the node should not lead: its log can't grow, a certificate has expired, its addresses or
-	// its member list are wrong, or it is a copy.
+	// Unfit is true if the node should not lead: its log can't grow, a certificate has expired, its addresses,
+	// its member list or its clock are wrong, or it is a copy.
 	Unfit bool `json:"unfit,omitempty"`
 	// Removed is true if the node was removed from its cluster.
 	Removed bool `json:"removed,omitempty"`

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -50,8 +51,11 @@ type leaderWork struct {
 	lead            *leadership
 	rule            *eligibility
 	proposer        *proposer
+	firstJump       firstJump
 	waits           *waits.Waits                   // tracks the acquires in progress, and cancels abandoned ones
 	maintainMembers func(context.Context, *member) // the loop that finishes removals and promotions of members
+
+	awaitsWallClock atomic.Bool // this leader can't become ready until its wall clock is set
 }
 
 // followLeadership runs serve whenever Raft reports that this node leads, and stops it at the next report. It
@@ -102,14 +106,22 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 
 // becomeReady makes a new leader ready, and reports whether that succeeded. It first waits until all entries of
 // earlier terms are applied, so that the cluster clock continues from their time (P8), and reads miss nothing.
-// Then it starts the clock, and proposes a first Tick.
+// In a new cluster, it then makes the first jump. Last, it starts the clock, and proposes a first Tick.
 func (w *leaderWork) becomeReady(ctx context.Context, mb *member) bool {
 	term := mb.raft.CurrentTerm()
 	if w.lead.steppingDown.Load() > 0 {
 		return false
 	}
+	// Each barrier is a log entry, so don't retry one until the first jump can succeed.
+	w.awaitsWallClock.Store(w.rule.clockProblem() != "")
+	if w.awaitsWallClock.Load() {
+		return false
+	}
 	err := awaitRaft(ctx, mb.raft.Barrier(gate.Bound)) // returns once all earlier entries are applied
 	if err != nil || mb.raft.CurrentTerm() != term {
+		return false
+	}
+	if err := w.firstJump.makeIfDue(ctx, mb, term); err != nil {
 		return false
 	}
 	if r := w.lead.clockReading.Load(); r == nil || r.Term != term { // the clock was not started in this term yet

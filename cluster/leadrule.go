@@ -17,6 +17,7 @@ type leadFacts struct {
 	appendFails        string // appending to the log fails, though the disk is not full
 	muchSlower         bool   // it leads, and its disk is much slower than those of a majority
 	certificateExpires string // one of its certificates has expired, or is about to
+	clockWrong         string // the cluster is new, and its wall clock is unfit for the first jump (firstjump.go)
 	addressRefused     string // the cluster refuses to record its addresses
 	apiUnreached       string // it leads, and no follower reaches its API
 	raftUnreached      string // it leads, and no follower reaches its Raft address
@@ -58,8 +59,8 @@ type verdict struct {
 // argument that is not "".
 func (f leadFacts) decide() (v verdict) {
 	// With these faults, the log and the Raft connections still work for a while. Handing over in that time
-	// avoids a failover.
-	v.whyFailingSoon = cmp.Or(f.diskFull, f.certificateExpires)
+	// avoids a failover. With a wrong clock, a new cluster's leader can't serve at all.
+	v.whyFailingSoon = cmp.Or(f.diskFull, f.certificateExpires, f.clockWrong)
 
 	// raftUnreached is left out on purpose: as a follower, this node would get no entries. An unreachable API counts
 	// only if the others can elect a successor without this node's vote.

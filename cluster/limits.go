@@ -168,7 +168,7 @@ type Condition struct {
 	Limits []Usage        `json:"limits"`
 	Files  []ReloadedFile `json:"files,omitempty"`
 	Room   Room           `json:"room"`
-	// Problems are human-readable warnings: a full disk, or certificates that are about to expire.
+	// Problems are human-readable warnings: a full disk, certificates that are about to expire, or a wrong clock.
 	Problems []string `json:"problems,omitempty"`
 }
 

@@ -157,8 +157,9 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.report = &reporter{
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, copies: n.copies, addresses: n.addresses,
 		condition: n.quotas.condition, started: time.Now(), files: &lostFiles{life: life, log: cfg.Logger},
+		firstJump: firstJump{cfg: cfg, machine: m},
 	}
-	n.rule = &eligibility{cfg: cfg, identity: id, life: life, addresses: n.addresses, copies: n.copies}
+	n.rule = &eligibility{cfg: cfg, identity: id, life: life, addresses: n.addresses, copies: n.copies, clockProblem: n.report.clockProblem}
 	n.report.rule = n.rule
 	n.locator = newLocator(cfg, life, n.copies)
 	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout())}
@@ -182,7 +183,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	}
 	n.restores = &restores{
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, propose: p.propose, room: n.quotas.room, askPeer: n.peers.ask,
-		wallClock: time.Now, backups: make(chan struct{}, backupsAtOnce),
+		backups: make(chan struct{}, backupsAtOnce),
 	}
 	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages), m.LeaseTimes)
 	return n
@@ -331,9 +332,13 @@ func (n *Node) startRaftOn(p *parts) error {
 // startLeadingLoops starts the loops that follow elections, do the leader's work, and make an unfit leader resign
 // or hand over.
 func (n *Node) startLeadingLoops(mb *member) {
-	work := &leaderWork{cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits, maintainMembers: n.members.maintainMembers}
+	work := &leaderWork{
+		cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits,
+		firstJump: n.report.firstJump, maintainMembers: n.members.maintainMembers,
+	}
 	n.wg.Go(func() { mb.backoff.Run(n.life.serving) })
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
+	n.wg.Go(func() { n.report.logClockProblem(n.life.serving) })
 	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
 	n.wg.Go(func() { work.resignWhenStalled(n.life.serving, mb, n.identity.get().ID) })
 	n.wg.Go(func() { n.transfers.handOverWhenDue(n.life.serving, mb) })

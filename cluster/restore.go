@@ -82,7 +82,6 @@ type restores struct {
 	room      func() Room // this node's free memory, quota and disk space
 	askPeer   func(ctx context.Context, url string) (PeerStatus, error)
 	diskFree  backup.FreeSpace // nil means to ask the file system
-	wallClock func() time.Time
 	restoring oneRestore
 	backups   chan struct{} // a semaphore, with one element for each backup that is being written
 }
@@ -120,7 +119,7 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 	c := &fsmpb.RestoreCommit{
 		Id: stagingID, Keys: header.Keys, Checksum: spool.Backup.Checksum, BackupIndex: header.Index,
 		// SinceMs is the wall clock for the jump, in milliseconds since 2020.
-		SinceMs: fsm.SinceJumpEpochMS(rs.wallClock().UnixMilli()), Above: o.Above, Request: o.Request,
+		SinceMs: fsm.SinceJumpEpochMS(rs.cfg.WallClock().UnixMilli()), Above: o.Above, Request: o.Request,
 	}
 	rs.machine.View(func(s *fsm.State) { c.Base = s.Base() }) // the offset of public indexes before the jump
 	r, err := rs.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
@@ -151,11 +150,11 @@ func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *Rest
 	header := spool.Backup.Header
 	var decided *fsmpb.Outcome
 	var counts fsm.Counts
-	var tooFar error // why the index can't make the jump; nil if it can
+	var jumpError error // why the index can't make the jump; nil if it can
 	rs.machine.View(func(st *fsm.State) {
 		decided, counts = st.Decided(restorePrincipal, o.Request), st.Counts()
-		jump := fsm.Jump{SinceMS: fsm.SinceJumpEpochMS(rs.wallClock().UnixMilli()), BackupIndex: header.Index, Above: o.Above, Confirmed: o.ConfirmJump}
-		_, tooFar = jump.To(st.Index())
+		jump := fsm.Jump{SinceMS: fsm.SinceJumpEpochMS(rs.cfg.WallClock().UnixMilli()), BackupIndex: header.Index, Above: o.Above, Confirmed: o.ConfirmJump}
+		jumpError = jump.Check(st.Index())
 	})
 	if decided != nil { // checked first: a retry must learn the outcome even if it would now be refused
 		result.Index = decided.Index
@@ -173,8 +172,8 @@ func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *Rest
 	if o.Request != nil && counts.Requests >= rs.cfg.MaxRequests {
 		return &QuotaError{"requests", uint64(rs.cfg.MaxRequests), limitRequests}
 	}
-	if tooFar != nil {
-		return tooFar
+	if jumpError != nil {
+		return jumpError
 	}
 	return rs.checkRoom(ctx, mb, spool)
 }
@@ -281,7 +280,7 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 	}
 	var snapshot *fsm.Snapshot
 	rs.machine.ViewExclusive(func(s *fsm.State) { snapshot = s.Snapshot() })
-	return backup.New(snapshot, id, rs.wallClock(), func() { <-rs.backups }), nil
+	return backup.New(snapshot, id, rs.cfg.WallClock(), func() { <-rs.backups }), nil
 }
 
 // Spool verifies an uploaded backup, and saves it in a temporary file (see backup.NewSpool). The file is in the

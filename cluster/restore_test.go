@@ -139,7 +139,7 @@ func TestP1_P5_RestoreAfterALoss(t *testing.T) {
 	for round := range 2 {
 		inSim(t, func(t *testing.T, s *sim) {
 			l := s.leader()
-			l.restores.wallClock = func() time.Time { return time.Date(2026, 7, 1, 12, 0, round, 0, time.UTC) }
+			l.setWallClock(time.Date(2026, 7, 1, 12, 0, round, 0, time.UTC))
 			for range 1 + round { // and the second time once more, into the same one
 				l.mustRestore(backup, RestoreOptions{})
 			}
@@ -438,11 +438,11 @@ func TestP15_RestoresThatAreRefused(t *testing.T) {
 		if _, err := l.restore(t.Context(), saved, RestoreOptions{Above: fsm.MaxToken/2 + 2}); !errors.Is(err, fsm.ErrJumpUnconfirmed) {
 			t.Errorf("half of all numbers used up without a confirmation: %v", err)
 		}
-		l.restores.wallClock = func() time.Time { return time.Date(2090, 1, 2, 0, 0, 0, 0, time.UTC) }
+		l.setWallClock(time.Date(2090, 1, 2, 0, 0, 0, 0, time.UTC))
 		if _, err := l.restore(t.Context(), saved, RestoreOptions{}); !errors.Is(err, fsm.ErrClockWrong) || !strings.Contains(err.Error(), "2090") {
 			t.Errorf("in 2090: %v", err)
 		}
-		l.restores.wallClock = time.Now
+		l.setWallClock(time.Now())
 		for _, n := range s.nodes {
 			if n != l {
 				if _, err := n.restore(t.Context(), saved, RestoreOptions{}); !errors.Is(err, ErrNoLeader) {
@@ -496,7 +496,7 @@ func TestP5_AnotherClustersBackup(t *testing.T) {
 		if _, err := l.restore(t.Context(), b.Bytes(), RestoreOptions{}); !errors.Is(err, ErrForeignBackup) {
 			t.Fatalf("without force: %v", err)
 		}
-		done := l.mustRestore(b.Bytes(), RestoreOptions{Force: true})
+		done := l.mustRestore(b.Bytes(), RestoreOptions{Force: true, Above: far})
 		if done.Index < far+1<<32 {
 			t.Errorf("floor %d is not above the other cluster's %d", done.Index, uint64(far))
 		}

@@ -50,6 +50,7 @@ type simNode struct {
 	snaps        *simSnapshots
 	trans        *raft.InmemTransport
 	wired        simTransport // nil: trans
+	wallOffset   atomic.Int64 // nanoseconds by which its wall clock is ahead of fake time, which begins in 2000
 
 	mu     sync.Mutex // guards what follows; the test's goroutine alone changes down
 	exited string
@@ -118,6 +119,24 @@ func inSim(t *testing.T, run func(t *testing.T, s *sim)) { inSimOn(t, func(*sim)
 
 // inSimOn is inSim on nodes that are set up in another way.
 func inSimOn(t *testing.T, setUp func(s *sim), run func(t *testing.T, s *sim)) {
+	inBootingSim(t, setUp, func(t *testing.T, s *sim) {
+		l := s.leader()
+		for i, server := range s.servers {
+			node := &fsmpb.Node{Name: server.Addr, Id: server.ID, RaftAddr: server.Addr, HttpAddr: server.Addr + ":80", Voter: true, Understands: fsm.Understands}
+			if s.changeRecord != nil {
+				s.changeRecord(i, node)
+			}
+			if _, err := l.proposer.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: "c1"}}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l.settleFormat()
+		run(t, s)
+	})
+}
+
+// inBootingSim is like inSimOn, but runs the test as soon as the nodes have booted, before there is a leader.
+func inBootingSim(t *testing.T, setUp func(s *sim), run func(t *testing.T, s *sim)) {
 	bubble.Test(t, func(t *testing.T) {
 		s := &sim{t: t}
 		setUp(s)
@@ -138,17 +157,6 @@ func inSimOn(t *testing.T, setUp func(s *sim), run func(t *testing.T, s *sim)) {
 			}
 			time.Sleep(time.Minute) // what Raft left on the way times out
 		}()
-		l := s.leader()
-		for i, server := range s.servers {
-			node := &fsmpb.Node{Name: server.Addr, Id: server.ID, RaftAddr: server.Addr, HttpAddr: server.Addr + ":80", Voter: true, Understands: fsm.Understands}
-			if s.changeRecord != nil {
-				s.changeRecord(i, node)
-			}
-			if _, err := l.proposer.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: "c1"}}}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		l.settleFormat()
 		run(t, s)
 	})
 }
@@ -172,6 +180,8 @@ func (n *simNode) boot(server datadir.Server, change func(*Config)) {
 	cfg := DefaultConfig()
 	cfg.Name, cfg.HTTPAddr, cfg.RaftAddr = server.Addr, server.Addr+":80", server.Addr
 	cfg.Logger = hclog.NewNullLogger()
+	cfg.SmallTokens = true // many tests find an entry in the log by its public index
+	cfg.WallClock = func() time.Time { return time.Now().Add(time.Duration(n.wallOffset.Load())) }
 	cfg.Exit = func(why string) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -207,6 +217,8 @@ func (n *simNode) boot(server datadir.Server, change func(*Config)) {
 	n.setDown(false)
 	n.now.Store(n.Node)
 }
+
+func (n *simNode) setWallClock(now time.Time) { n.wallOffset.Store(int64(time.Until(now))) }
 
 func (n *simNode) stop() {
 	if !n.down {

@@ -14,6 +14,7 @@ import (
 func openAlone(t *testing.T, logs raft.LogStore, stable raft.StableStore) (*Node, error) {
 	_, trans := raft.NewInmemTransport("n1")
 	cfg := DefaultConfig()
+	cfg.SmallTokens = true // fake time begins in 2000, which counts as a clock that is not set
 	cfg.Name = "n1"
 	cfg.HTTPAddr = "n1:80"
 	cfg.RaftAddr = "n1"

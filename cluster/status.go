@@ -30,6 +30,7 @@ type reporter struct {
 	monitor   *peers.Monitor
 	rule      *eligibility // whether this node may lead
 	files     *lostFiles   // whether files of the data directory were deleted
+	firstJump firstJump
 
 	hasCaughtUp  atomic.Bool            // caughtUp has returned true, which it then always does
 	resolveError atomic.Pointer[error]  // why one of the node's own host names is not usable yet; nil unless it waits for one
@@ -136,6 +137,9 @@ func (rp *reporter) conditionWithProblems() *Condition {
 	}
 	for _, cert := range rp.cfg.certificates() {
 		c.Problems = append(c.Problems, cert.Endings()...) // warnings about certificates that expire
+	}
+	if problem := rp.clockProblem(); problem != "" {
+		c.Problems = append(c.Problems, problem)
 	}
 	return c
 }
@@ -247,6 +251,7 @@ func (n *Node) Ready() error { return n.report.Ready() }
 
 func (rp *reporter) Ready() error {
 	mb := rp.life.member.Load()
+	clockProblem := rp.clockProblem()
 	switch s := rp.Status(); {
 	case rp.life.closing.Load():
 		return ErrShuttingDown
@@ -259,6 +264,8 @@ func (rp *reporter) Ready() error {
 		return errors.New("not a member of a cluster yet")
 	case rp.copies.Abstains() != nil: // this node is a copy
 		return rp.copies.Abstains()
+	case clockProblem != "":
+		return errors.New(clockProblem)
 	case rp.addresses.refusal() != "": // the leader refuses to record its addresses
 		return errors.New("not registered with the others: " + rp.addresses.refusal())
 	case !mb.votes(rp.identity.get().ID):

@@ -29,6 +29,7 @@ func lonelyNode(t *testing.T) *Node {
 	cfg.Name, cfg.DataDir, cfg.HTTPAddr = "n1", filepath.Join(t.TempDir(), "data"), "127.0.0.1:1"
 	cfg.RaftAddr, cfg.Peers, cfg.Expect = freeAddrs(t, 1)[0], []string{"http://127.0.0.1:1"}, 1
 	cfg.TrailingEntries = 3
+	cfg.SmallTokens = true // until a restore, the tests find an entry by its public index
 	cfg.Exit = func(why string) { t.Errorf("the node ended itself: %s", why) }
 	d, err := datadir.Open(cfg.DataDir)
 	if err != nil {

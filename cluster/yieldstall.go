@@ -45,6 +45,8 @@ func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *member, self str
 			stalled += stallChecks / 2
 		case !mb.leads(term) || nowApplied != applied:
 			stalled = 0
+		case w.awaitsWallClock.Load(): // it commits nothing on purpose, and hands over if another node has a good clock
+			stalled = 0
 		// There is no progress, but there is work: new or unanswered proposals, or the leader is not ready yet.
 		case nowBegun != begun || w.proposer.atRaft.Load() > 0 || w.lead.ready.term() == 0:
 			stalled++

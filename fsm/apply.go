@@ -21,7 +21,7 @@ const (
 	EventFenced   EventKind = "fenced"
 	EventMoved    EventKind = "moved"    // a key was given to another lease, or made open
 	EventRefused  EventKind = "refused"  // a write was refused because of its token
-	EventRestored EventKind = "restored" // a backup has replaced all keys, and all leases have ended
+	EventRestored EventKind = "restored" // a backup, which is empty in a new cluster, has replaced all keys, and all leases have ended
 )
 
 // An Event describes one change that an entry made to a lease or key, or one write that it refused. Which fields are

@@ -40,8 +40,8 @@
 //
 // The words for restores, recoveries and upgrades:
 //
-//   - A jump raises the index at a restore or recovery, so that no token is issued twice. It ends all leases and
-//     waits. Tokens, tickets and versions are public indexes: Raft's index plus the sum of all jumps.
+//   - A jump raises the index of a new, restored or recovered cluster, so that no token is issued twice. It ends all
+//     leases and waits. Tokens, tickets and versions are public indexes: Raft's index plus the sum of all jumps.
 //   - A name is blocked while a lease from before a jump keeps it from being granted.
 //   - A staging collects the keys of a backup during a restore, until they replace the current keys.
 //   - The log format is a number that says which commands and fields may occur in the log and in Raft snapshots.
@@ -92,6 +92,7 @@
 //	backupmigration.go  converting a backup from before 0.1.0
 //	backupsaved.go      the time of the last backup
 //	restore.go          staging a backup's keys, and replacing the current keys with them
+//	ahead.go            refusing a jump that the wall clock can't make safe
 //	jump.go             the jump of the index (P1, P5)
 //	unblock.go          listing and unblocking blocked names
 //	refound.go          giving a recovered state a new cluster id

@@ -8,8 +8,9 @@ import (
 )
 
 // This file makes the public index jump forward at a restore or recovery. Tokens are indexes, and a backup does not
-// know the tokens that were issued after it was taken. Without a jump, the cluster would issue those again. The file
-// also has the helpers for the leases and waiters from before a jump, which stay in the state for a while.
+// know the tokens that were issued after it was taken. Without a jump, the cluster would issue those again. A new
+// cluster knows no earlier tokens at all, so it begins by restoring an empty backup. The file also has the helpers for
+// the leases and waiters from before a jump, which stay in the state for a while.
 //
 // The index to which a jump leads is its target. MaxToken, which is 2^53-1, is the greatest possible index.
 
@@ -88,7 +89,7 @@ func (j Jump) To(index uint64) (uint64, error) {
 	if index >= maxJump || j.BackupIndex > maxJump-maxUnseenEntries {
 		return 0, fmt.Errorf("%w: from index %d, over the backup's %d", ErrJumpTooFar, index, j.BackupIndex)
 	}
-	targetByClock := j.SinceMS * jumpPerSecond / 1000
+	targetByClock := j.targetByClock()
 	to := max(index+1, targetByClock, j.Above)
 	if j.BackupIndex >= targetByClock { // the clock is not set, or is not ahead of the backup
 		to = max(to, j.BackupIndex+maxUnseenEntries)
@@ -102,6 +103,9 @@ func (j Jump) To(index uint64) (uint64, error) {
 	}
 	return to, nil
 }
+
+// targetByClock returns the index that the wall clock stands for. It is 0 if the clock is not set.
+func (j Jump) targetByClock() uint64 { return j.SinceMS * jumpPerSecond / 1000 }
 
 // yearOf returns the calendar year of a Jump.SinceMS. The divisor is the milliseconds of an average year.
 func yearOf(sinceMS uint64) uint64 { return 2020 + sinceMS/31_556_952_000 }

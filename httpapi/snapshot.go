@@ -222,6 +222,8 @@ func restoreError(x *exchange, err error, key service.IdempotencyKey) error {
 			Code: wire.CodeInvalidRequest, Field: "clock",
 			Detail: "on node " + x.status.Name + ", which leads, " + err.Error() + ". Set it and restore again: nothing was changed",
 		}
+	case errors.Is(err, fsm.ErrIndexAhead):
+		return &problem.Error{Code: wire.CodeInvalidRequest, Field: "above", Detail: "on node " + x.status.Name + ", which leads, " + err.Error()}
 	case errors.Is(err, fsm.ErrJumpUnconfirmed):
 		return &problem.Error{Code: wire.CodeInvalidRequest, Field: wire.FieldConfirmJump, Detail: err.Error()}
 	case errors.Is(err, fsm.ErrJumpTooFar) && x.query.above > 0: // too few tokens would be left; blame the parameter

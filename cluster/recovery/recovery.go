@@ -193,6 +193,9 @@ func (r *Recovery) refound(o Options) error {
 		Above:       o.Above,
 		Confirmed:   o.ConfirmJump,
 	}
+	if err := jump.Check(state.Index()); err != nil {
+		return err
+	}
 	if err := state.Jump(jump); err != nil {
 		return err
 	}

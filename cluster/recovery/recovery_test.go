@@ -235,7 +235,10 @@ func TestP1_RecoverAboveWhatTheOperatorKnows(t *testing.T) {
 	if _, err := Open(survivor(t), Options{Above: known}); !errors.Is(err, fsm.ErrJumpUnconfirmed) {
 		t.Errorf("half of all tokens used up without a confirmation: %v", err)
 	}
-	again, err := mustRecover(t, dir, 0, nil)
+	if _, err := Open(dir, Options{}); !errors.Is(err, fsm.ErrIndexAhead) {
+		t.Errorf("recovered again without the operator's word: %v", err)
+	}
+	again, err := mustRecover(t, dir, known, nil)
 	if err != nil || again.Floor <= report.Floor || again.ClusterID == report.ClusterID || again.RecoveredTo < report.Floor {
 		t.Errorf("recovered again: %+v, error %v, after %+v", again, err, report)
 	}

@@ -27,7 +27,8 @@ func newDevCommand(env *environment) *cobra.Command {
 		Short: "Run a whole cluster in one process on this machine, for trying things out",
 		Long: `Run a whole cluster in one process on this machine, for trying things out. The nodes serve
 HTTP on ports 7001, 7002 and so on, and Raft on ports 100 above. Without --data-dir the
-data goes away when the process ends.
+data goes away when the process ends. Its fencing tokens are small, and begin again with
+the data, so never use it for real work.
 
 A test starts it with --port 0 -o json --exit-with-parent. It then picks free ports, and
 prints one line when it is ready: {"endpoints":["http://127.0.0.1:41234"]}. With

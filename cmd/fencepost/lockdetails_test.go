@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fencepost/cmd/fencepost/internal/jobs"
+	"fencepost/fsm"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/nodes"
@@ -147,6 +148,9 @@ func TestLockRecordsHowARunEnded(t *testing.T) {
 	})
 }
 
+// tokenDigits is the length of the tokens of a cluster that is founded now.
+func tokenDigits() int { return len(strconv.FormatInt((time.Now().Unix()-fsm.JumpEpochUnix)<<22, 10)) }
+
 // A longer holder makes a longer record, so the runs approach the quota in small steps.
 func TestLockNeedsNoRoomForDetails(t *testing.T) {
 	t.Parallel()
@@ -155,7 +159,7 @@ func TestLockNeedsNoRoomForDetails(t *testing.T) {
 	// The key, its lease and type, and the longest record with a holder of no bytes. It must fit twice,
 	// beside the overhead of one key.
 	const overhead = 64
-	const plain = len(`j/once` + `j` + `application/json` + `{"runs":[{"value":"A","started":"2026-01-05T03:00:00.123456789Z","holder":"","token":100,"state":"trying"}]}`)
+	plain := tokenDigits() + len(`j/once`+`j`+`application/json`+`{"runs":[{"value":"A","started":"2026-01-05T03:00:00.123456789Z","holder":"","token":,"state":"trying"}]}`)
 	var detailed []bool
 	for spare := 0; spare <= 48; spare += 12 {
 		onceWant(t, onceLock(t, c, "j --once-for A --holder "+strings.Repeat("h", (quota-overhead)/2-plain-spare), "echo ran"), 0, "ran", "")
@@ -174,8 +178,8 @@ func TestLockNeedsNoRoomForDetails(t *testing.T) {
 // The quota has room for two plain records, as each run after the first needs, but not for details beside them.
 func TestDetailsLeaveRoomForTheNextRunAtMostOnce(t *testing.T) {
 	t.Parallel()
-	const plain = len(`j/once` + `j` + `application/json` +
-		`{"runs":[{"period":"2026-01-05T03:00:00Z","started":"2026-01-05T03:00:00.123456789Z","holder":"h","token":100,"state":"started"}]}`)
+	plain := tokenDigits() + len(`j/once`+`j`+`application/json`+
+		`{"runs":[{"period":"2026-01-05T03:00:00Z","started":"2026-01-05T03:00:00.123456789Z","holder":"h","token":,"state":"started"}]}`)
 	const overhead = 64 // of a key
 	c := testtools.StartNodes(t, 1, "--max-data-bytes", strconv.Itoa(2*plain+overhead))
 	const job = "j --once-per 1s --at-most-once --holder h"

@@ -153,7 +153,7 @@ that is interrupted changes nothing. Afterwards:
     other systems that check tokens accept the new ones.
 
 If such a system has seen a greater token than this cluster ever issued, give that token
-with --above.
+with --above. The restore also needs --above if an index is more than a day ahead of the clock.
 
 The command shows what it is going to do and asks for confirmation.
 

@@ -46,7 +46,7 @@ func TestSaveKeepsTheNewestBackupsAndAllOtherFiles(t *testing.T) {
 	ours := first[:len("fencepost-")+33]
 	foreign = []string{
 		"notes.txt", first + ".gz", "kept-" + first, "fencepost-0123-20200101T000000Z-1.backup", "fencepost-incoming.1.partial",
-		ours + "20200101T000000Z-999999.backup", // of a run that began later
+		ours + "20200101T000000Z-9000000000000000.backup", // of a run that began later
 	}
 	fromTheFuture, killed := ours+"29990101T000000Z-1.backup", filepath.Join(dir, "fencepost-incoming.2.partial")
 	for _, name := range append([]string{fromTheFuture, filepath.Base(killed)}, foreign...) {

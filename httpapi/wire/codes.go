@@ -49,7 +49,7 @@ const (
 	ReasonExpired    = "expired"     // the lease has expired
 	ReasonReleased   = "released"    // the lease was released
 	ReasonSuperseded = "superseded"  // the lease has a newer token
-	ReasonRestored   = "restored"    // a backup was restored in the meantime
+	ReasonRestored   = "restored"    // the cluster has since started again, empty or from a backup
 	ReasonEnded      = "ended"       // the token is no longer on record
 	ReasonWrongLease = "wrong_lease" // the token belongs to another lease
 

@@ -26,7 +26,7 @@ const (
 	EventFenced   = "fenced"   // the watermark of a key was raised, and its value left alone
 	EventMoved    = "moved"    // a key was given to another lease, or opened to all
 	EventRefused  = "refused"  // a guarded write was refused, and changed nothing
-	EventRestored = "restored" // a backup replaced all keys, and all leases have ended, so list them again. Every watch gets this event
+	EventRestored = "restored" // the cluster has started, empty or from a backup. All earlier keys are replaced, and all leases have ended, so list them again. Every watch gets this event
 	EventGap      = "gap"      // the events up to `index` and `time` are no longer kept; sent only with `since`, as the first event
 	// EventCompacted comes from no log entry: it ends a watch that has fallen too far behind. Its data is a
 	// Compacted.

@@ -998,7 +998,7 @@ export interface components {
              */
             index: number;
             /**
-             * @description granted: a lease was granted. renewed: a lease was extended; only with `renewals=true`. queued: somebody waits for a lease. dequeued: a waiter left the queue without a grant; `reason` is `timeout`, `cancelled` or `restored`. released: a holder released its lease, or its acquisition was cancelled. expired: a lease expired. put: a value was written. deleted: a value was deleted; without a `token` if an admin did it by prefix. fenced: the watermark of a key was raised, and its value left alone. moved: a key was given to another lease, or opened to all. refused: a guarded write was refused, and changed nothing. restored: a backup replaced all keys, and all leases have ended, so list them again. Every watch gets this event. gap: the events up to `index` and `time` are no longer kept; sent only with `since`, as the first event.
+             * @description granted: a lease was granted. renewed: a lease was extended; only with `renewals=true`. queued: somebody waits for a lease. dequeued: a waiter left the queue without a grant; `reason` is `timeout`, `cancelled` or `restored`. released: a holder released its lease, or its acquisition was cancelled. expired: a lease expired. put: a value was written. deleted: a value was deleted; without a `token` if an admin did it by prefix. fenced: the watermark of a key was raised, and its value left alone. moved: a key was given to another lease, or opened to all. refused: a guarded write was refused, and changed nothing. restored: the cluster has started, empty or from a backup. All earlier keys are replaced, and all leases have ended, so list them again. Every watch gets this event. gap: the events up to `index` and `time` are no longer kept; sent only with `since`, as the first event.
              * @enum {string}
              */
             kind: "granted" | "renewed" | "queued" | "dequeued" | "released" | "expired" | "put" | "deleted" | "fenced" | "moved" | "refused" | "restored" | "gap";
@@ -1121,7 +1121,7 @@ export interface components {
              */
             code: "forbidden";
             /**
-             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: the cluster has since started again, empty or from a backup. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -1443,7 +1443,7 @@ export interface components {
              */
             code: "lease_lost";
             /**
-             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: the cluster has since started again, empty or from a backup. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -1708,7 +1708,7 @@ export interface components {
             /** @description The field, header or parameter that is wrong. */
             field?: string;
             /**
-             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: the cluster has since started again, empty or from a backup. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -1904,7 +1904,7 @@ export interface components {
             /** @description The error code that this renewal would have got as a single request. */
             code?: string;
             /**
-             * @description With the code lease_lost: why the lease was lost. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
+             * @description With the code lease_lost: why the lease was lost. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: the cluster has since started again, empty or from a backup. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -2033,7 +2033,7 @@ export interface components {
              */
             code: "stale_token";
             /**
-             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: the cluster has since started again, empty or from a backup. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -2339,7 +2339,7 @@ export interface components {
              */
             code: "unauthenticated";
             /**
-             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: a backup was restored in the meantime. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
+             * @description Why the token was refused. With status 401 or 403, the reason `cancelled` means that the acquire was removed from its queue, and that none of its attempts has a place in the queue or holds the lease. expired: the lease has expired. released: the lease was released. superseded: the lease has a newer token. restored: the cluster has since started again, empty or from a backup. ended: the token is no longer on record. wrong_lease: the token belongs to another lease. below_watermark: a newer token has raised the key's watermark. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait timed out. cancelled: the acquire was cancelled, or its client lost its access or was disconnected for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -2921,7 +2921,7 @@ export interface components {
         "If-None-Match": string | "*";
         /** @description Resumes after this index, whatever from says. */
         "Last-Event-ID": number;
-        /** @description No token afterwards is at or below this number. */
+        /** @description No token afterwards is at or below this number. It is required if the index of the backup or of the cluster is more than a day ahead of the leader's clock. */
         above: number;
         /** @description Only names after this one. */
         after: string;
@@ -4999,7 +4999,7 @@ export interface operations {
             query?: {
                 /** @description For operators: see the description of the call. */
                 force?: components["parameters"]["force"];
-                /** @description No token afterwards is at or below this number. */
+                /** @description No token afterwards is at or below this number. It is required if the index of the backup or of the cluster is more than a day ahead of the leader's clock. */
                 above?: components["parameters"]["above"];
                 /** @description Also if the restore uses up more than half of all tokens, because of above or the leader's clock. Without it that is refused, and nothing has changed. */
                 confirm_jump?: components["parameters"]["confirm_jump"];

@@ -44,7 +44,7 @@ func Parameters() []Parameter {
 		{"renewals", "query", "", aFlag, "With renewals, which are many."},
 		{"follow", "query", "", `{"type":"boolean","default":true}`, "false: the stream ends once you have had everything that was acknowledged before the request. A node that cannot catch up with the leader in 3 s answers 503."},
 		{"force", "query", "", aFlag, "For operators: see the description of the call."},
-		{"above", "query", "", `{"type":"integer","format":"int64","minimum":0,"maximum":8444249301319679}`, "No token afterwards is at or below this number."},
+		{"above", "query", "", `{"type":"integer","format":"int64","minimum":0,"maximum":8444249301319679}`, "No token afterwards is at or below this number. It is required if the index of the backup or of the cluster is more than a day ahead of the leader's clock."},
 		{"confirm_jump", "query", "", aFlag, "Also if the restore uses up more than half of all tokens, because of above or the leader's clock. Without it that is refused, and nothing has changed."},
 		{"Fencing-Token", "header", "PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", aToken, "Token of the writer's lease. Without it: 428."},
 		{"Fencing-Guard", "header", "PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", `{"type":"string","enum":["latest","held"],"default":"latest"}`, "latest: the token must be on record. held: its lease must be live too."},

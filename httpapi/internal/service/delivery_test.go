@@ -19,6 +19,7 @@ import (
 func startNode(t *testing.T) *cluster.Node {
 	t.Helper()
 	cfg := cluster.DefaultConfig()
+	cfg.SmallTokens = true // fake time begins in 2000, which counts as a clock that is not set
 	cfg.Name, cfg.HTTPAddr, cfg.RaftAddr = "n1", "n1:80", "n1:81"
 	cfg.Logger = hclog.NewNullLogger()
 	cfg.Exit = func(why string) { t.Error(why) }

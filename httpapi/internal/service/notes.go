@@ -25,15 +25,19 @@ const (
 	maxTokenNotes = 5
 )
 
-// stateNotes returns notes about names that are still blocked after a restore or recovery, and about a backup that is
-// missing or old.
+// stateNotes returns notes about names that are still blocked after a restore or recovery, about an index that is
+// ahead of the clock, and about a backup that is missing or old.
 func stateNotes(s *fsm.State, now time.Time) (notes []string) {
 	if n := s.Counts().Blocked; n > 0 {
 		notes = append(notes, fmt.Sprintf("leases from before a restore or recovery block their names, %d in all, until their time is up. See 'fencepost unblock --help'", n))
 	}
+	if fsm.AheadOfClock(s.Index(), now.UnixMilli()) {
+		notes = append(notes, "the index is more than a day ahead of this node's clock, which shows "+toTheMinute(now)+". "+
+			"If the clock is right, a new cluster would issue lower fencing tokens than this one, and a restore or recovery needs --above")
+	}
 	switch saved := time.UnixMilli(int64(s.BackupSavedUnixMS())); {
-	case s.BackupSavedUnixMS() == 0 && s.RestoreFloor() > 0: // no backup is recorded, and the cluster was restored or recovered
-		notes = append(notes, "no backup of this cluster is on record since it was restored or recovered. Save one: 'fencepost snapshot save'")
+	case s.BackupSavedUnixMS() == 0 && s.RestoreFloor() > 0: // the index of a cluster for trials, as of 'fencepost dev', has never jumped
+		notes = append(notes, "no backup of this cluster is on record. Save one: 'fencepost snapshot save'")
 	case s.BackupSavedUnixMS() > 0 && now.Sub(saved) > oldBackup:
 		notes = append(notes, "the last backup was saved at "+toTheMinute(saved)+". Check the job that saves them")
 	}

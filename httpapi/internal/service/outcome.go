@@ -207,6 +207,9 @@ func readableDuration(ms uint64) string {
 	return d.String()
 }
 
+// fromBeforeJump explains the reason "restored". The state does not record why its index has jumped.
+const fromBeforeJump = "it is from before this cluster was founded, restored or recovered"
+
 // lostDetail returns the detail of a lease_lost refusal. name is the lease that the request named.
 func lostDetail(o *fsmpb.Outcome, name string) string {
 	switch o.Reason {
@@ -217,7 +220,7 @@ func lostDetail(o *fsmpb.Outcome, name string) string {
 	case fsmpb.Reason_REASON_SUPERSEDED:
 		return fmt.Sprintf("the lease has a newer token, %d", o.LastToken)
 	case fsmpb.Reason_REASON_RESTORED:
-		return "a backup was restored since"
+		return fromBeforeJump
 	case fsmpb.Reason_REASON_WRONG_LEASE:
 		return belongsElsewhere(o, name)
 	}
@@ -245,7 +248,7 @@ func staleDetail(o *fsmpb.Outcome) string {
 	case fsmpb.Reason_REASON_EXPIRED:
 		return stale + "its time is up"
 	case fsmpb.Reason_REASON_RESTORED:
-		return stale + "a backup was restored since, or the cluster recovered"
+		return stale + fromBeforeJump
 	}
 	return fmt.Sprintf("token %d is not on record: it was released, ended too long ago, or never was a token", o.Token)
 }

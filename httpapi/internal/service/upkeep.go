@@ -104,7 +104,7 @@ func deletedPrefix(info requestInfo, o *fsmpb.Outcome, keys []*fsm.Key, dryRun b
 }
 
 func invalidAsOf() error {
-	return problem.Invalid("as_of", "must be an index that this cluster has reached since its last restore: start with a new dry run")
+	return problem.Invalid("as_of", "must be an index that this cluster has reached since it was founded or last restored: start with a new dry run")
 }
 
 // auditDeletion logs one step of a deletion by prefix, even if the cluster has no permissions.

@@ -154,6 +154,9 @@ func TestDataDirectoryAndPermissionsOpenWhole(t *testing.T) {
 		c.cli(current, once...) // remembered, so the key keeps its version
 		c.wantKeys(want)
 		c.cli(current, "kv", "put", "plain", "still held", "--token", token, "--guard=held")
+		if next := c.acquire(current, "next"); number(t, next)-number(t, token) > smallToken {
+			t.Errorf("the index has jumped: token %s follows token %s", next, token)
+		}
 		if got, want := c.cli(current, "auth", "list"), c.cli(v, "auth", "list"); got != want {
 			t.Errorf("principals:\n%s\nwant\n%s", got, want)
 		}

@@ -33,6 +33,8 @@ type host struct {
 	replaced int    // how often it has lost its disk
 	lost     bool   // it has, and nobody has taken it in yet; guarded by change
 
+	clockUnset atomic.Bool // its wall clock shows the year 2000
+
 	absent atomic.Bool // it is being removed or joins anew, and counts for no majority
 
 	change chan struct{}           // holds one during a start, crash or stop; a mutex would hold up fake time
@@ -68,6 +70,7 @@ func (h *host) start() error {
 	p := &process{served: make(chan struct{}), exited: make(chan string, 1), gone: make(chan struct{})}
 	cfg := w.config
 	h.address(&cfg)
+	cfg.WallClock = h.wallClock
 	cfg.Logger = hclog.NewNullLogger()
 	if w.opts.Log != nil {
 		cfg.Logger = hclog.New(&hclog.LoggerOptions{Name: h.name, Output: w.opts.Log, Level: hclog.Info})

@@ -30,7 +30,7 @@ func (w *world) entries(upTo uint64) (all []check.Entry) {
 				return all
 			}
 			e.Command = c
-			w.restored = w.restored || c.GetRestoreCommit() != nil
+			w.restored = w.restored || c.GetRestoreCommit().GetRequest() != nil // the first jump has no request
 		}
 		var err error
 		if e.Index, err = numbers.of(i, entry.Term, e.Command); err != nil {
@@ -60,7 +60,7 @@ func (w *world) seen(digests map[string]uint64) []*check.Verdict {
 
 // judge gives the evidence to the checkers. Package linear knows no restores.
 func (w *world) judge(r *Report) []*check.Verdict {
-	all := append(replay.Judge(r.History, r.Log), sharing(r.Log), formatRecorded(r.Log), check.WaysIn(r.History))
+	all := append(replay.Judge(r.History, r.Log), sharing(r.Log), formatRecorded(r.Log), w.jumpsFirst(r.Log), check.WaysIn(r.History))
 	if w.restored {
 		return all
 	}

@@ -54,7 +54,7 @@ func TestWorlds(t *testing.T) {
 			t.Errorf("no %s has arrived in %d worlds", name, sum.worlds)
 		}
 	}
-	for _, name := range []string{readerOutlastsTerm, snapshotMeetsDivergent, appendOvertaken, commitStallTrial, snapshotReplaced} {
+	for _, name := range []string{readerOutlastsTerm, snapshotMeetsDivergent, appendOvertaken, commitStallTrial, snapshotReplaced, noClocksAtFirst, crashDuringFirstJump} {
 		if sum.worlds >= manyWorlds && sum.landed[name] == 0 {
 			t.Errorf("not seen in %d worlds: %s", sum.worlds, name)
 		}

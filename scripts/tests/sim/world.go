@@ -81,7 +81,7 @@ type world struct {
 
 	restores bool // some worlds have them
 	backups  backups
-	restored bool // the log has one
+	restored bool // the log has one, besides the first jump
 
 	late atomic.Bool // see lateRegistration
 
@@ -141,6 +141,7 @@ func Run(opts Options) *Report {
 	began := time.Now()
 	terms := w.countTerms()
 	w.load = startLoad(w)
+	w.disturbFirstJump(report.Landed)
 	time.Sleep(time.Second)
 	endLiveness := w.watchLiveness()
 	w.torment(report.Landed)
@@ -234,6 +235,7 @@ func newWorld(opts Options) *world {
 		w.config.SnapshotEntries = 1 << 40 // the node's own compaction would keep more
 	}
 	w.restores = w.rng.IntN(3) == 0
+	w.planFirstJump()
 	w.config.WatchHistory = []int{1000, 65_536}[w.rng.IntN(2)]
 	if w.rng.IntN(2) == 0 {
 		w.late.Store(true)

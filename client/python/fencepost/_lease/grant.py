@@ -87,7 +87,7 @@ class Grant:
     def check_cluster(self, cluster: str) -> None:
         """Ends the grant if cluster, the id in an answer, differs from the id of the cluster that granted the lease.
 
-        A new cluster issues the old tokens again, so this token may be another holder's there."""
+        A new cluster may issue the old tokens again, so this token may be another holder's there."""
         if cluster and self.cluster and cluster != self.cluster:
             self.cluster_replaced = True
             self.end("the cluster was replaced by a new one")

@@ -22,6 +22,7 @@ import (
 func startHeld(t *testing.T) (*Node, uint64) {
 	t.Helper()
 	cfg := cluster.DefaultConfig()
+	cfg.SmallTokens = true // fake time begins in 2000, which counts as a clock that is not set
 	cfg.Name = "n1"
 	cfg.HTTPAddr = "n1:80"
 	cfg.RaftAddr = "n1:81"

@@ -70,7 +70,7 @@ func TestDebugLogText(t *testing.T) {
 		if err := errors.Join(writeEntryText(w, &entries[i]), w.Flush()); err != nil {
 			t.Fatal(err)
 		}
-		if b.String() != lines[i]+"\n" {
+		if b.String() != strings.Repeat(" ", 8)+lines[i]+"\n" { // the first column has room for 16 digits
 			t.Errorf("got  %swant %s", b.String(), lines[i])
 		}
 	}

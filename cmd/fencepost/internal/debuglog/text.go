@@ -48,7 +48,7 @@ func writeInfoText(w *bufio.Writer, i storage.Info, entries uint64) {
 	}
 	fmt.Fprintln(w)
 	if entries != 0 {
-		fmt.Fprintf(w, "\n%8s %5s  %-13s %s\n", "INDEX", "TERM", "KIND", "WHAT")
+		fmt.Fprintf(w, "\n%16s %5s  %-13s %s\n", "INDEX", "TERM", "KIND", "WHAT")
 	}
 }
 
@@ -71,7 +71,7 @@ func writeEntryText(w *bufio.Writer, e *storage.Entry) error {
 		}
 		what = strings.Join(s, ", ")
 	}
-	_, err := fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%8d %5d  %-13s %s", e.Index, e.Term, kind, what), " "))
+	_, err := fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%16d %5d  %-13s %s", e.Index, e.Term, kind, what), " "))
 	return err
 }
 

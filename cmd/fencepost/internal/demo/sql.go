@@ -106,7 +106,7 @@ func (d *demo) sqlStory(ctx context.Context) (err error) {
 	if _, err = a.carryOut(ctx, order{Do: doSQL, Value: draft, Database: &db}); err != nil {
 		return err
 	}
-	d.printStep("A (pid %d) takes the lease %q, gets token %d, and changes the table. Its\ntransaction begins with a call of the guard:\n\n%s", a.pid(), demoLease, grantA.Token, indented(draft))
+	d.printStep("A (pid %d) takes the lease %q, gets token %d, and changes the table.\nIts transaction begins with a call of the guard:\n\n%s", a.pid(), demoLease, grantA.Token, indented(draft))
 	if err := a.stop(ctx); err != nil {
 		return err
 	}

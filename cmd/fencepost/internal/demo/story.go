@@ -89,7 +89,7 @@ func (d *demo) startA(ctx context.Context) (a *worker, got tenure, err error) {
 	if got, err = writeDraft(ctx, a); err != nil {
 		return nil, got, err
 	}
-	d.printStep("A (pid %d) takes the lease %q, for %s at a time, and is given token %d.\nUnder it A writes %s = \"A's first draft\".", a.pid(), demoLease, demoTTL, got.token, demoKey)
+	d.printStep("A (pid %d) takes the lease %q, for %s at a time.\nIt is given token %d. Under it A writes %s = \"A's first draft\".", a.pid(), demoLease, demoTTL, got.token, demoKey)
 	d.compareOthers("etcd", "gives a lock a number, too: its revision",
 		"Consul", "the same: the lock's index",
 		"Redis", "gives the lock a random value, which doesn't say who is newer")
@@ -111,7 +111,7 @@ func (d *demo) stopAAndStartB(ctx context.Context, a *worker, grantA tenure) (b 
 	if _, err = b.carryOut(ctx, order{Do: doPut, Value: "B's report"}); err != nil {
 		return nil, got, err
 	}
-	d.printStep("B (pid %d) waits. %s later A's time is up, and B is given token %d, for %.0f minutes.\nB writes %s = \"B's report\".", b.pid(), granted.Sub(stopped).Round(10*time.Millisecond), got.Token, demoLongTTL.Minutes(), demoKey)
+	d.printStep("B (pid %d) waits. %s later A's time is up.\nB is given token %d, for %.0f minutes, and writes %s = \"B's report\".", b.pid(), granted.Sub(stopped).Round(10*time.Millisecond), got.Token, demoLongTTL.Minutes(), demoKey)
 	d.compareOthers("etcd", "also hands the lock on. Every lock service has to: A could be dead",
 		"Consul", "does so after a lock-delay of, by default, 15 s, which makes a late\nwrite less likely",
 		"Redis", "also hands it on")

@@ -75,7 +75,7 @@ func EventDetails(e *wire.Event) string {
 		add("%q, ticket %d", e.Holder, e.Ticket)
 		addIf(e.Reason == wire.ReasonRestored, "because of a restore")
 	case wire.EventRestored:
-		add("a backup has replaced all keys, and all leases have ended")
+		add("the cluster starts here, empty or from a backup: any earlier keys and leases are gone")
 	case wire.EventRefused:
 		add("a write with token %d", e.Token)
 		addIf(e.Holder != "", "of %q", e.Holder)

@@ -60,7 +60,7 @@ func (s Start) checkUsualPaths(config, dataDir string) error {
 		return nil
 	}
 	name := cmp.Or(id.Name, s.Name, server.DefaultName)
-	return fmt.Errorf("not started: %s has data of node %s. In %s it would start empty, and replace the real member or issue old fencing tokens again.\n"+
+	return fmt.Errorf("not started: %s has data of node %s. In %s it would start empty, and replace the real member or form a cluster without keys.\n"+
 		"Start the node in the usual way, or name its directory with --data-dir. Run it as that directory's owner, "+
 		"because the node can't open files that root leaves there", dataDir, name, s.DataDir)
 }
@@ -107,7 +107,7 @@ func (s Start) refusal(starter, dir, advice string) error {
 			"Choose one with --data-dir, after reading docs/operations/runbook.md#a-node-has-two-data-directories\n%s", starter, dir, s.DataDir, advice)
 	}
 	return fmt.Errorf("not started: %s keeps this node's data in %s. In %s it would start empty, "+
-		"and replace the real member or issue old fencing tokens again.\n%s", starter, dir, s.DataDir, advice)
+		"and replace the real member or form a cluster without keys.\n%s", starter, dir, s.DataDir, advice)
 }
 
 // isNodeOf reports whether s starts the node of the installed configuration file config. Names can't decide that,

@@ -170,6 +170,7 @@ func (c DevConfig) nodeConfigs() ([]cluster.Config, error) {
 		cfg.HTTPAddr, cfg.RaftAddr = httpAddrs[i], raftAddrs[i]
 		cfg.Peers, cfg.Expect = peers, c.Nodes
 		cfg.WatchHistory, cfg.DiskBound = c.WatchHistory, TrialDiskBound
+		cfg.SmallTokens = true
 		cfg.Version = c.Version
 		nodes = append(nodes, cfg)
 	}

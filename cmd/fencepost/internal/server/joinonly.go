@@ -33,7 +33,7 @@ func (c *Config) checkJoinOnly(ctx context.Context) error {
 	credentials := survey.Credentials{TLS: c.Node.HTTPTLS, Sign: c.Node.SignRequest}
 	err = credentials.Await(ctx, c.Node.Peers, joinPatience, survey.Formed)
 	if err != nil && ctx.Err() == nil {
-		return fmt.Errorf("this node has no data, and --join-only forbids a new cluster, which would issue old fencing tokens again: %w. "+
+		return fmt.Errorf("this node has no data, and --join-only forbids a new cluster, which would have no keys or jobs' records: %w. "+
 			"Mount this node's volume, or start a node that has its data. If there is none, keep the clients away, and restore a backup: see 'All nodes are lost' in docs/operations/lost.md. "+
 			"On Kubernetes, see 'All volumes are lost' in docs/operations/kubernetes.md", err)
 	}

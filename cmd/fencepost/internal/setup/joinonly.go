@@ -13,7 +13,7 @@ import (
 )
 
 // This file edits the setting join-only in a node's configuration. With that setting, a node without data may join a
-// cluster, but never form a new one, which would issue old fencing tokens again. A push turns it on once the cluster
+// cluster, but never form a new one, which would have no keys or jobs' records. A push turns it on once the cluster
 // has formed.
 
 const (

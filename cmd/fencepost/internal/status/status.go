@@ -108,11 +108,11 @@ func otherPermissions(s *wire.Cluster) string {
 	return strings.Join(names, ", ")
 }
 
-// entriesBehind describes a lag of n entries. Restoring a backup makes the index jump by more than any real lag, so a
-// huge n means that the node has not applied the restore yet.
+// entriesBehind describes a lag of n entries. The index of a new or restored cluster jumps by more than any real lag, so
+// a huge n means that the node has not applied that jump yet.
 func entriesBehind(n uint64) string {
 	if n >= 1<<30 {
-		return "before a restore"
+		return "far"
 	}
 	return fmt.Sprintf("%d entries", n)
 }

@@ -13,7 +13,7 @@ func TestStatusAfterRecoveryAndRestore(t *testing.T) {
 	if got, quorum := Health(&wire.Cluster{}); !strings.HasPrefix(got, "STARTING") || quorum {
 		t.Errorf("without nodes: %s, quorum %v", got, quorum)
 	}
-	if got := entriesBehind(1 << 30); got != "before a restore" {
+	if got := entriesBehind(1 << 30); got != "far" {
 		t.Errorf("got %q", got)
 	}
 	if got := entriesBehind(7); got != "7 entries" {
