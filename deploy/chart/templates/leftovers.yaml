@@ -39,7 +39,7 @@
 {{- fail (printf "each of these volumes is of a larger cluster: %s. Install with as many replicas as before. If their members were removed, or that cluster never started, delete them" (join " " $surplus)) }}
 {{- end }}
 {{- if and $formed (not $hasClaim) (not $statefulSet) }}
-{{- fail "there was a cluster of this name, and its volumes are gone. A new one would issue old fencing tokens again: see 'All volumes are lost' in docs/operations/kubernetes.md" }}
+{{- fail "there was a cluster of this name, and its volumes are gone. A new one would lack its keys and jobs' records: see 'All volumes are lost' in docs/operations/kubernetes.md" }}
 {{- end }}
 
 {{- if include "fencepost.lacksPermissions" . }}
