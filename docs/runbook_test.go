@@ -34,7 +34,7 @@ func TestRunbookHasEveryKeywordOfTheStatus(t *testing.T) {
 // The nodes word the PROBLEM and NOTE lines. The runbook quotes a part of each.
 func TestRunbookQuotesEveryProblemAndNote(t *testing.T) {
 	texts := slices.Concat(
-		stringsOf(t, "cluster", `[pP]roblems?$|Notice$|^Abstains$|^Members$`),
+		stringsOf(t, "cluster", `[pP]roblems?$|Notice$|^Abstains$|^Members$|^readClock$`),
 		stringsOf(t, "cluster/certs", `^Endings$`),
 		stringsOf(t, "internal/peers", `[pP]roblems?$|^Unreached$`),
 		stringsOf(t, "httpapi/internal/service", `Notes$`),
