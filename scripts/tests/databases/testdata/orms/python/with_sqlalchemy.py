@@ -4,7 +4,7 @@ import contextlib
 import os
 
 from fencepost import reset_fence
-from sqlalchemy import create_engine, insert, select, text
+from sqlalchemy import BigInteger, create_engine, insert, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
@@ -17,7 +17,7 @@ class Entry(Base):
     __tablename__ = "entries"
     id: Mapped[int] = mapped_column(primary_key=True)
     label: Mapped[str]
-    token: Mapped[int]
+    token: Mapped[int] = mapped_column(BigInteger)
 
 
 def url(job, driver):
