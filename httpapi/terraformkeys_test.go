@@ -160,6 +160,7 @@ func TestAfterAcceptsTheKeysOfTheLongestStateName(t *testing.T) {
 	a.saveState(name)
 	a.do("LOCK", "/tf/n"+name, lock("A", "alice@a")).is(400, "invalid_request")
 	a.do("GET", "/v1/kv?limit=1", "").is(200, "").has("next", "tf/"+name+"/.last")
+	a.deletePrefix(`{"prefix":"tf/"}`).is(200, "") // a step must not begin among the keys of a stored state
 
 	for _, suffix := range []string{"/.last", "/10.173"} {
 		after := "tf/" + name + suffix

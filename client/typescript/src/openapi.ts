@@ -265,7 +265,7 @@ export interface paths {
         put?: never;
         /**
          * Delete keys by prefix, as an admin
-         * @description It needs no fencing token, and deletes keys of any lease. A deleted key keeps its watermark. It keeps its owning lease until that lease's present holders can no longer write. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full. 400: the prefix matches keys of a stored Terraform state, but does not cover its name, as tf/net/ does with the state net.
+         * @description It needs no fencing token, and deletes keys of any lease. A deleted key keeps its watermark. It keeps its owning lease until that lease's present holders can no longer write. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full. 400: the prefix matches keys of a stored Terraform state, but does not cover its name, as tf/net/ does with the state net. Or the deletion would take only a part of a state, such as one that was being saved at as_of.
          */
         post: operations["deletePrefix"];
         delete?: never;

@@ -84,7 +84,8 @@ func keyCalls() []Call {
 				"A deleted key keeps its watermark. It keeps its owning lease until that lease's present holders can no longer write. " +
 				"One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. " +
 				"Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full. " +
-				"400: the prefix matches keys of a stored Terraform state, but does not cover its name, as tf/net/ does with the state net.",
+				"400: the prefix matches keys of a stored Terraform state, but does not cover its name, as tf/net/ does with the state net. " +
+				"Or the deletion would take only a part of a state, such as one that was being saved at as_of.",
 			Request: wire.DeletePrefixRequest{Prefix: "reports/", DryRun: true},
 			Answer: wire.DeletedPrefix{
 				Count: 1, Bytes: 5, AsOf: 58, DryRun: true, Keys: []wire.MatchedKey{{Key: "reports/today", Version: 57, Bytes: 5, Lease: "jobs/nightly"}},

@@ -17,13 +17,15 @@ import (
 // tf/net/ means the states below it, such as tf/net/prod, but that prefix matches the keys of tf/net, too.
 
 // protectTerraformState checks one step of a deletion at the leader, before the step is proposed. It refuses a new step
-// whose prefix matches keys of a Terraform state without covering its name. If the step has been decided before, it
-// returns that outcome, and the caller must not propose the step again.
+// whose prefix matches keys of a Terraform state without covering its name, or that would delete only a part of a state
+// (wholestates.go). If the step has been decided before, it returns that outcome, and the caller must not propose the
+// step again.
 //
 // If the step has no AsOf, it gets the index of the check. So it keeps a Terraform state that is saved between the
 // check and the step.
 func (s *Service) protectTerraformState(ctx context.Context, a Attempt, step *fsmpb.DeletePrefix) (decided *fsmpb.Outcome, err error) {
-	if _, ok := uncoveredName(step.Prefix); !ok {
+	mayMatchStates := strings.HasPrefix(step.Prefix, statePrefix) || strings.HasPrefix(statePrefix, step.Prefix)
+	if !mayMatchStates {
 		return nil, nil
 	}
 	var index uint64
@@ -45,7 +47,7 @@ func (s *Service) protectTerraformState(ctx context.Context, a Attempt, step *fs
 	case step.AsOf == 0:
 		step.AsOf = index
 	}
-	return nil, nil
+	return nil, s.checkStatesStayWhole(ctx, step)
 }
 
 // checkTerraformState refuses a prefix that matches keys of a stored Terraform state without covering its name. Only
@@ -61,7 +63,7 @@ func checkTerraformState(state *fsm.State, prefix string) error {
 			continue
 		}
 		if k, ok := state.Key(key); ok && k.Present && k.Lease == name {
-			return problem.Invalid("prefix", "would also destroy the Terraform state "+strconv.Quote(strings.TrimPrefix(name, statePrefix))+
+			return problem.Invalid("prefix", "would also destroy the Terraform state "+quotedState(name)+
 				", which is stored in keys with this prefix. Delete each state below it by its own name: see docs/guide/terraform.md")
 		}
 	}

@@ -89,16 +89,19 @@ func (w writer) deleteStates(ctx context.Context, d service.Digest, onlyEarlier 
 		return r, err
 	}
 	lastKeyOp := deleteOp(w.Name+lastKey, versionOf(inv.last))
+	keepNewest := false
 	if onlyEarlier {
 		const newest = 0
 		// Refuse if the newest state is damaged, because the earlier ones are then all that is left.
-		if _, err := w.backend.read(ctx, w.Request, newest); err != nil && codeOf(err) != wire.CodeNotFound {
+		_, err := w.backend.read(ctx, w.Request, newest)
+		if err != nil && codeOf(err) != wire.CodeNotFound {
 			return r, err
 		}
+		keepNewest = err == nil                   // an interrupted deletion by prefix leaves only earlier states
 		lastKeyOp.Kind = fsmpb.WriteOp_KIND_FENCE // keep lastKey, and only check its version
 	}
 	// Delete all slots or, with onlyEarlier, all but that of the newest state.
-	ops := inv.deleteOps(func(sl *slot) bool { return !onlyEarlier || slices.Index(inv.runs, sl) != 0 })
+	ops := inv.deleteOps(func(sl *slot) bool { return !keepNewest || slices.Index(inv.runs, sl) != 0 })
 	return w.writeOnce(ctx, w.Attempt, d, append(ops, lastKeyOp, deleteOp(w.Name+nextKey, versionOf(inv.next))))
 }
 

@@ -85,13 +85,13 @@ func findState(s *fsm.State, name string, back int) (*State, error) {
 		back--
 	}
 	if last == nil && len(runs) > 0 {
-		// A compressed state is always written with lastKey, so somebody has deleted lastKey. An interrupted deletion
-		// by prefix does that first, and may have deleted the newest states too. So report number 0 as damaged, and
-		// count runs[0] as number 1.
+		// A compressed state is always written with lastKey, so somebody has deleted lastKey. A deletion by prefix
+		// does that first, and may take further steps for the other keys. So number 0 is gone. The newest heads may be
+		// gone too, so count runs[0] as number 1.
 		if _, compressed := headerOf(runs[0]); compressed {
 			back--
 			if back < 0 {
-				return nil, fmt.Errorf("its part %q was deleted", name+lastKey)
+				return nil, nil
 			}
 		}
 	}

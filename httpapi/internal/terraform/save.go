@@ -99,11 +99,13 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 		holder                *fsm.Holder
 		inv                   *inventory
 		decided, plainDecided *fsmpb.Outcome // the remembered outcomes of id and plainID, or nil
+		newest                *State         // nil if there is no state, or it has lost a part
 	)
 	// newestToken returns the token of the caller's latest remembered lock with this ID, or 0.
 	if r.Meta, err = s.backend.service.Read(ctx, s.Attempt, service.LinearizableRead, func(state *fsm.State) {
 		holder, inv, decided = state.LastHolder(s.Name), takeInventory(state, s.Name), state.Decided(s.caller.Principal, s.id)
 		s.token, plainDecided = newestToken(state, s.caller, s.Name, s.lock), state.Decided(s.caller.Principal, s.plainID)
+		newest, _ = findState(state, s.Name, 0)
 	}); err != nil {
 		return r, err
 	}
@@ -112,7 +114,9 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 	if s.lockValid {
 		s.token = holder.Token
 	}
-	r.Value = s.savedBefore(inv, decided, plainDecided)
+	if newest != nil { // otherwise, what an earlier attempt has saved can't be read any more
+		r.Value = s.savedBefore(inv, decided, plainDecided)
+	}
 	if r.Value != nil {
 		return r, nil
 	}

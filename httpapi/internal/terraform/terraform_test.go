@@ -199,7 +199,7 @@ func TestAnEarlierStateNeverPassesForTheNewest(t *testing.T) {
 	l.run("B", []byte("{ }"))
 	l.byHand(deleteOp(name+lastKey, nil))
 	l.byHand(deleteOp(headKey(name, 1), nil))
-	if got, err := l.get(0); codeOf(err) != wire.CodeInternal {
+	if got, err := l.get(0); codeOf(err) != wire.CodeNotFound {
 		t.Errorf("got %q, %v", got, err)
 	}
 	if got, err := l.get(1); string(got) != "{}" {

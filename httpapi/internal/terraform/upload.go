@@ -44,6 +44,8 @@ type upload struct {
 	sum            uint32 // the checksum of those parts
 	began          bool   // whether begin has tried to write nextKey
 	nextKeyVersion uint64 // the version of nextKey that begin wrote; 0 until then
+
+	expectParts []*fsmpb.WriteOp // make the last write fail if a part was deleted or changed since add wrote it
 }
 
 // newUpload chooses the slot and the format for a state of the given size. It refuses the state in two cases: it must
@@ -134,12 +136,17 @@ func (u *upload) add(ctx context.Context, part []byte) error {
 			return err
 		}
 	}
-	ops := []*fsmpb.WriteOp{putOp(partKey(u.slot.key, number), part, anyVersion()), expectOp(u.Name+nextKey, new(u.nextKeyVersion))}
+	key := partKey(u.slot.key, number)
+	ops := []*fsmpb.WriteOp{putOp(key, part, anyVersion()), expectOp(u.Name+nextKey, new(u.nextKeyVersion))}
 	if !u.compress { // a leader of an older version ignores nextKey, so also check that the slot still has no head
 		ops = append(ops, expectOp(u.slot.key, noValue()))
 	}
-	_, err := u.write(ctx, ops...)
-	return err
+	r, err := u.write(ctx, ops...)
+	if err != nil {
+		return err
+	}
+	u.expectParts = append(u.expectParts, expectOp(key, new(r.Value.Version)))
+	return nil
 }
 
 // begin claims the name by writing nextKey. The same write empties the slot, and deletes the parts that unfinished
@@ -163,6 +170,7 @@ func (u *upload) commitOps(contentType string) []*fsmpb.WriteOp {
 	head, next := putOp(u.slot.key, u.head, noValue()), deleteOp(u.Name+nextKey, new(u.nextKeyVersion))
 	head.ContentType = contentType
 	ops := []*fsmpb.WriteOp{head, next, putOp(u.Name+lastKey, []byte(u.slot.key), versionOf(u.inv.last))}
+	ops = append(ops, u.expectParts...)
 	if !u.began { // the state has only one part, so begin has not run: empty the slot in this write
 		head.IfVersion, next.IfVersion = versionOf(u.slot.head), versionOf(u.inv.next)
 		for _, k := range u.slot.parts {
