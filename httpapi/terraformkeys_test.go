@@ -147,11 +147,27 @@ func TestAnEmptyUploadKeepsTheState(t *testing.T) {
 	a := newAPI(t)
 	a.saveState("demo")
 
-	a.do("POST", "/tf/demo?ID=A", "").is(400, "invalid_request").has("field", "body")
-	a.chunked("POST", "/tf/demo?ID=A", "").is(400, "invalid_request").has("field", "body")
+	for _, body := range []string{
+		"", "\n", " \t\r\n", "null", "null\n", " null ", "null\r\n", "null\nnull\n", strings.Repeat(" ", 1<<20),
+		"\xef\xbb\xbf", "\xef\xbb\xbfnull\r\n", // UTF-8 with a byte order mark
+		"\xff\xfe", "\xff\xfe\r\x00\n\x00", "\xff\xfen\x00u\x00l\x00l\x00\r\x00\n\x00", "\xfe\xff\x00n\x00u\x00l\x00l", // UTF-16
+	} {
+		t.Run(fmt.Sprintf("%.20q", body), func(t *testing.T) {
+			a.t = t
+			a.do("POST", "/tf/demo?ID=A", body).is(400, "invalid_request").has("field", "body")
+			a.chunked("POST", "/tf/demo?ID=A", body).is(400, "invalid_request").has("field", "body")
 
-	a.wantStates("demo")
-	a.do("POST", "/tf/demo?ID=A", "\n").is(200, "")
+			a.wantStates("demo")
+		})
+	}
+}
+
+func TestAnUploadThatHasMoreThanWhiteSpaceOrNullIsAccepted(t *testing.T) {
+	a := newAPI(t)
+	a.saveState("demo")
+	for _, body := range []string{"{}", " {\"check_results\": null}\r\n", "\xef\xbb\xbf{}", "\xff\xfe{\x00}\x00", "nul", "null{}", "\x1f\x8b\x00"} {
+		a.do("POST", "/tf/demo?ID=A", body).is(200, "")
+	}
 }
 
 func TestAfterAcceptsTheKeysOfTheLongestStateName(t *testing.T) {

@@ -102,13 +102,14 @@ func TestStatesAtTheLimit(t *testing.T) {
 		{1 << 40, -1, 413},
 		{1 << 40, 1 << 40, 413},
 	} {
-		if resp, got := sendState(t, "POST", url+"?ID=A", io.LimitReader(spaces{}, c.size), c.length); resp.StatusCode != c.want {
+		state := io.LimitReader(io.MultiReader(strings.NewReader("{}"), spaces{}), c.size)
+		if resp, got := sendState(t, "POST", url+"?ID=A", state, c.length); resp.StatusCode != c.want {
 			t.Errorf("%+v: got %s: %s", c, resp.Status, got)
 		}
 	}
 	for _, encoding := range []string{"identity", ""} { // without one, Go asks for gzip, as in Terraform
 		resp, got := sendState(t, "GET", url, nil, 0, "Accept-Encoding", encoding)
-		if len(got) != terraform.StateBytes || len(bytes.TrimSpace(got)) != 0 || resp.Uncompressed != (encoding == "") {
+		if len(got) != terraform.StateBytes || string(bytes.TrimSpace(got)) != "{}" || resp.Uncompressed != (encoding == "") {
 			t.Errorf("%q: got %s with %d bytes, compressed: %v", encoding, resp.Status, len(got), resp.Uncompressed)
 		}
 	}

@@ -87,7 +87,7 @@ export interface paths {
         put?: never;
         /**
          * Save a state under its lock
-         * @description Up to 43 MiB, which fits an encrypted state of 32 MiB. The body is stored as it is, whether it is JSON or not, but must not be empty. A repetition succeeds without effect. 409 lease_lost: the lock has ended, and the state was not saved.
+         * @description Up to 43 MiB, which fits an encrypted state of 32 MiB. The body is stored as it is, whether it is JSON or not, but must not be empty, only white space, or null. A repetition succeeds without effect. 409 lease_lost: the lock has ended, and the state was not saved.
          */
         post: operations["putState"];
         /**

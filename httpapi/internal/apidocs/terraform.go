@@ -26,7 +26,7 @@ func terraformCalls() []Call {
 			ID:          "putState",
 			Tag:         "Terraform",
 			Summary:     "Save a state under its lock",
-			Description: "Up to 43 MiB, which fits an encrypted state of 32 MiB. The body is stored as it is, whether it is JSON or not, but must not be empty. A repetition succeeds without effect. 409 lease_lost: the lock has ended, and the state was not saved.",
+			Description: "Up to 43 MiB, which fits an encrypted state of 32 MiB. The body is stored as it is, whether it is JSON or not, but must not be empty, only white space, or null. A repetition succeeds without effect. 409 lease_lost: the lock has ended, and the state was not saved.",
 			Request:     ContentTypeJSON,
 			Answer:      wire.Put{Key: "tf/network/0", Version: 57, Watermark: 41},
 			Problems:    append([]wire.Code{wire.CodeLeaseLost}, writeProblems()...),
