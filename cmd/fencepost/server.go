@@ -92,7 +92,7 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 	options.Number(f, &limits.ClientRate, "max-client-rate", 0, options.MaxCount, "requests a second of one client; 0: any number")
 	options.Number(f, &node.WatchHistory, "watch-history", 1, options.MaxCount, "events that are kept to resume a watch, and as many renewals; fewer if they average more than 1 KiB")
 	options.Size(f, &node.MaxHistoryBytes, "max-history-bytes", 0, cluster.MaxHistoryBytes, "disk space for past holders and refused writes: from 16MiB to 2GiB, or 0 to keep none")
-	f.StringVar(&cfg.MemoryLimit, "memory-limit", "", "try to use no more memory than this, such as 512MiB: values are refused at 60 % of it, leases at 75 %; without it, 90 % of the control group's limit")
+	f.StringVar(&cfg.MemoryLimit, "memory-limit", "", "try to use no more memory than this, such as 512MiB: values are refused at 60 % of it, leases at 75 %; without it, 90 % of the control group's limit or of the machine's memory")
 	f.StringVar(&cfg.HTTPTLS.ClientCA, "tls-client-ca", "", "PEM file with CA certificates; every client of the API, other nodes too, then needs a certificate signed by one of these CAs")
 	options.Declare(f, "tls-client-ca", options.File, options.CA, options.SafetyCheck)
 	f.StringVar(&cfg.RaftTLS.Cert, "raft-tls-cert", "", "PEM file of this node's certificate for Raft")

@@ -16,9 +16,9 @@ import (
 )
 
 // limitMemory sets Go's soft memory limit, near which the garbage collector works harder. The limit is GOMEMLIMIT if
-// that is set, or else --memory-limit, or else 90 % of the control group's limit. cgroupBytes is 0 if there is none.
-func limitMemory(flagValue string, cgroupBytes int64) error {
-	limit := cgroupBytes / 10 * 9
+// that is set, or else --memory-limit, or else 90 % of usableBytes, which is 0 if it is unknown.
+func limitMemory(flagValue string, usableBytes uint64) error {
+	limit := int64(usableBytes / 10 * 9)
 	if flagValue != "" {
 		var err error
 		if limit, err = parseBytes(flagValue); err != nil {
@@ -44,15 +44,14 @@ func parseBytes(s string) (int64, error) {
 	return int64(n), nil
 }
 
-// cgroupLimit returns the lowest memory limit of the process's control group and its ancestors, or 0 if there is none.
-// It considers only version 2 of control groups.
-func cgroupLimit() int64 {
-	// This file exists only in version 2. Without the check, the library memlimit would also read version 1.
-	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err != nil {
-		return 0
+// usableMemory returns how many bytes the process can use: the limit of its control group or, without one, the
+// machine's memory. It returns 0 if neither is known.
+func usableMemory(fromCgroup, fromMachine memlimit.Provider) uint64 {
+	usable, _ := memlimit.ApplyFallback(fromCgroup, fromMachine)()
+	if machine, err := fromMachine(); err == nil { // a control group's limit may be more than the machine has
+		return min(usable, machine)
 	}
-	limit, _ := memlimit.FromCgroup() // 0 if there is none, or it can't be read
-	return int64(limit)
+	return usable
 }
 
 // memoryUse returns the size of the live heap, and how large it may grow: three quarters of the memory limit. Both

@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 func TestMemoryLimit(t *testing.T) {
@@ -49,14 +51,27 @@ func TestMemoryUse(t *testing.T) {
 	runtime.KeepAlive(held)
 }
 
-func TestMemoryLimitOfTheControlGroup(t *testing.T) {
+func TestTheDefaultMemoryLimit(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	t.Setenv("GOMEMLIMIT", "")
-	for cgroup, want := range map[int64]int64{0: math.MaxInt64, 10 << 30: 9 << 30} {
+	fails := func(err error) memlimit.Provider { return func() (uint64, error) { return 0, err } }
+	small, large := memlimit.Limit(10<<30), memlimit.Limit(20<<30)
+	for name, c := range map[string]struct {
+		cgroup, machine memlimit.Provider
+		want            int64
+	}{
+		"a group's limit":          {small, large, 9 << 30},
+		"a limit above the memory": {large, small, 9 << 30},
+		"a group without a limit":  {fails(memlimit.ErrNoLimit), large, 18 << 30},
+		"no group":                 {fails(memlimit.ErrNoCgroup), large, 18 << 30},
+		"macOS":                    {fails(memlimit.ErrCgroupsNotSupported), large, 18 << 30},
+		"an unknown machine":       {small, fails(memlimit.ErrNoLimit), 9 << 30},
+		"nothing is known":         {fails(memlimit.ErrNoCgroup), fails(memlimit.ErrNoLimit), math.MaxInt64},
+	} {
 		debug.SetMemoryLimit(math.MaxInt64)
-		err := limitMemory("", cgroup)
-		if got := debug.SetMemoryLimit(-1); err != nil || got != want {
-			t.Errorf("in a group of %d bytes: limit %d, error %v; want %d", cgroup, got, err, want)
+		err := limitMemory("", usableMemory(c.cgroup, c.machine))
+		if got := debug.SetMemoryLimit(-1); err != nil || got != c.want {
+			t.Errorf("%s: limit %d, error %v; want %d", name, got, err, c.want)
 		}
 	}
 }

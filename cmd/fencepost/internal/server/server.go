@@ -15,6 +15,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -58,7 +59,7 @@ type Log struct {
 // global sink for Raft's metrics. If the node can't continue safely, it exits the process with exitBroken.
 func Run(ctx context.Context, c Config, writer *logwriter.Writer) error {
 	c.setSingleNodeDefaults()
-	if err := limitMemory(c.MemoryLimit, cgroupLimit()); err != nil {
+	if err := limitMemory(c.MemoryLimit, usableMemory(memlimit.FromCgroup, memlimit.FromSystem)); err != nil {
 		return err
 	}
 	writer.SetJSON(c.Log.JSON)

@@ -71,7 +71,7 @@ func listQuotas(p *markdown.Page, l service.Limits, c cluster.Config) {
 	p.Table("what", "default", "flag", "note")
 	p.Row("leases, held or recently ended", showCount(c.MaxLeases), "`--max-leases`", "one principal gets half")
 	p.Row("keys and values", showBytes(c.MaxDataBytes), "`--max-data-bytes`", "includes the records of deleted keys")
-	p.Row("memory", "from the cgroup", "`--memory-limit`", "see [sizing](../operations/sizing.md)")
+	p.Row("memory", "90 % of the cgroup's or the machine's", "`--memory-limit`", "see [sizing](../operations/sizing.md)")
 	p.Row("remembered requests", showCount(c.MaxRequests), "`--max-requests`", "one principal gets half; "+showCount(c.ReservedRequests)+" more are reserved for requests that make room, and another 10,000 for an admin's deletions by prefix and unblocking")
 	p.Row("waiters for one lease", showCount(c.MaxQueue), "`--max-queue`", "a read shows the first "+showCount(service.WaitersShown))
 	p.Row("waiters in all", showCount(c.MaxWaiters), "`--max-waiters`", "")
