@@ -16,6 +16,7 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
 )
 
@@ -63,6 +64,7 @@ func (i backupInfo) print(env *environment, label string) error {
 
 func newSnapshotSaveCommand(env *environment) *cobra.Command {
 	var keep int
+	var yes bool
 	c := &cobra.Command{
 		Use: "save {FILE | DIRECTORY --keep N}", Short: "Save a backup of all keys to a file", Args: arguments(1, "FILE"),
 		Long: `Save a backup of all keys to a file, while the cluster goes on working.
@@ -71,6 +73,10 @@ The file appears only when the backup is complete and checked. Leases are not pa
 backup. --timeout is how long the connection may be silent, not how long the backup takes.
 An existing file keeps its owner, group and mode, and symbolic links are followed.
 If it is another cluster's backup, it is kept as FILE.ID, with that cluster's id.
+If it is no backup, and not empty, it is kept as FILE.unreadable.
+
+If standard input and standard error are a terminal, the command refuses a file that is no
+backup, and asks before it replaces a backup of this cluster.
 
 With - as FILE, the backup goes to standard output and the summary to standard error.
 Pipes and devices are written to as they are. The exit code is 0 only for a whole backup:
@@ -93,26 +99,42 @@ At the end, the command tells the cluster that the backup is saved, for its metr
 				return err
 			}
 			defer c.Close()
-			return env.saveBackup(cmd.Context(), c, args[0], keep)
+			files := env.backups()
+			files.AtTerminal = stream.IsTerminal(env.stdin) && stream.IsTerminal(env.stderr)
+			if !yes {
+				files.ConfirmReplacing = env.confirmReplacing
+			}
+			return env.saveBackup(cmd.Context(), c, files, args[0], keep)
 		},
 	}
 	options.Number(c.Flags(), &keep, "keep", 1, 100_000, "save into a directory, and keep this many backups there")
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask before replacing a backup of this cluster")
 	return c
+}
+
+// confirmReplacing asks whether a save may replace old, the backup at path. It asks on stderr, because stdout may be
+// redirected.
+func (e *environment) confirmReplacing(ctx context.Context, path string, old *fsmpb.BackupHeader) bool {
+	taken := time.UnixMilli(old.TakenUnixMs).UTC().Format(time.RFC3339)
+	fmt.Fprintf(e.stderr, "%s is a backup of this cluster, taken %s.\nSaving replaces it, so the keys that were deleted or changed since then can't be restored from it.\n", path, taken)
+	promptEnv := *e
+	promptEnv.stdout = e.stderr
+	return askToConfirm(ctx, &promptEnv)
 }
 
 // saveBackup downloads a backup to the file path, and prints its summary. If keep is not 0, path is a directory
 // instead: the backup gets a new file there, and only the newest keep backups remain.
-func (e *environment) saveBackup(ctx context.Context, c *client.Client, path string, keep int) (err error) {
+func (e *environment) saveBackup(ctx context.Context, c *client.Client, files backupfile.Files, path string, keep int) (err error) {
 	var backup *fsm.Backup
 	if keep > 0 {
-		path, backup, err = e.backups().SaveInto(ctx, c, path) // path becomes that of the new file
+		path, backup, err = files.SaveInto(ctx, c, path) // path becomes that of the new file
 	} else {
-		backup, err = e.backups().Save(ctx, c, path)
+		backup, err = files.Save(ctx, c, path)
 	}
 	if err != nil {
 		return err
 	}
-	e.backups().ReportSaved(ctx, c, path, backup)
+	files.ReportSaved(ctx, c, path, backup)
 	if keep > 0 {
 		// Prune deletes the older backups. If that fails, only warn. If the command failed instead, a scheduler might
 		// run it again and again, and the new backups would soon replace all older ones.

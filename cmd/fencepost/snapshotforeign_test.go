@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"net/http"
 	"os"
@@ -40,7 +41,7 @@ func filesIn(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-func TestSaveKeepsAnotherClustersBackup(t *testing.T) {
+func TestSaveKeepsAFileThatIsNoBackupOfThisCluster(t *testing.T) {
 	t.Parallel()
 	type files = map[string]string
 	fresh := emptyBackup(t, "new", 2)
@@ -62,8 +63,14 @@ func TestSaveKeepsAnotherClustersBackup(t *testing.T) {
 		"an id like a path": {before: files{"b": oddID}, want: files{"b": fresh, "b.___x": oddID}, keptAs: "b.___x"},
 		"a failed download": {before: files{"b": lost}, want: files{"b": lost}, cutOff: true},
 		"the same cluster":  {before: files{"b": emptyBackup(t, "new", 1)}, want: files{"b": fresh}},
-		"no backup":         {before: files{"b": "text"}, want: files{"b": fresh}},
-		"an empty file":     {before: files{"b": ""}, want: files{"b": fresh}},
+		"no backup":         {before: files{"b": "text"}, want: files{"b": fresh, "b.unreadable": "text"}, keptAs: "b.unreadable"},
+		"no backup again": {
+			before: files{"b": "second", "b.unreadable": "first"},
+			want:   files{"b": fresh, "b.unreadable": "first", "b.unreadable.2": "second"},
+			keptAs: "b.unreadable.2",
+		},
+		"a damaged backup": {before: files{"b": lost[:20]}, want: files{"b": fresh, "b.unreadable": lost[:20]}, keptAs: "b.unreadable"},
+		"an empty file":    {before: files{"b": ""}, want: files{"b": fresh}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -103,5 +110,31 @@ func TestSaveKeepsAnotherClustersBackup(t *testing.T) {
 				t.Errorf("the command names %q, want %q: %s", got, tt.keptAs, stderr)
 			}
 		})
+	}
+}
+
+func TestSaveSetsAsideAtMostAHundredFiles(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	path := filepath.Join(dir, "b")
+	node := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/snapshot": func(w http.ResponseWriter, _ *http.Request) {
+		w.Write([]byte(emptyBackup(t, "new", 1)))
+	}})
+	write := func(n int) {
+		if err := os.WriteFile(path, fmt.Append(nil, n), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for n := range 100 {
+		write(n)
+		expectCommand(t, nil, exitDone, "it is kept as", "snapshot", "save", path, "--endpoints", node.URL)
+	}
+	write(100)
+	before := filesIn(t, dir)
+
+	expectCommand(t, nil, exitRefused, "b.unreadable.100", "snapshot", "save", path, "--endpoints", node.URL)
+
+	if got := filesIn(t, dir); len(got) != 101 || !maps.Equal(got, before) {
+		t.Errorf("got %q, want the 101 files from before", got)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
 )
 
@@ -27,6 +28,10 @@ type Files struct {
 	Stdout, Stderr io.Writer     // progress is printed to Stderr
 	Timeout        time.Duration // how long a node may be unresponsive
 	Warn           func(format string, args ...any)
+
+	AtTerminal bool // a user is there, who can correct a file's name or answer a question
+	// ConfirmReplacing asks that user whether a save may replace old, the backup at path. If it is nil, a save may.
+	ConfirmReplacing func(ctx context.Context, path string, old *fsmpb.BackupHeader) bool
 }
 
 // Save downloads a backup to path, and verifies it on the way. If path is a regular file or doesn't exist, Save
@@ -85,7 +90,7 @@ func (files Files) streamBackup(ctx context.Context, c *client.Client, to io.Wri
 }
 
 // replaceWithBackup downloads a backup into a temporary file, and moves that to path once it is complete. The new
-// file keeps the owner and mode of the one that it replaces. Another cluster's backup at path is renamed, not replaced.
+// file keeps the owner and mode of the one that it replaces. makeWay decides what becomes of that one.
 func (files Files) replaceWithBackup(ctx context.Context, c *client.Client, path string) (*fsm.Backup, error) {
 	f, err := datadir.NewReplacement(path)
 	if err != nil {
@@ -96,28 +101,24 @@ func (files Files) replaceWithBackup(ctx context.Context, c *client.Client, path
 	if err != nil {
 		return nil, err
 	}
-	if runtime.GOOS != "windows" { // Windows has no owner and mode to keep
-		files.keepAccess(f, path)
+	hasMode := runtime.GOOS != "windows" // Windows has no owner and mode to keep
+	if hasMode {
+		if err := f.KeepAccess(); err != nil { // a failure is not worth losing the backup
+			files.Warn("%v; only its owner can read the new backup", err)
+		}
 	}
 	// Flush before the old file is renamed. If the disk turns out to be full, that file then still has its name.
 	if err := f.Sync(); err != nil {
 		return nil, err
 	}
-	if err := files.setAsideForeign(path, b.Header.ClusterId); err != nil {
+	if err := files.makeWay(ctx, path, b.Header.ClusterId); err != nil {
 		return nil, fmt.Errorf("the new backup is not saved: %w", err)
 	}
-	return b, f.Commit()
-}
-
-// keepAccess gives f the owner and mode of the file at path, which it will replace.
-func (files Files) keepAccess(f *datadir.Replacement, path string) {
-	if err := f.KeepAccess(); err != nil { // a failure is not worth losing the backup
-		files.Warn("%v; only its owner can read the new backup", err)
-	}
 	const readableByAll = 0o004
-	if info, err := f.Stat(); err == nil && info.Mode().Perm()&readableByAll != 0 {
+	if info, err := f.Stat(); hasMode && err == nil && info.Mode().Perm()&readableByAll != 0 {
 		files.Warn("%s keeps its mode %o, so all users can read the values in it", path, info.Mode().Perm())
 	}
+	return b, f.Commit()
 }
 
 // download copies a backup from the cluster to a writer, and verifies it on the way. It fails if the node sends

@@ -1,6 +1,7 @@
 package backupfile
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,65 +9,84 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
 )
 
-// This file keeps a save from overwriting another cluster's backup. After a cluster is lost, its last backup may be the
-// only copy of its keys. A nightly job, or a user who types "save" for "restore", would replace that with a backup of
-// the new, empty cluster.
+// This file keeps a save from destroying the file that it is given. Only a backup of the same cluster is ever replaced.
+//
+// After a cluster is lost, its last backup may be the only copy of its keys. A nightly job would replace that with a
+// backup of the new, empty cluster. A file that is no backup may be a damaged one, or was named by mistake. And a user
+// who types "save" for "restore" would replace the backup that has the keys which they want back.
 
-// setAsideForeign renames the file at path, and warns of that, if it is a backup of a cluster other than clusterID. The
-// new name is the old one, followed by the other cluster's id. If path is a symbolic link, its target is renamed.
-// A file that can't be read may be such a backup, too, and gets the suffix "unreadable".
-func (files Files) setAsideForeign(path, clusterID string) error {
+const (
+	// maxSetAside is the most files that are kept under one name, such as FILE.unreadable, with its numbered variants.
+	maxSetAside = 100
+	// unreadableSuffix is for a file that can't be read as a backup.
+	unreadableSuffix = "unreadable"
+)
+
+// makeWay prepares the replacement of the file at path by a backup of the cluster clusterID. If path is a symbolic
+// link, that concerns its target.
+//
+//   - A backup of that cluster stays, to be replaced. At a terminal, the user must confirm that.
+//   - Another cluster's backup is renamed, with that cluster's id as a suffix.
+//   - Any other file that is not empty is renamed, too. But at a terminal, one that is no backup is refused.
+func (files Files) makeWay(ctx context.Context, path, clusterID string) error {
 	target, err := datadir.RegularFile(path)
 	if err != nil {
 		return err
 	}
-	other, readErr := clusterOfFile(target)
-	if readErr != nil {
-		kept, err := renameToUnused(target, target+".unreadable")
-		if err != nil {
-			return fmt.Errorf("%s may be a backup of another cluster (%w), and renaming it failed: %w", path, readErr, err)
-		}
-		files.Warn("%s may have been a backup of another cluster (%v): it is kept as %s", path, readErr, kept)
+	old, err := headerOfFile(target)
+	_, readFailed := errors.AsType[*fs.PathError](err)
+	switch {
+	case readFailed:
+		return files.setAside(target, unreadableSuffix, fmt.Sprintf("%s may be a backup of another cluster (%v)", path, err))
+	case err != nil && files.AtTerminal:
+		return fmt.Errorf("%s exists, and is no backup, or a damaged one: name another file, or move that one away", path)
+	case err != nil:
+		return files.setAside(target, unreadableSuffix, path+" is no backup, or a damaged one")
+	case old == nil:
 		return nil
+	case old.ClusterId != clusterID:
+		return files.setAside(target, clusterInName(old.ClusterId), path+" is a backup of another cluster, "+old.ClusterId)
+	case files.AtTerminal && files.ConfirmReplacing != nil && !files.ConfirmReplacing(ctx, path, old):
+		return fmt.Errorf("the answer was not yes, so %s is unchanged. To bring back its keys, see 'fencepost snapshot restore --help'", path)
 	}
-	if other == "" || other == clusterID {
-		return nil
-	}
-	kept, err := renameToUnused(target, target+"."+clusterInName(other))
-	if err != nil {
-		return fmt.Errorf("%s is a backup of another cluster, %s, and renaming it failed: %w", path, other, err)
-	}
-	files.Warn("%s was a backup of another cluster, %s: it is kept as %s", path, other, kept)
 	return nil
 }
 
-// clusterOfFile returns the cluster id in the header of the backup at path. It returns "" if the file is missing or
-// is no backup, and an error if it can't be read.
-func clusterOfFile(path string) (string, error) {
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
+// setAside renames the file at path by adding a suffix, and warns of that. why begins the warning or the error.
+func (files Files) setAside(path, suffix, why string) error {
+	kept, err := renameToUnused(path, path+"."+suffix)
 	if err != nil {
-		return "", err
+		return fmt.Errorf("%s, and renaming it failed: %w", why, err)
+	}
+	files.Warn("%s: it is kept as %s", why, kept)
+	return nil
+}
+
+// headerOfFile returns the header of the backup at path. It returns nil and no error if the file is missing or empty.
+// The error is an *fs.PathError if the file can't be read, and any other if it is no backup.
+func headerOfFile(path string) (*fsmpb.BackupHeader, error) {
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+		return nil, nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
 	}
 	defer f.Close()
-	header, err := fsm.PeekBackup(f)
-	if _, readFailed := errors.AsType[*fs.PathError](err); readFailed {
-		return "", err
-	}
-	return header.GetClusterId(), nil
+	return fsm.PeekBackup(f)
 }
 
 // renameToUnused renames a file to name or, if that is taken, to name.2, name.3 and so on. It returns the name that it
-// has used.
+// has used, and fails if maxSetAside names are taken.
 //
 // A rename overwrites its destination, so the name is first reserved by creating an empty file. A hard link would need
 // no reservation, but many file systems that hold backups have no hard links.
 func renameToUnused(path, name string) (string, error) {
-	for n := 1; ; n++ {
+	for n := 1; n <= maxSetAside; n++ {
 		candidate := name
 		if n > 1 {
 			candidate = fmt.Sprintf("%s.%d", name, n)
@@ -84,4 +104,5 @@ func renameToUnused(path, name string) (string, error) {
 		}
 		return candidate, nil
 	}
+	return "", fmt.Errorf("the names %s to %[1]s.%d are all taken: delete or move some of those files", name, maxSetAside)
 }

@@ -26,7 +26,7 @@ func TestAFileThatCannotBeReadIsKept(t *testing.T) {
 		const nobody = 65534
 		runtime.LockOSThread()    // the thread ends with this goroutine
 		_ = unix.Setfsuid(nobody) // root could read the file; for other users, this does nothing
-		result <- files.setAsideForeign(path, "new")
+		result <- files.makeWay(t.Context(), path, "new")
 	}()
 
 	if err := <-result; err != nil {
