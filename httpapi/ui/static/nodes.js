@@ -26,7 +26,8 @@ function verdict(c) {
 
 const behind = (c, n) => Math.max(0, (c.nodes.find(n => n.leader)?.applied_index ?? c.index) - n.applied_index)
 
-const answers = n => n.applied_index > 0 || n.last_contact_ms > 0
+// While a new cluster waits for a clock, no node has applied anything, so only the leader's limits show that it answers.
+const answers = n => n.applied_index > 0 || n.last_contact_ms > 0 || (store.cluster.index === 0 && store.cluster.limits?.some(l => l.node === n.name))
 
 function stateOf(n) {
 	if (!n.healthy) return answers(n) ? 'not ready' : 'down'

@@ -19,7 +19,7 @@ func absentHints(s *wire.Cluster) (lines []string) {
 		explained := slices.ContainsFunc(s.Problems, func(problem string) bool {
 			return strings.HasPrefix(problem, n.Name+" ") || strings.HasPrefix(problem, n.Name+":")
 		})
-		if s.Leader == "" || showsSignOfLife(n) || explained {
+		if s.Leader == "" || showsSignOfLife(s, n) || explained {
 			continue
 		}
 		lines = append(lines, fmt.Sprintf("HINT: %s is a member, but does not answer. If it is stopped, start it; if it exits, its log says why. "+

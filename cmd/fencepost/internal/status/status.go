@@ -47,10 +47,10 @@ func Print(w io.Writer, s *wire.Cluster) error {
 		if n.AppliedIndex > 0 {
 			behind = entriesBehind(max(s.Index, n.AppliedIndex) - n.AppliedIndex)
 		}
-		if !n.Leader && showsSignOfLife(n) {
+		if !n.Leader && showsSignOfLife(s, n) {
 			contact = display.Millis(n.LastContactMS) + " ago"
 		}
-		row := []string{n.Name, n.Role, nodeState(n), behind, contact, n.HTTPAddr, n.RaftAddr, n.Version}
+		row := []string{n.Name, n.Role, nodeState(s, n), behind, contact, n.HTTPAddr, n.RaftAddr, n.Version}
 		if hasPermissions {
 			row = append(row, cmp.Or(n.Permissions, "-"))
 		}
@@ -101,7 +101,7 @@ func otherPermissions(s *wire.Cluster) string {
 	var names []string
 	i := slices.IndexFunc(s.Nodes, func(n wire.Node) bool { return n.Leader })
 	for _, n := range s.Nodes {
-		if i >= 0 && n.Permissions != s.Nodes[i].Permissions && showsSignOfLife(n) {
+		if i >= 0 && n.Permissions != s.Nodes[i].Permissions && showsSignOfLife(s, n) {
 			names = append(names, n.Name)
 		}
 	}
@@ -117,7 +117,7 @@ func entriesBehind(n uint64) string {
 	return fmt.Sprintf("%d entries", n)
 }
 
-func nodeState(n wire.Node) string {
+func nodeState(s *wire.Cluster, n wire.Node) string {
 	switch {
 	case n.Leader && n.Healthy:
 		return "leader"
@@ -125,13 +125,18 @@ func nodeState(n wire.Node) string {
 		return "leader, UNHEALTHY"
 	case n.Healthy:
 		return "ok"
-	case showsSignOfLife(n): // it answers, but has lost contact with the leader, has not caught up, or should not lead
+	case showsSignOfLife(s, n): // it answers, but has lost contact with the leader, has not caught up, or should not lead
 		return "NOT READY"
 	}
 	return "DOWN"
 }
 
-func showsSignOfLife(n wire.Node) bool { return n.Healthy || n.AppliedIndex > 0 || n.LastContactMS > 0 }
+// showsSignOfLife reports whether a member has answered for the status. While a new cluster waits for a clock, no node
+// has applied anything, so only the leader's limits show that it has answered.
+func showsSignOfLife(s *wire.Cluster, n wire.Node) bool {
+	reportsLimits := slices.ContainsFunc(s.Limits, func(l wire.Limit) bool { return l.Node == n.Name })
+	return n.Healthy || n.AppliedIndex > 0 || n.LastContactMS > 0 || s.Index == 0 && reportsLimits
+}
 
 // Health returns a summary of the cluster's health, including how many more voters may fail, and reports whether a
 // majority of the voters is healthy.
@@ -153,7 +158,7 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 			if n.Healthy {
 				healthyVoters++
 			}
-			if showsSignOfLife(n) {
+			if showsSignOfLife(s, n) {
 				respondingVoters++
 			}
 		}

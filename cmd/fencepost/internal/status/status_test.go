@@ -39,7 +39,7 @@ func TestStatusWithoutAQuorum(t *testing.T) {
 	if got, quorum := Health(s); !strings.HasPrefix(got, "NO QUORUM: 0 of 3 voters are ready, 1 answer") || quorum {
 		t.Errorf("got %q, quorum %v", got, quorum)
 	}
-	if a, b := nodeState(alone), nodeState(s.Nodes[0]); a != "NOT READY" || b != "DOWN" {
+	if a, b := nodeState(s, alone), nodeState(s, s.Nodes[0]); a != "NOT READY" || b != "DOWN" {
 		t.Errorf("the one that answers is %q, and the one that does not %q", a, b)
 	}
 }
@@ -55,5 +55,17 @@ func TestStatusPromisesNoElectionIfThereAreProblems(t *testing.T) {
 		if err := Print(&got, s); err != nil || !strings.Contains(got.String(), want) {
 			t.Errorf("got %q, %v, want %q", got.String(), err, want)
 		}
+	}
+}
+
+func TestALeaderThatWaitsForItsClockCountsAsAnswering(t *testing.T) {
+	s := &wire.Cluster{
+		Leader:   "n1",
+		Nodes:    []wire.Node{{Name: "n1", Role: wire.RoleVoter, Leader: true}},
+		Limits:   []wire.Limit{{Node: "n1", Name: "max-leases", Max: 10}},
+		Problems: []string{"n1, n2: its clock shows 1970-01-01 00:00 UTC"},
+	}
+	if got, _ := Health(s); !strings.HasSuffix(got, "1 answer") || len(absentHints(s)) > 0 {
+		t.Errorf("got %q, and the hints %q", got, absentHints(s))
 	}
 }
