@@ -2,7 +2,7 @@
 
 A scope reaches code in three ways:
 
-- through a context variable, which asyncio tasks inherit, and threads don't;
+- through a context variable, which asyncio tasks inherit, and so do threads with -X thread_inherit_context=1;
 - "carried" by a SQLAlchemy session or connection that was created or checked out in the block;
 - for a block with all_threads=True, through the global _shared.
 
@@ -12,6 +12,8 @@ identifies a database. A "tainted" connection may have settings or locks that a 
 import contextlib
 import contextvars
 import os
+import sys
+import threading
 from collections.abc import Callable, Hashable, Iterator
 from typing import Protocol
 
@@ -50,6 +52,13 @@ def unsupported(vendor: str) -> ValueError:
     )
 
 
+class UnfencedBlock:
+    """One `unfenced` block. All copies of the context share this object, so they all see the block end."""
+
+    def __init__(self) -> None:
+        self.ended = False
+
+
 class Scope:
     """One `fenced` block. The tasks, sessions and connections that began inside the block keep its Scope, which refuses
     them after the block."""
@@ -63,16 +72,30 @@ class Scope:
         self.stale = False  # the guard has refused the token as stale
         self.carried = False  # a session or a connection has this scope, and can carry it to other contexts
         self.left_elsewhere = False  # the block was left in a different contextvars context, which had not entered it
+        self.began_in: tuple[UnfencedBlock, ...] = ()  # the `unfenced` blocks around this one, which don't turn it off
 
     def check(self) -> None:
         """Raises if the lease is lost, or the block has ended."""
         if lost := self.grant.loss():
-            raise lost
+            raise type(lost)(f"{lost}{self._advice_for_threads()}")
         if self.ended:
             raise RuntimeError(
                 f"this task, session, connection or transaction began in a fenced block of lease {self.grant.name}, which has ended: "
-                "finish the work inside the block"
+                f"finish the work inside the block{self._advice_for_threads()}"
             )
+
+    def _advice_for_threads(self) -> str:
+        """Returns the end of an error message for a thread that may have inherited this scope and outlived it, or "".
+
+        Such a thread may be a pool's worker that now serves the next run. It is refused anyway, because it can't be
+        told from leftover work of the ended block, which must not borrow the next run's token."""
+        may_inherit = sys.flags.thread_inherit_context and threading.current_thread() is not threading.main_thread()
+        if not may_inherit or not self.ended or self not in _entered.get():
+            return ""
+        return (
+            ". With thread_inherit_context, a thread that starts in a fenced block belongs to that block for good. "
+            "Make a new pool for each run, or submit work as pool.submit(contextvars.copy_context().run, work)"
+        )
 
     def refused(self, error: BaseException) -> StaleToken | GuardSetupError | None:
         """Returns the guard's refusal that has caused error, or None, and records it. A stale token marks the lease as
@@ -152,10 +175,10 @@ def refusal_of(grant: Grant, error: BaseException) -> StaleToken | GuardSetupErr
     return refused
 
 
-# The scopes that the running code has entered, outermost first. A task inherits them from its creator, but a thread
-# doesn't.
+# The scopes that the running code has entered or inherited, outermost first, even those that `unfenced` has turned off.
 _entered: contextvars.ContextVar[tuple[Scope, ...]] = contextvars.ContextVar("fencepost.scopes", default=())
-_in_unfenced: contextvars.ContextVar[bool] = contextvars.ContextVar("fencepost.unfenced", default=False)  # inside unfenced()
+# The `unfenced` blocks that the running code has entered or inherited, outermost first. Some may have ended.
+_unfenced: contextvars.ContextVar[tuple[UnfencedBlock, ...]] = contextvars.ContextVar("fencepost.unfenced", default=())
 
 # The scopes with all_threads that apply, or that will apply again if their lease turns out to be lost. The dict serves
 # as a set. A forked child inherits these scopes, and they refuse its statements.
@@ -165,7 +188,8 @@ _shared: dict[AllThreadsScope, None] = {}
 def enter(scope: Scope) -> None:
     """Makes a scope apply to the running code. For a scope with all_threads, it also drops those in _shared that are no
     longer needed."""
-    _entered.set((*_entered.get(), scope))
+    scope.began_in = _open_unfenced_blocks()
+    _entered.set((*_without_repeats(_entered.get()), scope))
     if isinstance(scope, AllThreadsScope):
         _shared[scope] = None
         for other in _shared.copy():
@@ -173,6 +197,14 @@ def enter(scope: Scope) -> None:
             # the lease has ended, or a new block has taken over its database.
             if not other.applies() and (other.grant.ended or other.database.key == scope.database.key):
                 forget(other)
+
+
+def _without_repeats(scopes: tuple[Scope, ...]) -> tuple[Scope, ...]:
+    """Drops all ended scopes but the innermost on each database, which is enough to refuse the running code.
+
+    Otherwise they would pile up if each run of a job starts the next one as a task."""
+    innermost_ended = {scope.database.key: scope for scope in scopes if scope.ended}
+    return tuple(scope for scope in scopes if not scope.ended or scope in innermost_ended.values())
 
 
 def forget(scope: AllThreadsScope) -> None:
@@ -190,15 +222,15 @@ def leave(scope: Scope) -> None:
 
 def entered() -> tuple[Scope, ...]:
     """Returns the scopes that the running code is in, on any database, including those with all_threads."""
-    if not _shared or _in_unfenced.get():
-        return _entered.get()
+    if not _shared:
+        return _switched_on(_entered.get())
     shared = tuple(scope for scope in _shared.copy() if scope.applies())
-    return tuple(dict.fromkeys(_entered.get() + shared))
+    return _switched_on(tuple(dict.fromkeys(_entered.get() + shared)))
 
 
 def in_context(key: Hashable) -> tuple[Scope, ...]:
     """Returns the scopes on a database that the running code has entered itself, or has inherited with its context."""
-    scopes = _entered.get()
+    scopes = _switched_on(_entered.get())
     if len(scopes) > 1 or scopes and scopes[0].database.key != key:  # this runs for every statement, so filter only if needed
         return tuple(scope for scope in scopes if scope.database.key == key)
     return scopes
@@ -215,40 +247,49 @@ def of_all_threads(key: Hashable) -> AllThreadsScope | None:
 def current(key: Hashable, inherited: tuple[Scope, ...] = ()) -> tuple[Scope, ...]:
     """Returns all scopes that apply to the running code on a database.
 
-    inherited are the scopes that the connection carries from its checkout and its session. Inside unfenced(), they and
-    a scope with all_threads are ignored."""
+    inherited are the scopes that the connection carries from its checkout and its session."""
     scopes = in_context(key)
     if shared := of_all_threads(key):
         inherited = (*inherited, shared)
-    # Nothing is to be added if there are no inherited scopes, or no different ones, or if they are to be ignored.
-    if not inherited or inherited == scopes or _in_unfenced.get():
+    # Nothing is to be added if there are no inherited scopes, or no different ones.
+    if not inherited or inherited == scopes:
         return scopes
-    return tuple(dict.fromkeys(inherited + scopes))
+    return tuple(dict.fromkeys(_switched_on(inherited) + scopes))
+
+
+def _open_unfenced_blocks() -> tuple[UnfencedBlock, ...]:
+    return tuple(block for block in _unfenced.get() if not block.ended)
+
+
+def _switched_on(scopes: tuple[Scope, ...]) -> tuple[Scope, ...]:
+    """Leaves out the scopes that `unfenced` has turned off for the running code: all that began outside its innermost
+    open block."""
+    for block in reversed(_unfenced.get()):
+        if not block.ended:
+            return tuple(scope for scope in scopes if block in scope.began_in)
+    return scopes
 
 
 def is_unfenced() -> bool:
-    """Reports whether the running code is inside unfenced(), and has entered no new block there."""
-    return _in_unfenced.get() and not _entered.get()
+    """Reports whether the running code is inside unfenced(), and in no fenced block that began there."""
+    return bool(_open_unfenced_blocks()) and not entered()
 
 
 def run_unfenced[T](function: Callable[[], T]) -> T:
     """Calls function outside all scopes. It uses a copy of the context, so that no exception can leave the caller
     unfenced."""
-    context = contextvars.copy_context()
-    context.run(_entered.set, ())
-    context.run(_in_unfenced.set, True)
-    return context.run(function)
+    return contextvars.copy_context().run(unfenced()(function))
 
 
 @contextlib.contextmanager
 def unfenced() -> Iterator[None]:
     """Turns off all enclosing fenced blocks, for statements that can't run in a transaction, such as VACUUM.
 
+    Tasks and threads that get a copy of the context in this block are unfenced only until it ends.
     A transaction that is already open stays fenced. Use it with a plain `with`, even in a coroutine."""
-    entered = _entered.set(())
-    in_unfenced = _in_unfenced.set(True)
+    block = UnfencedBlock()
     try:
+        _unfenced.set((*_open_unfenced_blocks(), block))
         yield
     finally:
-        _in_unfenced.reset(in_unfenced)
-        _entered.reset(entered)
+        block.ended = True

@@ -336,7 +336,7 @@ def _check_in(_: object, entry: Any) -> None:
 
 def _cursor(proxy: Any, *arguments: Any, **options: Any) -> Any:
     """Replaces the proxy's cursor method. It also wraps an unfenced cursor while the transaction has only read, to
-    notice its first write."""
+    notice its first write, and inside unfenced(), because the cursor may outlive that block."""
     fence = _fence_of(proxy)
     if fence is None:
         return _original_cursor(proxy, *arguments, **options)
@@ -349,7 +349,7 @@ def _cursor(proxy: Any, *arguments: Any, **options: Any) -> Any:
         raise
     if not applies:
         fence.note_unfenced_use(caller())
-    return fence_cursor(cursor, fence, proxy) if applies or fence.has_only_read() else cursor
+    return fence_cursor(cursor, fence, proxy) if applies or fence.has_only_read() or _scope.is_unfenced() else cursor
 
 
 def _getattr(proxy: Any, name: str) -> Any:

@@ -31,6 +31,7 @@ class EitherORM:
         super().setUp()
         self.pool = ThreadPoolExecutor(1)
         self.addCleanup(self.pool.shutdown)
+        self.in_pool(threading.current_thread)  # starts the thread, so that it can inherit no job's context
 
     def in_pool(self, function, *arguments):
         return self.pool.submit(function, *arguments).result()

@@ -26,12 +26,10 @@ class GrowthTest(DatabaseTest):
         """Each run begins in the context that the one before has passed on."""
 
         def run() -> tuple[contextvars.Context, contextvars.Context]:
-            with self.job(database) as lease:
+            with unfenced(), self.job(database) as lease:
                 request.set(Data(lease))
                 write("a")
-                inside = contextvars.copy_context()
-                with unfenced():
-                    return inside, contextvars.copy_context()
+                return contextvars.copy_context(), contextvars.copy_context()
 
         inside, following = contextvars.Context().run(run)
         before = live_objects()
