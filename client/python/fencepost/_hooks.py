@@ -128,7 +128,8 @@ class _Runner:
         if all(slot.locked() for slot in self._slots):
             return
         try:
-            threading.Thread(target=self._work, name="fencepost calls hooks", daemon=True).start()
+            # The thread serves all leases, so it must not inherit the caller's context.
+            threading.Thread(target=self._work, name="fencepost calls hooks", daemon=True, context=contextvars.Context()).start()
         except RuntimeError:  # no thread can be started now, so a later thread makes the call
             pass
 

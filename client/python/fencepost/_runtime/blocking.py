@@ -4,6 +4,7 @@ It waits by blocking the thread, and runs background work in new threads. Its co
 event loop."""
 
 import contextlib
+import contextvars
 import queue
 import socket
 import threading
@@ -48,7 +49,7 @@ class Blocking:
 
     def spawn(self, work: Work[None], name: str) -> Job | None:
         """Runs work, a coroutine function, in a new thread. Returns None if no thread can be started."""
-        thread = _Thread(target=lambda: run(work()), name=name, daemon=True)
+        thread = _Thread(target=lambda: run(work()), name=name, daemon=True, context=contextvars.Context())
         try:
             thread.start()
         except RuntimeError:  # no more threads can be started, or the interpreter is exiting

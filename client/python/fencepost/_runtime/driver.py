@@ -54,7 +54,10 @@ class Driver(Protocol):
     def alarm(self) -> Alarm: ...
 
     def spawn(self, work: Work[None], name: str) -> Job | None:
-        """Starts work in a new thread or task with this name. Returns None if none can be started now."""
+        """Starts work in a new thread or task with this name. Returns None if none can be started now.
+
+        The work gets an empty contextvars context, because it serves all leases and can outlive the caller's job. In
+        that job's context, a log handler that writes to the database would be refused."""
 
     async def finish(self, work: Work[T]) -> T:
         """Runs work to completion. If the calling task is cancelled meanwhile, the cancellation is raised only

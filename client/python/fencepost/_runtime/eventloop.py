@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import concurrent.futures
+import contextvars
 import os
 import socket
 import threading
@@ -80,7 +81,7 @@ class EventLoop:
         """Runs work, a coroutine function, in a new task. Returns None if the caller is itself a task of `finish`."""
         if asyncio.current_task() in self._finishing:
             return None  # the program may be exiting, and then nobody would cancel a new task
-        task = asyncio.create_task(work(), name=name)
+        task = asyncio.create_task(work(), name=name, context=contextvars.Context())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return _Job(task)
