@@ -2,6 +2,9 @@
 # Tests the Python client and its ORM adapters on this machine's Python, with the pinned packages.
 #
 #   python.sh [PYTEST-ARGUMENT...]
+#
+# The tests run twice: without and with -X thread_inherit_context, the default of free-threaded builds.
+# SAMPLE_SEED, a number, chooses one of the two runs.
 set -euo pipefail
 unset CDPATH
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -25,4 +28,12 @@ if [[ ! -f $venv/installed || $(<"$venv/installed") != "$wanted" ]]; then
   echo "$wanted" >"$venv/installed"
 fi
 
-"$venv/bin/python" -m pytest "$@"
+inherits=(0 1)
+if [[ -n ${SAMPLE_SEED:-} ]]; then
+  # test_comparison.py chooses by SAMPLE_SEED % 6, so dividing by 6 keeps the two choices independent.
+  inherits=($((SAMPLE_SEED / 6 % 2)))
+fi
+for inherit in "${inherits[@]}"; do
+  echo "PYTHON_THREAD_INHERIT_CONTEXT=$inherit"
+  PYTHON_THREAD_INHERIT_CONTEXT=$inherit "$venv/bin/python" -m pytest "$@"
+done
