@@ -7,12 +7,16 @@ import static org.assertj.core.api.Assertions.catchThrowable;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import fencepost.jdbc.FencedDataSource;
 import fencepost.testsupport.DatabaseServer;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedClass;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -31,6 +35,56 @@ class JdbcTest extends FencedJob {
     void springDoesNotTakeARefusalForTransient() {
         replace();
         assertThatThrownBy(() -> new JdbcTemplate(dataSource).update(insert("late"))).isInstanceOf(NonTransientDataAccessException.class);
+    }
+
+    @Test
+    void aWrappedTaskIsUnfencedOnlyUntilUnfencedReturns() throws Exception {
+        JdbcTemplate jdbc = new JdbcTemplate(dataSource);
+        replace();
+        Callable<Integer> late = FencedDataSource.unfenced(() -> {
+            Databases.elsewhere(FencedDataSource.callUnfenced(() -> lease.wrap(() -> jdbc.update(insert("a")))));
+            return lease.wrap(() -> jdbc.update(insert("late")));
+        });
+        assertThatThrownBy(() -> Databases.elsewhere(late)).hasStackTraceContaining("stale_token");
+        assertThat(Databases.labels(url)).containsExactly("a");
+    }
+
+    @Test
+    void aTaskThatWasWrappedWhileUnfencedIsRefusedAfterTheJob() {
+        JdbcTemplate jdbc = new JdbcTemplate(dataSource);
+        Callable<Integer> late = FencedDataSource.callUnfenced(() -> lease.wrap(() -> jdbc.update(insert("late"))));
+        Callable<Integer> exempt = FencedDataSource.callUnfenced(
+                () -> lease.wrap(() -> FencedDataSource.callUnfenced(() -> jdbc.update(insert("a")))));
+        fence.close();
+        assertThatThrownBy(() -> Databases.elsewhere(late)).hasStackTraceContaining("is closed");
+        Databases.elsewhere(exempt);
+        assertThat(Databases.labels(url)).containsExactly("a");
+    }
+
+    @Test
+    void aWrappedTaskCannotCommitAfterUnfencedHasReturned() throws Exception {
+        CompletableFuture<Void> written = new CompletableFuture<>();
+        CompletableFuture<Void> returned = new CompletableFuture<>();
+        Callable<Void> write = () -> {
+            try (Connection own = dataSource.getConnection()) {
+                own.setAutoCommit(false);
+                own.createStatement().execute(insert("late"));
+                written.complete(null);
+                returned.get(2, TimeUnit.MINUTES);
+                own.commit();
+            }
+            return null;
+        };
+        FutureTask<Void> task = FencedDataSource.unfenced(() -> {
+            FutureTask<Void> started = new FutureTask<>(lease.wrap(write));
+            new Thread(started).start();
+            written.get(2, TimeUnit.MINUTES);
+            return started;
+        });
+        replace();
+        returned.complete(null);
+        assertThatThrownBy(task::get).hasCauseInstanceOf(SQLException.class);
+        assertThat(Databases.labels(url)).isEmpty();
     }
 
     @Test

@@ -140,27 +140,26 @@ public final class FencedDataSource implements DataSource, AutoCloseable {
     /**
      * Runs work outside all enclosing fences, on every data source. Use it between transactions, for statements that can't
      * run in one, such as {@code VACUUM}, or DDL in MySQL. A former holder can run them, too.
+     * A task that the work wraps with {@link Lease#wrap(Runnable)} is unfenced only until this method returns.
      *
      * @throws Exception what the work throws
      */
     public static <T> T unfenced(Callable<T> work) throws Exception {
-        Scopes outer = Scopes.current();
-        Scopes.UNFENCED.install();
+        Scopes.UnfencedCall call = Scopes.UnfencedCall.begin();
         try {
             return work.call();
         } finally {
-            outer.install();
+            call.end();
         }
     }
 
     /** Like {@link #unfenced}, for work that throws no checked exception. */
     public static <T> T callUnfenced(Supplier<T> work) {
-        Scopes outer = Scopes.current();
-        Scopes.UNFENCED.install();
+        Scopes.UnfencedCall call = Scopes.UnfencedCall.begin();
         try {
             return work.get();
         } finally {
-            outer.install();
+            call.end();
         }
     }
 

@@ -9,20 +9,48 @@ import java.util.stream.Stream;
  * The fences around a thread's work, outermost first. They are stored in the client's per-thread {@link Carried} value,
  * which the client passes on to the tasks that a lease wraps.
  *
- * @param unfenced whether the work runs in {@link FencedDataSource#unfenced}; if so, {@code fences} has only the fences
- * that were opened inside that call
+ * @param unfencedCall the call of {@link FencedDataSource#unfenced} in which the work runs, or null; if there is one,
+ * {@code fences} has only the fences that were opened inside that call
  */
-record Scopes(List<Fence> fences, boolean unfenced) {
-    static final Scopes NONE = new Scopes(List.of(), false);
-    static final Scopes UNFENCED = new Scopes(List.of(), true);
+record Scopes(List<Fence> fences, UnfencedCall unfencedCall) {
+    static final Scopes NONE = new Scopes(List.of(), null);
 
     /**
-     * Returns the current thread's scopes. It first drops any abandoned fence: one that another thread has closed, and
-     * whose lease is no longer current on this thread. That happens when a ShedLock lock is unlocked on another thread.
+     * One call of {@link FencedDataSource#unfenced}. The tasks that are wrapped in it share this object, so they all
+     * see the call return.
+     */
+    static final class UnfencedCall {
+        private final Scopes outer = current();
+        private volatile boolean returned;
+
+        /** Turns the current thread's fences off, until {@link #end} is called. */
+        static UnfencedCall begin() {
+            UnfencedCall call = new UnfencedCall();
+            new Scopes(List.of(), call).install();
+            return call;
+        }
+
+        void end() {
+            returned = true;
+            outer.install();
+        }
+    }
+
+    /**
+     * Returns the current thread's scopes. A wrapped task that has outlived its {@link UnfencedCall} first gets back the
+     * fences around that call.
+     *
+     * <p>It also drops any abandoned fence: one that another thread has closed, and whose lease is no longer current on
+     * this thread. That happens when a ShedLock lock is unlocked on another thread.
      */
     static Scopes current() {
         if (!(Carried.get() instanceof Scopes scopes)) {
             return NONE;
+        }
+        if (scopes.unfenced() && scopes.unfencedCall.returned) {
+            Scopes outer = scopes.unfencedCall.outer;
+            new Scopes(Stream.concat(outer.fences.stream(), scopes.fences.stream()).toList(), outer.unfencedCall).install();
+            return current();
         }
         for (Fence fence : scopes.fences) {
             if (fence.isAbandoned()) {
@@ -33,17 +61,21 @@ record Scopes(List<Fence> fences, boolean unfenced) {
         return scopes;
     }
 
+    boolean unfenced() {
+        return unfencedCall != null;
+    }
+
     /** Makes these the scopes of the current thread. */
     void install() {
         Carried.set(equals(NONE) ? null : this);
     }
 
     Scopes with(Fence fence) {
-        return new Scopes(Stream.concat(fences.stream(), Stream.of(fence)).toList(), unfenced);
+        return new Scopes(Stream.concat(fences.stream(), Stream.of(fence)).toList(), unfencedCall);
     }
 
     Scopes without(Fence fence) {
-        return new Scopes(fences.stream().filter(other -> other != fence).toList(), unfenced);
+        return new Scopes(fences.stream().filter(other -> other != fence).toList(), unfencedCall);
     }
 
     /**
