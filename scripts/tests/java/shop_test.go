@@ -35,7 +35,8 @@ func TestAnExistingApplicationAdoptsTheStarter(t *testing.T) {
 
 			app.adoptStarter()
 			app.Write("src/test/java/shop/ReplacedTest.java", checkout.Read(t, "scripts/tests/java/testdata/ReplacedTest.java"))
-			app.passes(5, "the fence is off", "the data source 'reports' is not fenced")
+			app.addTheLineThatTheStartAsksFor()
+			app.passes(5, "the fence is off")
 		})
 	}
 }
@@ -105,9 +106,24 @@ func (s shop) adoptStarter() {
 	}
 }
 
+// addTheLineThatTheStartAsksFor checks that the second pool fails the start, and pastes the line from that error.
+func (s shop) addTheLineThatTheStartAsksFor() {
+	s.T.Helper()
+	const line = "fencepost.fence.data-sources=dataSource,reports\n"
+	out, err := s.Try(s.mavenTest("-Dtest=PayrollTest")...)
+	if err == nil || !strings.Contains(out, line) {
+		s.T.Fatalf("the start did not fail with %q:\n%s", line, out)
+	}
+	s.insertBefore("src/main/resources/application.properties", "logging.level.root", line)
+}
+
+func (s shop) mavenTest(flags ...string) []string {
+	return append([]string{"mvn", "-B", "-itr", "-ntp", s.repository, "-DargLine=" + quickJVM, "test"}, flags...)
+}
+
 func (s shop) passes(tests int, logged ...string) {
 	s.T.Helper()
-	out := s.Run("mvn", "-B", "-itr", "-ntp", s.repository, "-DargLine="+quickJVM, "test")
+	out := s.Run(s.mavenTest()...)
 	for _, want := range append(logged, fmt.Sprintf("Tests run: %d, Failures: 0, Errors: 0, Skipped: 0", tests)) {
 		if !strings.Contains(out, want) {
 			s.T.Fatalf("the output lacks %q:\n%s", want, out)

@@ -26,7 +26,7 @@ class ReplacedTest {
             if (order == stallAt) {
                 FENCEPOST.replace("payroll").close();
                 CompletableFuture.runAsync(() -> payroll.pay(next -> { })).join();
-                afterSuccessor.set(report.payments());
+                afterSuccessor.set(CompletableFuture.supplyAsync(report::payments).join()); // this thread is fenced on both pools
             }
         })).hasStackTraceContaining("stale_token"); // Hibernate 7's find returns null, so the job throws its own exception
 

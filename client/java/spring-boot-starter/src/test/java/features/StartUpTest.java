@@ -115,7 +115,7 @@ class StartUpTest {
         return context;
     }
 
-    private static final class WithoutShedLock extends ClassLoader implements SmartClassLoader {
+    static final class WithoutShedLock extends ClassLoader implements SmartClassLoader {
         @Override
         protected Class<?> loadClass(String name, boolean resolve) throws ClassNotFoundException {
             if (name.contains(".shedlock.")) {

@@ -63,24 +63,68 @@ final class DataSourceFences implements BeanPostProcessor, Ordered {
      * not set and the application has data sources, but none named "dataSource".
      */
     List<FencedDataSource> all() {
-        List<String> existing = List.of(beans.getBeanNamesForType(DataSource.class));
+        List<String> existing = existing();
         // Nothing is fenced if the application has neither the property nor a data source, or in an unfenced test.
         if (configured == null && existing.isEmpty() || new TestSettings(beans).isUnfenced()) {
             return List.of();
         }
+        if (configured == null && !beans.containsBean(DEFAULT)) {
+            throw unfencedByDefault(existing);
+        }
         return names().stream().map(name -> find(name, existing)).toList();
     }
 
-    /** Returns the names of the data sources that stay unfenced, although the application has not said so. */
-    List<String> unfencedByDefault() {
-        if (areNamed()) {
-            return List.of();
-        }
+    /** Returns the names of all data sources, also in parent contexts, except the hidden beans behind scoped proxies. */
+    private List<String> existing() {
         return Stream.of(BeanFactoryUtils.beanNamesForTypeIncludingAncestors(beans, DataSource.class))
-                // Leave out the fenced beans, the hidden beans behind scoped proxies, and mere wrappers of a fenced
-                // data source.
-                .filter(name -> !isNamed(name) && !ScopedProxyUtils.isScopedTarget(name) && !leadsToFence(beans.getSingleton(name)))
+                .filter(name -> !ScopedProxyUtils.isScopedTarget(name))
                 .toList();
+    }
+
+    /** Throws if a data source would stay unfenced, although the application has not said so. */
+    void checkNoneIsUnfencedByDefault() {
+        if (areNamed()) {
+            return;
+        }
+        // Leave out the fenced bean, and mere wrappers of it.
+        List<String> unfenced = existing().stream().filter(name -> !isNamed(name) && !leadsToFence(beans.getSingleton(name))).toList();
+        if (!unfenced.isEmpty()) {
+            throw unfencedByDefault(unfenced);
+        }
+    }
+
+    /** Returns the error for these unfenced beans. It offers settings of PROPERTY, each on a line of its own. */
+    private IllegalStateException unfencedByDefault(List<String> unfenced) {
+        List<String> fenced = beans.containsBean(DEFAULT) ? List.of(DEFAULT) : List.of();
+        List<String> fenceable = unfenced.stream().filter(this::canBeFenced).toList();
+        List<String> others = unfenced.stream().filter(name -> !fenceable.contains(name)).toList();
+        String text = "the data sources " + unfenced + " are not fenced, so a job that uses one can commit after it has lost its lease.\n";
+        if (!fenceable.isEmpty()) {
+            text += "To fence " + fenceable + ", install the guard in each one's database, and add this line to application.properties:\n"
+                    + setting(Stream.concat(fenced.stream(), fenceable.stream()).toList());
+        }
+        if (!others.isEmpty()) {
+            text += "The starter can't fence " + others + ". To fence such a bean, build it on a singleton FencedDataSource bean, "
+                    + "and list that one.\n";
+        }
+        text += "If no job writes through " + unfenced + ", add this line to application.properties:\n" + setting(fenced);
+        return new IllegalStateException(text);
+    }
+
+    private static String setting(List<String> names) {
+        return "\n    " + PROPERTY + "=" + String.join(",", names) + "\n\n";
+    }
+
+    /**
+     * Reports whether listing the bean in PROPERTY would fence it. A job is fenced on only one instance of each bean, and
+     * this class wraps neither a parent context's bean nor a TransactionAwareDataSourceProxy.
+     */
+    private boolean canBeFenced(String name) {
+        Class<?> type = beans.getType(name);
+        if (type == null || !beans.isSingleton(name)) {
+            return false;
+        }
+        return type == FencedDataSource.class || beans.containsLocalBean(name) && !TRANSACTION_AWARE.include(type);
     }
 
     /**
@@ -92,7 +136,7 @@ final class DataSourceFences implements BeanPostProcessor, Ordered {
             return bean instanceof DataSource other && !routes(other)
                     && other.isWrapperFor(FencedDataSource.class) && all().contains(other.unwrap(FencedDataSource.class));
         } catch (SQLException | RuntimeException e) {
-            return false; // a data source that can't unwrap gets the warning
+            return false; // a data source that can't unwrap counts as unfenced
         }
     }
 

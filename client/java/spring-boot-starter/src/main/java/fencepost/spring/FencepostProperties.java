@@ -46,7 +46,8 @@ record FencepostProperties(
     /**
      * The properties that begin with {@code fencepost.fence}.
      *
-     * @param dataSources Names of the DataSource beans whose transactions are fenced. The default is dataSource. If empty, none is.
+     * @param dataSources Names of the DataSource beans whose transactions are fenced. If empty, none is. It is required
+     *     unless dataSource is the only pool.
      */
     record Fence(List<String> dataSources) {
     }

@@ -27,8 +27,9 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 /**
- * Fails the application's start if a {@link Leased} method can't work or a fenced database has no usable guard, and
- * warns of likely mistakes. It runs before any job is scheduled, and does not need the cluster.
+ * Fails the application's start if a {@link Leased} method can't work, a second data source would stay unfenced
+ * unnoticed, or a fenced database has no usable guard. It also warns of likely mistakes. It runs before any job is
+ * scheduled, and does not need the cluster.
  */
 final class SetupCheck implements SmartInitializingSingleton {
     private static final Log LOG = LogFactory.getLog(Leased.class);
@@ -65,9 +66,8 @@ final class SetupCheck implements SmartInitializingSingleton {
         if (test.isUnfenced()) {
             LOG.warn("the fence is off, because this test has @Unfenced. Jobs take leases only while a FencepostExtension runs a node");
         } else if (needsGuard) {
+            fences.checkNoneIsUnfencedByDefault();
             fences.all().forEach(this::checkGuard);
-            // If the application lists no data sources, only the bean "dataSource" is fenced. Warn of the others.
-            fences.unfencedByDefault().forEach(SetupCheck::warnOfUnfenced);
         }
         checkTaskDecorators();
         closeClientsAfterExecutors();
@@ -96,11 +96,6 @@ final class SetupCheck implements SmartInitializingSingleton {
      */
     private static boolean mayFence(TaskDecorator decorator) {
         return decorator instanceof LeaseTaskDecorator || decorator instanceof CompositeTaskDecorator;
-    }
-
-    private static void warnOfUnfenced(String name) {
-        LOG.warn("the data source '" + name + "' is not fenced, so a job that uses this bean can commit after it has lost its lease. "
-                + "List the beans to fence in " + DataSourceFences.PROPERTY + ", which also ends this warning");
     }
 
     /**
