@@ -48,7 +48,7 @@ func (c *cluster) unrelated(operations int) {
 	wg.Wait()
 }
 
-// awaitSnapshotsAfter keeps the cluster busy until each node has a snapshot beyond the index.
+// awaitSnapshotsAfter keeps the cluster busy until each node has a snapshot beyond a Raft index.
 func (c *cluster) awaitSnapshotsAfter(index uint64) {
 	isLater := func(path string) bool {
 		var term, last uint64
@@ -81,7 +81,8 @@ func TestLastNightsHolderIsShown(t *testing.T) {
 	}
 	c.API.Release("nightly", next)
 	c.unrelated(operations)
-	c.awaitSnapshotsAfter(next + 100) // a node that starts replays the events since its snapshot
+	// A node that starts replays the events since its snapshot. Fewer than 100 entries came before the first grant.
+	c.awaitSnapshotsAfter(100 + next - late + 100)
 	c.Kill(c.Nodes...)
 	c.StartAll()
 

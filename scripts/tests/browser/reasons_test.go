@@ -37,7 +37,7 @@ func TestWebPageGivesTheTrueReasonOfEachRefusal(t *testing.T) {
 	c.refuse("misnamed", holder, wire.HeaderFencingLease, "other")
 	c.refuse("open", holder)
 	c.refuse("made-up", 1)
-	c.refuse("future", 1_000_000)
+	c.refuse("future", other+1_000_000)
 
 	p := openPage(b, c.Nodes[0], "#/leases/db")
 	expect := func(key, title, reason string) {

@@ -137,14 +137,13 @@ func (a *halfSnapshot) land(ctx context.Context, c *testbed.Cluster) (*landing, 
 // lets it come back, stops it when a snapshot begins to come, and kills the leader.
 // ErrBusy: another led meanwhile, or all of the snapshot was on its way.
 func (a *halfSnapshot) stage(ctx context.Context, c *testbed.Cluster, leader, follower *testbed.Node) (got int64, err error) {
-	s := testbed.Status(ctx, follower)
-	if s == nil {
+	if testbed.Status(ctx, follower) == nil {
 		return 0, testbed.ErrBusy
 	}
 	if err := follower.Kill(); err != nil {
 		return 0, err
 	}
-	if err := a.forget(ctx, c, leader, s.Index+atMostBehind); err != nil {
+	if err := a.forget(ctx, c, leader); err != nil {
 		return 0, err
 	}
 	said, before := logSize(follower), halves(follower)
@@ -186,9 +185,8 @@ func (a *halfSnapshot) stage(ctx context.Context, c *testbed.Cluster, leader, fo
 	return 0, testbed.ErrBusy
 }
 
-// forget writes until the log of a leader begins after an index. Each compaction logs where the
-// log began before it.
-func (a *halfSnapshot) forget(ctx context.Context, c *testbed.Cluster, leader *testbed.Node, index uint64) error {
+// forget writes until the log of a leader no longer has the entries that a follower has now.
+func (a *halfSnapshot) forget(ctx context.Context, c *testbed.Cluster, leader *testbed.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, awayBound)
 	defer cancel()
 	write, end, err := a.writer(ctx, c)
@@ -196,7 +194,7 @@ func (a *halfSnapshot) forget(ctx context.Context, c *testbed.Cluster, leader *t
 		return err
 	}
 	said := logSize(leader)
-	for err == nil && beginsAt(saidSince(leader, said)) <= index {
+	for err == nil && !hasForgotten(saidSince(leader, said)) {
 		if now := testbed.Status(ctx, leader); now != nil && now.Leader != leader.Name {
 			err = testbed.ErrBusy
 			break
@@ -204,9 +202,20 @@ func (a *halfSnapshot) forget(ctx context.Context, c *testbed.Cluster, leader *t
 		err = write("small", 16)
 	}
 	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("%s did not remove the entries up to %d within %s", leader.Name, index, awayBound)
+		err = fmt.Errorf("%s did not remove the follower's entries within %s", leader.Name, awayBound)
 	}
 	return errors.Join(err, end())
+}
+
+// hasForgotten reports whether a leader has removed all entries that existed before it logged said. Raft logs its own
+// indexes, which differ from the public ones in a status. So the measure is the first snapshot that it has begun since.
+func hasForgotten(said string) bool {
+	first := regexp.MustCompile(`starting snapshot up to: index=(\d+)`).FindStringSubmatch(said)
+	if first == nil {
+		return false
+	}
+	index, _ := strconv.ParseUint(first[1], 10, 64)
+	return beginsAt(said) > index+atMostBehind
 }
 
 // beginsAt is where the log of a node began when it last compacted it.
