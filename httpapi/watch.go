@@ -42,6 +42,9 @@ const (
 	// watchSendBuffer is the size of the kernel's send buffer for a watch, in bytes. By default, the kernel would
 	// buffer megabytes for each client that has stopped reading.
 	watchSendBuffer = 128 << 10
+	// maxWatchAhead is how far beyond the cluster's index a watch may begin. A node is never that far ahead of its
+	// leader, and the indexes of two clusters are never that close, because they begin at the time.
+	maxWatchAhead = 1 << 20
 	// watchRetryLine tells browsers after how many milliseconds to reconnect.
 	watchRetryLine = "retry: 1000\n"
 )
@@ -85,7 +88,8 @@ func (ws watches) watch(x *exchange) error {
 		return err
 	}
 	beginsAtTime := params.from == 0 && !x.query.since.IsZero()
-	if mustBeCurrent || beginsAtTime {
+	beginsFarAhead := func() bool { return params.from > x.status.Index+maxWatchAhead }
+	if mustBeCurrent || beginsAtTime || beginsFarAhead() { // this node may not have applied a jump yet
 		if err := ws.forwarder.CatchUp(request); err != nil {
 			return err
 		}
@@ -94,6 +98,9 @@ func (ws watches) watch(x *exchange) error {
 	}
 	selectsLeases := params.categories == 0 || params.categories&leaseEvents != 0
 	renewals := params.renewals && selectsLeases
+	if beginsFarAhead() {
+		return ws.refuseForeignPosition(renewals)
+	}
 	gap, err := ws.seek(x, renewals)
 	if err != nil {
 		return err
@@ -126,6 +133,16 @@ func (ws watches) watch(x *exchange) error {
 		}
 	}
 	return nil
+}
+
+// refuseForeignPosition refuses a watch that comes from a cluster with greater indexes, such as an empty one that ran
+// here while the data was not mounted. It would otherwise wait for that index, and silently miss all events.
+func (ws watches) refuseForeignPosition(renewals bool) error {
+	oldest, _, _ := ws.node.EventsSince(time.Time{}, renewals)
+	return &problem.Error{
+		Code: wire.CodeCompacted, Oldest: oldest,
+		Detail: "this cluster is far from that index, which must be another cluster's: list again, and watch from that answer's Fencepost-Index + 1",
+	}
 }
 
 // seek converts the time in the query parameter "since" to an index, and stores it in x.query.watch.from, unless that

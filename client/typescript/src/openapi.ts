@@ -2940,7 +2940,7 @@ export interface components {
         follow: boolean;
         /** @description For operators: see the description of the call. */
         force: boolean;
-        /** @description First index wanted; one that has not been reached is waited for. Without it and without Last-Event-ID: from now on. */
+        /** @description First index wanted; one that has not been reached is waited for, unless it is over a million ahead. Without it and without Last-Event-ID: from now on. */
         from: number;
         key: string;
         /** @description Only these events; repeated or separated by commas. */
@@ -5354,7 +5354,7 @@ export interface operations {
                 prefix?: components["parameters"]["prefix"];
                 /** @description Only these events; repeated or separated by commas. */
                 kind?: components["parameters"]["kind"];
-                /** @description First index wanted; one that has not been reached is waited for. Without it and without Last-Event-ID: from now on. */
+                /** @description First index wanted; one that has not been reached is waited for, unless it is over a million ahead. Without it and without Last-Event-ID: from now on. */
                 from?: components["parameters"]["from"];
                 /** @description Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first. */
                 since?: components["parameters"]["since"];

@@ -39,7 +39,7 @@ func Parameters() []Parameter {
 		{"all", "query", "", aFlag, "All states: the newest and the earlier ones."},
 		{"earlier", "query", "", aFlag, "Only the earlier states: the newest stays."},
 		{"kind", "query", "", `{"type":"array","items":{"type":"string","enum":["lease","kv","refused"]}}`, "Only these events; repeated or separated by commas."},
-		{"from", "query", "", anyNumber, "First index wanted; one that has not been reached is waited for. Without it and without Last-Event-ID: from now on."},
+		{"from", "query", "", anyNumber, "First index wanted; one that has not been reached is waited for, unless it is over a million ahead. Without it and without Last-Event-ID: from now on."},
 		{"since", "query", "", anyText, "Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first."},
 		{"renewals", "query", "", aFlag, "With renewals, which are many."},
 		{"follow", "query", "", `{"type":"boolean","default":true}`, "false: the stream ends once you have had everything that was acknowledged before the request. A node that cannot catch up with the leader in 3 s answers 503."},

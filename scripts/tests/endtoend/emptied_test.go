@@ -124,6 +124,28 @@ func TestP5_P13_AnOldHolderAndAnOldWatchMeetAnEmptyCluster(t *testing.T) {
 	}
 }
 
+// The node has started without its volume, and gets it back.
+func TestP13_AWatchIsToldWhenAClusterWithLowerIndexesReturns(t *testing.T) {
+	t.Parallel()
+	c := testtools.StartNodes(t, 1)
+	c.Kill(c.Nodes...)
+	if err := os.Rename(c.Nodes[0].Dir, c.Nodes[0].Dir+".volume"); err != nil {
+		t.Fatal(err)
+	}
+	c.Launch(c.Nodes...)
+	position := c.API.Acquire("of the empty cluster", time.Hour)
+	c.Kill(c.Nodes...)
+	copyDirs(c, ".volume", "")
+	c.Launch(c.Nodes...)
+	token := c.API.Acquire("of the real cluster", time.Hour)
+
+	resumed := c.API.Do("GET", "/v1/watch?follow=false", "", "Last-Event-ID", fmt.Sprint(position))
+	nodes.Expect(t, "the watch", resumed, 410, "compacted", "")
+	if oldest := resumed.Number("oldest"); oldest > token {
+		t.Errorf("it is sent to index %d, beyond %d", oldest, token)
+	}
+}
+
 // A large --above leaves the index where a founding by a clock that is a year ahead would.
 func TestP1_AnIndexAheadOfTheClockNeedsAbove(t *testing.T) {
 	t.Parallel()
