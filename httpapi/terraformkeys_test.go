@@ -148,7 +148,7 @@ func TestAnEmptyUploadKeepsTheState(t *testing.T) {
 	a.saveState("demo")
 
 	for _, body := range []string{
-		"", "\n", " \t\r\n", "null", "null\n", " null ", "null\r\n", "null\nnull\n", strings.Repeat(" ", 1<<20),
+		"", "\n", " \t\r\n", "\v\f", "null", "null\n", " null ", "null\r\n", "null\nnull\n", strings.Repeat(" ", 1<<20),
 		"\xef\xbb\xbf", "\xef\xbb\xbfnull\r\n", // UTF-8 with a byte order mark
 		"\xff\xfe", "\xff\xfe\r\x00\n\x00", "\xff\xfen\x00u\x00l\x00l\x00\r\x00\n\x00", "\xfe\xff\x00n\x00u\x00l\x00l", // UTF-16
 	} {

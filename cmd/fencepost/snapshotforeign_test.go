@@ -113,7 +113,7 @@ func TestSaveKeepsAFileThatIsNoBackupOfThisCluster(t *testing.T) {
 	}
 }
 
-func TestSaveSetsAsideAtMostAHundredFiles(t *testing.T) {
+func TestNightlySavesGoOnIfEachSetsAFileAside(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "b")
@@ -125,16 +125,11 @@ func TestSaveSetsAsideAtMostAHundredFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for n := range 100 {
+	for n := range 120 {
 		write(n)
 		expectCommand(t, nil, exitDone, "it is kept as", "snapshot", "save", path, "--endpoints", node.URL)
 	}
-	write(100)
-	before := filesIn(t, dir)
-
-	expectCommand(t, nil, exitRefused, "b.unreadable.100", "snapshot", "save", path, "--endpoints", node.URL)
-
-	if got := filesIn(t, dir); len(got) != 101 || !maps.Equal(got, before) {
-		t.Errorf("got %q, want the 101 files from before", got)
+	if got := filesIn(t, dir); len(got) != 121 {
+		t.Errorf("got %d files, want the last backup and the 120 from before", len(got))
 	}
 }

@@ -18,12 +18,8 @@ import (
 // backup of the new, empty cluster. A file that is no backup may be a damaged one, or was named by mistake. And a user
 // who types "save" for "restore" would replace the backup that has the keys which they want back.
 
-const (
-	// maxSetAside is the most files that are kept under one name, such as FILE.unreadable, with its numbered variants.
-	maxSetAside = 100
-	// unreadableSuffix is for a file that can't be read as a backup.
-	unreadableSuffix = "unreadable"
-)
+// unreadableSuffix is for a file that can't be read as a backup.
+const unreadableSuffix = "unreadable"
 
 // makeWay prepares the replacement of the file at path by a backup of the cluster clusterID. If path is a symbolic
 // link, that concerns its target.
@@ -81,12 +77,12 @@ func headerOfFile(path string) (*fsmpb.BackupHeader, error) {
 }
 
 // renameToUnused renames a file to name or, if that is taken, to name.2, name.3 and so on. It returns the name that it
-// has used, and fails if maxSetAside names are taken.
+// has used.
 //
 // A rename overwrites its destination, so the name is first reserved by creating an empty file. A hard link would need
 // no reservation, but many file systems that hold backups have no hard links.
 func renameToUnused(path, name string) (string, error) {
-	for n := 1; n <= maxSetAside; n++ {
+	for n := 1; ; n++ {
 		candidate := name
 		if n > 1 {
 			candidate = fmt.Sprintf("%s.%d", name, n)
@@ -104,5 +100,4 @@ func renameToUnused(path, name string) (string, error) {
 		}
 		return candidate, nil
 	}
-	return "", fmt.Errorf("the names %s to %[1]s.%d are all taken: delete or move some of those files", name, maxSetAside)
 }
