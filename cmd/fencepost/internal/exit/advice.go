@@ -134,7 +134,7 @@ func adviceOnRefusal(cmd *cobra.Command, e *client.Error) string {
 		// e.Field names the invalid part of the request. FieldConfirmJump: a restore would skip over half of all
 		// tokens. HeaderFencingGuard: the guard mode does not suit a shared lease.
 		{e.Code == wire.CodeInvalidRequest && e.Field == wire.FieldConfirmJump, "If that is right, add --confirm-jump to go on: those tokens are gone for good."},
-		{e.Code == wire.CodeInvalidRequest && e.Field == "above", "Nothing was changed. Choose a number for --above, and try again."},
+		{e.Code == wire.CodeInvalidRequest && e.Field == "above", "Nothing was changed."},
 		{e.Code == wire.CodeInvalidRequest && e.Field == wire.HeaderFencingGuard, "This lease is shared: add --guard held to the command."},
 		{e.Code == wire.CodeInvalidRequest && e.Field != "", fmt.Sprintf("Correct %s and try again.", e.Field)},
 		// An answer without a code did not come from the API.
