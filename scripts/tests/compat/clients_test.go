@@ -104,7 +104,12 @@ func (c *cluster) firstRefusal(v *version) (event map[string]any) {
 	must(c.t, err)
 	must(c.t, cmd.Start())
 	defer time.AfterFunc(patience, func() { cmd.Process.Kill() }).Stop()
-	err = json.NewDecoder(events).Decode(&event)
+	decoder := json.NewDecoder(events)
+	err = decoder.Decode(&event)
+	if err == nil && event["kind"] == "restored" { // a new cluster's first event
+		event = nil
+		err = decoder.Decode(&event)
+	}
 	cmd.Process.Kill()
 	cmd.Wait()
 	if err != nil || event["kind"] != "refused" || event["key"] != "cli/key" {
