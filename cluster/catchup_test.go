@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cluster/feed"
 	"fencepost/fsm"
 )
 
@@ -32,7 +33,7 @@ func TestP13_ARestartedNodeIsNotReadyBeforeItHasCaughtUp(t *testing.T) {
 			if time.Since(began) > 30*time.Second {
 				t.Fatalf("not ready: %v", f.Ready())
 			}
-			w, err := f.Watch(0, false)
+			w, err := f.Watch(0, feed.Selection{Kinds: feed.AllButRenewals})
 			if errors.Is(err, ErrCatchingUp) {
 				refusals++
 			} else if err == nil && w.Reached() < want {

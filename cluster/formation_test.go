@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/feed"
 )
 
 // peer is another node as this one sees it over HTTP.
@@ -235,7 +236,7 @@ func TestRestartsAsRemoved(t *testing.T) {
 	if _, err := n.Read(t.Context(), true, nil); err == nil {
 		t.Error("it answers a stale read")
 	}
-	if _, err := n.Watch(0, false); err == nil {
+	if _, err := n.Watch(0, feed.Selection{Kinds: feed.AllButRenewals}); err == nil {
 		t.Error("it opens a watch")
 	}
 }

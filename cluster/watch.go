@@ -18,16 +18,16 @@ const (
 )
 
 // Watch opens a watch of this node's events, starting at the public index from, inclusive. If from is 0, it
-// starts now. The watch includes renewals of leases only if renewals is true.
+// starts now. Only the selected events wake the watcher.
 //
 // The error is ErrNoLeader, ErrShuttingDown, ErrCatchingUp, feed.ErrTooManyWatchers, or a *feed.CompactedError if the
 // events at from are no longer kept. A node that falls behind or shuts down also closes its open watches with these
 // errors, so that their clients move to a node that may know more (P13).
-func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
+func (n *Node) Watch(from uint64, selection feed.Selection) (*feed.Watcher, error) {
 	// After its start, a node replays its log until it has caught up. A watch that starts "now" would get those old
 	// events as new ones.
 	replaying := from == 0 && !n.report.caughtUp()
-	w, err := n.machine.Feed.Watch(from, renewals)
+	w, err := n.machine.Feed.Watch(from, selection)
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ func eventsOf(t *testing.T, n *simNode, from, upTo uint64) (events []fsm.Event) 
 // datedEventsOf also has the time of each event, in nanoseconds since 1970.
 func datedEventsOf(t *testing.T, n *simNode, from, upTo uint64) (events []fsm.Event, times []int64) {
 	t.Helper()
-	w, err := n.Watch(from, true)
+	w, err := n.Watch(from, feed.Selection{Kinds: feed.All})
 	if err != nil {
 		t.Fatalf("watch %s from %d: %v", n.cfg.Name, from, err)
 	}
@@ -162,7 +162,7 @@ func TestP13_AfterASnapshotANodeSaysWhatIsGone(t *testing.T) {
 		l.restart()
 		s.sameEverywhere()
 		var c *feed.CompactedError
-		if _, err := l.Watch(1, false); !errors.As(err, &c) || c.Oldest == 0 || c.Oldest > at+1 {
+		if _, err := l.Watch(1, feed.Selection{Kinds: feed.AllButRenewals}); !errors.As(err, &c) || c.Oldest == 0 || c.Oldest > at+1 {
 			t.Fatalf("from 1 on: %v, want what is from %d on", err, at+1)
 		}
 		upTo := l.Status().Index
@@ -188,7 +188,7 @@ func TestP13_ANodeWithoutALeaderEndsItsWatches(t *testing.T) {
 			watchers := map[*simNode]*feed.Watcher{}
 			ends := map[*simNode]chan error{}
 			for _, n := range s.nodes {
-				w, err := n.Watch(0, false)
+				w, err := n.Watch(0, feed.Selection{Kinds: feed.AllButRenewals})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -212,7 +212,7 @@ func TestP13_ANodeWithoutALeaderEndsItsWatches(t *testing.T) {
 			if took := time.Since(began); took > 3500*time.Millisecond {
 				t.Errorf("it took %s", took)
 			}
-			if _, err := lost.Watch(0, false); !errors.Is(err, ErrNoLeader) {
+			if _, err := lost.Watch(0, feed.Selection{Kinds: feed.AllButRenewals}); !errors.Is(err, ErrNoLeader) {
 				t.Errorf("a new watch there: %v", err)
 			}
 			s.leader(lost).mustAcquire("l", time.Minute)
@@ -235,7 +235,7 @@ func TestP13_ANodeWithoutALeaderEndsItsWatches(t *testing.T) {
 				}
 				time.Sleep(50 * time.Millisecond)
 			}
-			w, err := lost.Watch(watchers[lost].Reached()+1, false)
+			w, err := lost.Watch(watchers[lost].Reached()+1, feed.Selection{Kinds: feed.AllButRenewals})
 			if err != nil {
 				t.Fatalf("resume at the node that is back: %v", err)
 			}
@@ -250,7 +250,7 @@ func TestP13_ANodeWithoutALeaderEndsItsWatches(t *testing.T) {
 func TestClosingEndsWatches(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		w, err := l.Watch(0, false)
+		w, err := l.Watch(0, feed.Selection{Kinds: feed.AllButRenewals})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -264,7 +264,7 @@ func TestClosingEndsWatches(t *testing.T) {
 		if err := <-end; !errors.Is(err, ErrShuttingDown) || time.Since(began) > 5*time.Second {
 			t.Errorf("ended with %v after %s", err, time.Since(began))
 		}
-		if _, err := l.Watch(0, false); !errors.Is(err, ErrShuttingDown) {
+		if _, err := l.Watch(0, feed.Selection{Kinds: feed.AllButRenewals}); !errors.Is(err, ErrShuttingDown) {
 			t.Errorf("a new watch: %v", err)
 		}
 	})
@@ -305,7 +305,7 @@ func TestP13_ResumedAtAnyNode(t *testing.T) {
 				s.connectAll()
 			}
 			n := s.nodes[round%3]
-			w, err := n.Watch(next, false)
+			w, err := n.Watch(next, feed.Selection{Kinds: feed.AllButRenewals})
 			if refused(err) {
 				said++
 				time.Sleep(250 * time.Millisecond)
@@ -367,7 +367,7 @@ func TestP13_ACutOffNodesWatchEndsAndIsResumed(t *testing.T) {
 		}
 		first := l.mustAcquire("db", 5*time.Second)
 		s.sameEverywhere()
-		w, err := lost.Watch(0, false)
+		w, err := lost.Watch(0, feed.Selection{Kinds: feed.AllButRenewals})
 		if err != nil {
 			t.Fatal(err)
 		}

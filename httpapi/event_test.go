@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/cluster/feed"
 	"fencepost/fsm"
 	"fencepost/httpapi/internal/apidocs"
 )
@@ -37,12 +38,8 @@ func TestP13_EveryKindOfEventIsKnown(t *testing.T) {
 		if !explained[string(kind)] {
 			t.Errorf("%s has no constant with a comment in wire/watch.go", kind)
 		}
-		switch categoriesOf(kind) {
-		case leaseEvents, keyEvents, refusalEvents:
-		default:
-			if kind != fsm.EventRestored {
-				t.Errorf("%s is in no set: add it to categoriesOf", kind)
-			}
+		if feed.KindOf(kind) == feed.All && kind != fsm.EventRestored {
+			t.Errorf("%s is in no set: add it to feed.KindOf", kind)
 		}
 	}
 }

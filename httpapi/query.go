@@ -118,9 +118,9 @@ func (q *query) set(name, value string, limits *service.Limits) error {
 		return must(err == nil, "must be a duration such as 12h, or a time such as 2026-12-24T22:00:00Z")
 	case "kind": // a comma-separated list of the categories of events to watch
 		for part := range strings.SplitSeq(strings.ReplaceAll(value, ", ", ","), ",") {
-			category := parseCategory(part)
-			q.watch.categories |= category
-			if category == 0 {
+			kinds := parseKind(part)
+			q.watch.kinds |= kinds
+			if kinds == 0 {
 				return problem.Invalid(name, `must be "lease", "kv" or "refused"`)
 			}
 		}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -51,10 +50,10 @@ const (
 
 // watchQuery holds the query parameters that only watches have.
 type watchQuery struct {
-	categories eventCategories // which events to send; 0 means all
-	from       uint64          // the first index to send; 0 if not given
-	renewals   bool            // whether to include renewals
-	follow     bool            // whether to wait for new events; if false, the watch ends after the past ones
+	kinds    feed.Kinds // the events that the parameter kind names; 0 if it is not given
+	from     uint64     // the first index to send; 0 if not given
+	renewals bool       // whether to include renewals
+	follow   bool       // whether to wait for new events; if false, the watch ends after the past ones
 }
 
 // watches has the handler of /v1/watch.
@@ -96,8 +95,11 @@ func (ws watches) watch(x *exchange) error {
 		x.status = request.Status // CatchUp has refreshed it
 		x.setIndex(x.status.Index)
 	}
-	selectsLeases := params.categories == 0 || params.categories&leaseEvents != 0
-	renewals := params.renewals && selectsLeases
+	selection := feed.Selection{Prefix: x.query.prefix, Kinds: cmp.Or(params.kinds, feed.All)}
+	if !params.renewals {
+		selection.Kinds &^= feed.Renewals
+	}
+	renewals := selection.Kinds&feed.Renewals != 0
 	if beginsFarAhead() {
 		return ws.refuseForeignPosition(renewals)
 	}
@@ -105,7 +107,7 @@ func (ws watches) watch(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	watcher, err := ws.node.Watch(params.from, renewals)
+	watcher, err := ws.node.Watch(params.from, selection)
 	if err != nil {
 		return err
 	}
@@ -119,7 +121,7 @@ func (ws watches) watch(x *exchange) error {
 	if x.r.Method == http.MethodHead {
 		return nil
 	}
-	s := &watchStream{x: x, watcher: watcher}
+	s := &watchStream{x: x, selection: selection, watcher: watcher}
 	if gap != nil {
 		s.appendMessage(gap.Kind, gap)
 		s.buf = append(s.buf, '\n')
@@ -203,6 +205,7 @@ func (f forwardedWatch) Write(b []byte) (int, error) {
 // A watchStream sends the events of one watch to its client.
 type watchStream struct {
 	x         *exchange
+	selection feed.Selection
 	watcher   *feed.Watcher
 	buf       []byte     // output that has not been written yet
 	event     wire.Event // the event that is being encoded
@@ -281,32 +284,19 @@ func (s *watchStream) appendEntry(e *feed.Entry) error {
 
 // shows reports whether the watch's query selects an event, and the caller may see it.
 func (s *watchStream) shows(e *fsm.Event) bool {
-	if !s.x.query.selects(e) {
+	if !s.selection.Selects(e) {
 		return false
 	}
 	// The caller may watch the prefix. But the keys that store a Terraform state need a permission for that state's
 	// name, so their events may still be hidden.
-	switch categoriesOf(e.Kind) {
-	case keyEvents:
+	switch feed.KindOf(e.Kind) {
+	case feed.Values, feed.Fences:
 		return !s.x.caller.KeyHidden(access.Watch, e.Name)
-	case refusalEvents:
+	case feed.Refusals:
 		refusal := eventDocument(e)
 		return !s.x.caller.RefusalHidden(&refusal)
 	}
 	return true
-}
-
-// selects reports whether an event matches the watch's prefix and kinds. An event that concerns everything, such as a
-// restore, always matches. A refused write matches the prefix by its key, by the key's owner, or by the writer's
-// lease.
-func (q *query) selects(e *fsm.Event) bool {
-	categories := categoriesOf(e.Kind)
-	all := leaseEvents | keyEvents | refusalEvents
-	nameMatches := categories == all || strings.HasPrefix(e.Name, q.prefix)
-	if categories == refusalEvents && !nameMatches {
-		nameMatches = strings.HasPrefix(e.Lease, q.prefix) || e.Writer != nil && strings.HasPrefix(e.Writer.Lease, q.prefix)
-	}
-	return nameMatches && (q.watch.categories == 0 || q.watch.categories&categories != 0)
 }
 
 // end tells the client why the watch ends, in two cases: events were dropped, or the client should resume at another
@@ -344,32 +334,11 @@ func (s *watchStream) write() error {
 	return err
 }
 
-// eventCategories is a bit set of the categories of events that a watch can select. In a query, 0 selects all of them.
-type eventCategories uint8
-
-const (
-	leaseEvents eventCategories = 1 << iota
-	keyEvents
-	refusalEvents
-)
-
-// parseCategory returns the category for a value of the parameter kind, or 0 if the value is unknown.
-func parseCategory(name string) eventCategories {
-	return map[string]eventCategories{wire.WatchLease: leaseEvents, wire.WatchKV: keyEvents, wire.WatchRefused: refusalEvents}[name]
-}
-
-// categoriesOf returns the category of a kind of event. An event that concerns everything, such as a restore, is in all
-// categories.
-func categoriesOf(k fsm.EventKind) eventCategories {
-	switch k {
-	case fsm.EventGranted, fsm.EventRenewed, fsm.EventQueued, fsm.EventDequeued, fsm.EventReleased, fsm.EventExpired:
-		return leaseEvents
-	case fsm.EventPut, fsm.EventDeleted, fsm.EventFenced, fsm.EventMoved:
-		return keyEvents
-	case fsm.EventRefused:
-		return refusalEvents
-	}
-	return leaseEvents | keyEvents | refusalEvents
+// parseKind returns the events that a value of the parameter kind stands for, or 0 if the value is unknown.
+func parseKind(name string) feed.Kinds {
+	return map[string]feed.Kinds{
+		wire.WatchLease: feed.Holders | feed.Queues | feed.Renewals, wire.WatchKV: feed.Values | feed.Fences, wire.WatchRefused: feed.Refusals,
+	}[name]
 }
 
 // appendEvent appends one event. Only the last event of a log entry carries the position, so a client that resumes
@@ -405,12 +374,12 @@ func eventDocument(e *fsm.Event) wire.Event {
 		Ticket: e.Ticket, Slots: e.Slots, Take: e.Take, TTLMS: e.TTLMS, GraceMS: e.GraceMS, QueueLength: uint64(max(0, e.QueueLength)), Metadata: service.Metadata(e.Metadata),
 		Lease: e.Lease, Watermark: e.Watermark, Version: e.Version, Reason: service.ReasonOf(e.Reason), Principal: e.Principal,
 	}
-	switch categoriesOf(e.Kind) {
-	case leaseEvents:
+	switch feed.KindOf(e.Kind) {
+	case feed.Holders, feed.Queues, feed.Renewals:
 		doc.Name = e.Name
-	case keyEvents:
+	case feed.Values, feed.Fences:
 		doc.Key = e.Name
-	case refusalEvents:
+	case feed.Refusals:
 		// The refusal of a token that was never issued has no reason, so its error code stands in.
 		doc.Key, doc.Reason = e.Name, cmp.Or(doc.Reason, string(wire.CodeTokenNotIssued))
 		if w := e.Writer; w != nil { // what is known about the lease of the client whose write was refused

@@ -6,7 +6,6 @@
 package feed
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -57,15 +56,10 @@ type Feed struct {
 	history                       ring         // all events but renewals
 	renewals                      ring         // only the renewals
 	index                         uint64       // the index of the last appended entry, even if it had no events
-	withoutRenewals, withRenewals waitSet
-	endCount                      uint64 // how often End, which makes all open watchers fail, has been called
-	endErr                        error  // the error that was passed to the last End
-}
-
-// waitSet is a set of watchers that have read everything, and wait for new events.
-type waitSet struct {
-	due     bool // there are new events or an error for them, so the next Announce must wake them
-	waiting map[*Watcher]struct{}
+	withoutRenewals, withRenewals sleepers     // the watchers that have read everything (sleepers.go)
+	due                           []*group     // the groups of watchers that the next Announce must wake
+	endCount                      uint64       // how often End, which makes all open watchers fail, has been called
+	endErr                        error        // the error that was passed to the last End
 }
 
 // wakeBatchSize returns how many watchers Announce wakes before it yields the processor. If thousands became runnable
@@ -82,7 +76,7 @@ func wakeBatchSize() int {
 func New(maxEvents, maxWatchers int) *Feed {
 	return &Feed{
 		maxWatchers: maxWatchers, wake: make(chan struct{}, 1), history: newRing(maxEvents), renewals: newRing(maxEvents),
-		withoutRenewals: waitSet{waiting: map[*Watcher]struct{}{}}, withRenewals: waitSet{waiting: map[*Watcher]struct{}{}},
+		withoutRenewals: newSleepers(), withRenewals: newSleepers(),
 	}
 }
 
@@ -103,14 +97,17 @@ func (f *Feed) Append(index uint64, at time.Time, events []fsm.Event) {
 	}
 	if len(others.Events) > 0 {
 		f.history.push(others)
-		f.markDue(&f.withoutRenewals)
 	}
 	if len(renewed.Events) > 0 {
 		f.renewals.push(renewed)
 	}
-	if len(events) > 0 {
-		f.markDue(&f.withRenewals)
+	for i := range events {
+		if events[i].Kind != fsm.EventRenewed {
+			f.due = f.withoutRenewals.endFor(&events[i], index, f.due)
+		}
+		f.due = f.withRenewals.endFor(&events[i], index, f.due)
 	}
+	f.signalDue()
 }
 
 // split copies events into two entries: one with the renewals, and one with all other events.
@@ -145,14 +142,18 @@ func copyStrings(e *fsm.Event) {
 	}
 }
 
-// markDue records that there is news for the watchers in s, and signals the channel from Due, so that Announce gets
-// called. It does nothing if no watcher waits in s. The caller holds mu.
-func (f *Feed) markDue(s *waitSet) {
-	if len(s.waiting) == 0 {
-		return
+// signalDue signals the channel from Due if Announce has watchers to wake. The caller holds mu.
+func (f *Feed) signalDue() {
+	if len(f.due) > 0 {
+		await.Signal(f.wake)
 	}
-	s.due = true
-	await.Signal(f.wake)
+}
+
+// makeAllDue lets the next Announce wake all watchers. They continue after the last appended entry. The caller holds
+// mu.
+func (f *Feed) makeAllDue() {
+	f.due = f.withoutRenewals.endAll(f.index+1, f.due)
+	f.due = f.withRenewals.endAll(f.index+1, f.due)
 }
 
 // Reset drops all events. It is called when the node has loaded a Raft snapshot at this index, because the events
@@ -160,11 +161,11 @@ func (f *Feed) markDue(s *waitSet) {
 func (f *Feed) Reset(index uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.makeAllDue()
+	f.signalDue()
 	f.index = index
 	f.history.clear(index + 1)
 	f.renewals.clear(index + 1)
-	f.markDue(&f.withoutRenewals)
-	f.markDue(&f.withRenewals)
 }
 
 // Due returns a channel that receives a value when Announce should be called.
@@ -181,18 +182,13 @@ func (f *Feed) Kept() int {
 // Append, so that waking thousands of watchers does not slow down the applying of entries.
 func (f *Feed) Announce() {
 	f.mu.Lock()
-	var toWake []map[*Watcher]struct{}
-	for _, s := range [...]*waitSet{&f.withoutRenewals, &f.withRenewals} {
-		if s.due {
-			toWake = append(toWake, s.waiting)
-			s.waiting, s.due = map[*Watcher]struct{}{}, false
-		}
-	}
+	due := f.due
+	f.due = nil
 	f.mu.Unlock()
 	woken := 0
 	step := wakeBatchSize()
-	for _, waiting := range toWake {
-		for w := range waiting {
+	for _, g := range due {
+		for w := range g.watchers {
 			await.Signal(w.wake)
 			woken++
 			if woken%step == 0 {
@@ -207,7 +203,7 @@ func (f *Feed) End(why error) {
 	f.mu.Lock()
 	f.endCount++
 	f.endErr = why
-	f.withoutRenewals.due, f.withRenewals.due = true, true
+	f.makeAllDue()
 	f.mu.Unlock()
 	f.Announce()
 }
@@ -216,18 +212,17 @@ func (f *Feed) End(why error) {
 func (f *Feed) Watchers() int { return int(f.watchers.Load()) }
 
 // Watch returns a watcher that reads the events from index from on, inclusive. If from is 0, it reads only future
-// events. If from is ahead of the feed, the watcher waits for that index. It includes renewals only if renewals is
-// true.
+// events. If from is ahead of the feed, the watcher waits for that index. Only selected events wake it.
 //
 // The error is a *CompactedError or ErrTooManyWatchers. The caller must Close the watcher.
-func (f *Feed) Watch(from uint64, renewals bool) (*Watcher, error) {
+func (f *Feed) Watch(from uint64, selection Selection) (*Watcher, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if from == 0 {
 		from = f.index + 1
 	}
-	w := &Watcher{feed: f, next: from, renewals: renewals, endCount: f.endCount, wake: make(chan struct{}, 1)}
-	if oldest := f.lowestStart(renewals); from < oldest {
+	w := &Watcher{feed: f, next: from, selection: selection, endCount: f.endCount, wake: make(chan struct{}, 1)}
+	if oldest := f.lowestStart(selection.hasRenewals()); from < oldest {
 		return nil, &CompactedError{oldest}
 	}
 	if f.Watchers() >= f.maxWatchers {
@@ -277,123 +272,4 @@ func (f *Feed) lowestStart(renewals bool) uint64 {
 		return max(f.history.completeFrom, f.renewals.completeFrom)
 	}
 	return f.history.completeFrom
-}
-
-// Watcher reads a feed's events in order. It is not safe for concurrent use.
-type Watcher struct {
-	feed     *Feed
-	next     uint64        // the lowest index that has not been read yet
-	renewals bool          // whether the watcher also gets renewals
-	endCount uint64        // Feed.endCount when the watcher was opened; a later End makes them differ
-	wake     chan struct{} // signalled when there may be something to read; has a buffer of one
-	buffer   []Entry       // reused for the results of Next
-	closed   bool
-}
-
-// Reached returns the index up to which the watcher has read all events.
-func (w *Watcher) Reached() uint64 { return w.next - 1 }
-
-// Next returns the next entries that have events for this watcher, in index order. If there are none yet, it waits
-// for them. If none come within the timeout quiet, it returns no entries and no error. The result is valid until the
-// next call.
-//
-// Next advances Reached past the returned entries, and also past log entries that had no events for this watcher.
-//
-// The error is a *CompactedError, the error that was passed to Feed.End, or the cause of ctx. Reached stays correct
-// after an error, and later calls fail again.
-func (w *Watcher) Next(ctx context.Context, quiet time.Duration) ([]Entry, error) {
-	var timeout <-chan time.Time
-	for {
-		entries, err := w.read(wakeIfEmpty)
-		if err != nil || len(entries) > 0 {
-			return entries, err
-		}
-		if timeout == nil {
-			timeout = time.After(quiet)
-		}
-		select {
-		case <-w.wake:
-		case <-timeout:
-			// Log entries without events wake no watcher, so only this read advances Reached past them.
-			return w.read(noWake)
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
-	}
-}
-
-// The values of read's parameter register.
-const (
-	wakeIfEmpty = true
-	noWake      = false
-)
-
-// read returns the available entries without blocking. If there are none and register is true, it registers the
-// watcher to be woken by Announce.
-func (w *Watcher) read(register bool) ([]Entry, error) {
-	f := w.feed
-	f.mu.RLock()
-	entries, err := w.take()
-	f.mu.RUnlock()
-	if err != nil || len(entries) > 0 || !register {
-		return entries, err
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	entries, err = w.take() // again, because mu was unlocked in between
-	if err == nil && len(entries) == 0 {
-		w.waitSet().waiting[w] = struct{}{}
-	}
-	return entries, err
-}
-
-// waitSet returns the set in which this watcher waits.
-func (w *Watcher) waitSet() *waitSet {
-	if w.renewals {
-		return &w.feed.withRenewals
-	}
-	return &w.feed.withoutRenewals
-}
-
-// take returns up to maxEntriesPerRead unread entries, and advances w.next. The caller holds the feed's mu, at least
-// for reading.
-func (w *Watcher) take() ([]Entry, error) {
-	f := w.feed
-	if f.endCount != w.endCount { // End was called after this watcher was opened
-		return nil, f.endErr
-	}
-	if oldest := f.lowestStart(w.renewals); w.next < oldest {
-		return nil, &CompactedError{oldest}
-	}
-	// Get the unread entries of each ring that this watcher reads.
-	others, renewed := f.history.entriesFrom(w.next), []Entry(nil)
-	if w.renewals {
-		renewed = f.renewals.entriesFrom(w.next)
-	}
-	if len(others)+len(renewed) == 0 {
-		w.next = max(w.next, f.index+1)
-		clear(w.buffer[:cap(w.buffer)]) // so that an idle watcher keeps no events in memory
-		return nil, nil
-	}
-	if w.buffer == nil {
-		w.buffer = make([]Entry, 0, maxEntriesPerRead)
-	}
-	entries := merge(w.buffer, others, renewed) // in index order, and only as many as fit into the buffer
-	w.next = entries[len(entries)-1].Index + 1
-	if len(entries) == len(others)+len(renewed) { // all were taken, so also skip the later entries without events
-		w.next = f.index + 1
-	}
-	return entries, nil
-}
-
-// Close unregisters the watcher, so that it no longer counts towards the limit. It is safe to call it again.
-func (w *Watcher) Close() {
-	if w.closed {
-		return
-	}
-	w.closed = true
-	w.feed.mu.Lock()
-	delete(w.waitSet().waiting, w)
-	w.feed.mu.Unlock()
-	w.feed.watchers.Add(-1)
 }

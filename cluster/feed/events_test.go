@@ -115,7 +115,7 @@ func TestP13_ResumeAtTheEdge(t *testing.T) {
 		10: "10x2",
 		11: "", 0: "", 99: "",
 	} {
-		w, err := f.Watch(from, false)
+		w, err := f.Watch(from, Selection{Kinds: AllButRenewals})
 		if err != nil {
 			if err.Error() != want {
 				t.Errorf("from %d: %v, want %q", from, err, want)
@@ -135,7 +135,7 @@ func TestP13_ResumeAtTheEdge(t *testing.T) {
 		t.Errorf("%d watchers are left", f.Watchers())
 	}
 	// One that was there is overtaken by the next entry that it does not read.
-	w, _ := f.Watch(8, false)
+	w, _ := f.Watch(8, Selection{Kinds: AllButRenewals})
 	f.Append(11, time.Time{}, some(11, fsm.EventPut, 2))
 	var c *CompactedError
 	if _, err := w.Next(t.Context(), 0); !errors.As(err, &c) || c.Oldest != 9 || w.Reached() != 7 {
@@ -155,22 +155,22 @@ func TestP13_RenewalsAreKeptApart(t *testing.T) {
 		f.Append(index, time.Time{}, some(index, kind, 1))
 	}
 	f.Append(21, time.Time{}, append(some(21, fsm.EventExpired, 1), some(21, fsm.EventRenewed, 2)...))
-	plain, _ := f.Watch(1, false)
+	plain, _ := f.Watch(1, Selection{Kinds: AllButRenewals})
 	if got := take(t, plain); got != "5x1 10x1 15x1 20x1 21x1" {
 		t.Errorf("without renewals: %q", got)
 	}
 	var c *CompactedError
-	if _, err := f.Watch(16, true); !errors.As(err, &c) || c.Oldest != 17 {
+	if _, err := f.Watch(16, Selection{Kinds: All}); !errors.As(err, &c) || c.Oldest != 17 {
 		t.Errorf("renewals from 16 on: %v", err)
 	}
-	both, _ := f.Watch(17, true)
+	both, _ := f.Watch(17, Selection{Kinds: All})
 	if got := take(t, both); got != "17x1 18x1 19x1 20x1 21x3" {
 		t.Errorf("with renewals: %q", got)
 	}
 	bubble.Test(t, func(t *testing.T) {
 		f := New(5, 10)
-		plain, _ := f.Watch(0, false)
-		both, _ := f.Watch(0, true)
+		plain, _ := f.Watch(0, Selection{Kinds: AllButRenewals})
+		both, _ := f.Watch(0, Selection{Kinds: All})
 		var woken []string
 		var mu sync.Mutex
 		for name, w := range map[string]*Watcher{"plain": plain, "both": both} {
@@ -198,13 +198,13 @@ func TestP13_ASnapshotEmptiesTheFeed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := New(100, 10)
 		f.Append(1, time.Time{}, some(1, fsm.EventPut, 1))
-		w, _ := f.Watch(0, false)
+		w, _ := f.Watch(0, Selection{Kinds: AllButRenewals})
 		behind := make(chan error, 1)
 		go func() {
 			_, err := w.Next(t.Context(), time.Hour)
 			behind <- err
 		}()
-		ahead, _ := f.Watch(101, false)
+		ahead, _ := f.Watch(101, Selection{Kinds: AllButRenewals})
 		synctest.Wait()
 		f.Reset(100)
 		<-f.wake // the node's goroutine is asked to
@@ -217,7 +217,7 @@ func TestP13_ASnapshotEmptiesTheFeed(t *testing.T) {
 		if got := take(t, ahead); got != "101x1" {
 			t.Errorf("a watch from after the snapshot: %q", got)
 		}
-		if _, err := f.Watch(100, false); !errors.As(err, &c) || c.Oldest != 101 {
+		if _, err := f.Watch(100, Selection{Kinds: AllButRenewals}); !errors.As(err, &c) || c.Oldest != 101 {
 			t.Errorf("a watch of the snapshot's own index: %v", err)
 		}
 	})
@@ -230,7 +230,7 @@ func TestTheFeedCopies(t *testing.T) {
 	events[0].Decided = &fsm.Decision{}
 	f.Append(1, time.Time{}, events)
 	events[0].Index = 99
-	w, _ := f.Watch(1, false)
+	w, _ := f.Watch(1, Selection{Kinds: AllButRenewals})
 	entries, err := w.Next(t.Context(), 0)
 	if err != nil || indexes(entries) != "1x1" || entries[0].Events[0].Decided != nil {
 		t.Errorf("got %+v, %v", entries, err)
@@ -239,22 +239,22 @@ func TestTheFeedCopies(t *testing.T) {
 
 func TestWatchersAreLimited(t *testing.T) {
 	f := New(10, 2)
-	a, _ := f.Watch(0, false)
-	if _, err := f.Watch(0, false); err != nil {
+	a, _ := f.Watch(0, Selection{Kinds: AllButRenewals})
+	if _, err := f.Watch(0, Selection{Kinds: AllButRenewals}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.Watch(0, false); !errors.Is(err, ErrTooManyWatchers) {
+	if _, err := f.Watch(0, Selection{Kinds: AllButRenewals}); !errors.Is(err, ErrTooManyWatchers) {
 		t.Errorf("the third of two: %v", err)
 	}
 	a.Close()
-	if _, err := f.Watch(0, false); err != nil {
+	if _, err := f.Watch(0, Selection{Kinds: AllButRenewals}); err != nil {
 		t.Errorf("after one has gone: %v", err)
 	}
 }
 
 func TestEndEndsThoseThatAreOpen(t *testing.T) {
 	f := New(10, 10)
-	w, _ := f.Watch(0, false)
+	w, _ := f.Watch(0, Selection{Kinds: AllButRenewals})
 	f.Append(1, time.Time{}, some(1, fsm.EventPut, 1))
 	why := errors.New("no leader")
 	f.End(why)
@@ -263,7 +263,7 @@ func TestEndEndsThoseThatAreOpen(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
-	w, _ = f.Watch(1, false)
+	w, _ = f.Watch(1, Selection{Kinds: AllButRenewals})
 	if got := take(t, w); got != "1x1" {
 		t.Errorf("a new one: %q", got)
 	}
@@ -291,7 +291,7 @@ func TestP13_WatchersBesideAWriterMissNothing(t *testing.T) {
 		}
 	})
 	for i := range 8 {
-		w, err := f.Watch(1, i%2 == 0)
+		w, err := f.Watch(1, Selection{Kinds: []Kinds{All, AllButRenewals}[i%2]})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -342,7 +342,7 @@ func TestEventsOwnTheirTexts(t *testing.T) {
 	record := strings.Repeat("x", 1<<20) + "holder"
 	f := New(16, 1)
 	f.Append(1, time.Time{}, []fsm.Event{{Kind: fsm.EventRenewed, Name: "lease", Holder: record[1<<20:], Lease: "other"}})
-	w, err := f.Watch(1, true)
+	w, err := f.Watch(1, Selection{Kinds: All})
 	if err != nil {
 		t.Fatal(err)
 	}

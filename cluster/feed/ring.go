@@ -82,6 +82,13 @@ func (r *ring) entriesFrom(index uint64) []Entry {
 	return kept[at:]
 }
 
+// entriesBetween returns the kept entries whose indexes are from first to last.
+func (r *ring) entriesBetween(first, last uint64) []Entry {
+	entries := r.entriesFrom(first)
+	beyond := len(r.entriesFrom(max(first, last+1)))
+	return entries[:len(entries)-beyond]
+}
+
 // firstIndexSince returns the index of the first kept entry whose time is t or later, or fallback if there is none.
 func (r *ring) firstIndexSince(t time.Time, fallback uint64) uint64 {
 	for _, e := range r.entries[r.head:] { // no binary search: leaders' clocks differ, so the times are not sorted

@@ -111,8 +111,8 @@ func (n *Node) Read(_ context.Context, _ bool, see func(*fsm.State)) (info clust
 	return info, nil
 }
 
-func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
-	return n.Feed.Watch(from, renewals)
+func (n *Node) Watch(from uint64, selection feed.Selection) (*feed.Watcher, error) {
+	return n.Feed.Watch(from, selection)
 }
 
 func (n *Node) EventsSince(t time.Time, renewals bool) (from uint64, kept time.Time, complete bool) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/cluster/feed"
 	"fencepost/fsm"
 )
 
@@ -264,7 +265,7 @@ func TestP7_ShortJobsAndWatchesOutliveALeadersCrash(t *testing.T) {
 			leader := w.awaitCalm()
 			lease, err := c.Acquire(t.Context(), fmt.Sprint("job-", i), client.TTL(ttl))
 			w.must(err)
-			watch, err := w.others(leader)[0].up.Load().node.Watch(0, false)
+			watch, err := w.others(leader)[0].up.Load().node.Watch(0, feed.Selection{Kinds: feed.AllButRenewals})
 			w.must(err)
 			time.Sleep(between(w.newRand(), 0, ttl/3))
 
