@@ -109,7 +109,7 @@
 //	propose.go           taking a command through the Raft log
 //	quota.go             refusing requests when the node is full; estimating memory use
 //	reads.go             linearizable and stale reads
-//	watch.go             watchers of events (package feed)
+//	watch.go             watchers of events, and mirrors (packages feed and mirror)
 //	history.go           the history of past holders and refused writes
 //	restore.go           taking and restoring backups
 //	restoreroom.go       checking that a backup fits on every member

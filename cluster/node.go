@@ -21,6 +21,7 @@ import (
 	"fencepost/cluster/internal/logpace"
 	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/internal/waits"
+	"fencepost/cluster/mirror"
 	"fencepost/cluster/recovery"
 	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
@@ -52,6 +53,7 @@ type Node struct {
 	renewals, writes, releases *batch.Batcher
 	waits                      *waits.Waits // tracks acquires in progress, and cancels abandoned ones
 	reader                     *reader
+	mirrors                    *mirror.Source
 	restores                   *restores // takes and restores backups
 
 	// These parts manage membership and leadership.
@@ -150,6 +152,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.writes = batch.New(gate.Write, batch.JoinWrites, p.gate, p.passToRaft, &p.inFlightBytes, p.appendGap)
 	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.passToRaft, &p.inFlightBytes, p.appendGap)
 	n.reader = &reader{life: life, machine: m, lead: lead, timeout: cfg.peerTimeout()}
+	n.mirrors = mirror.NewSource(m, mirror.PieceItems)
 	n.quotas = &quotas{cfg: cfg, machine: m}
 	notices := new(notices)
 	n.addresses = new(addresses)

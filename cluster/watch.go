@@ -7,6 +7,7 @@ import (
 
 	"fencepost/cluster/feed"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/mirror"
 )
 
 const (
@@ -48,6 +49,16 @@ func (n *Node) Watch(from uint64, selection feed.Selection) (*feed.Watcher, erro
 		return nil, err
 	}
 	return w, nil
+}
+
+// Mirror opens a mirror of this node's state. It counts as a watch, and has the same errors.
+func (n *Node) Mirror(o mirror.Options) (*mirror.Mirror, error) {
+	const fromNow = 0
+	watcher, err := n.Watch(fromNow, o.Selection())
+	if err != nil {
+		return nil, err
+	}
+	return n.mirrors.Open(watcher, o), nil
 }
 
 // checkWatchLag returns an error if this node lags so much that watchers should move to another node. It may be

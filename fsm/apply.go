@@ -40,6 +40,7 @@ type Event struct {
 	Forced         bool         // whether a release was forced; Apply never sets it, the node adds it afterwards
 	Version        uint64       // the version of the key's value after the event; 0 if it has no value
 	Lease          string       // the key's owner after the event; "" if the key is open or does not exist
+	Growth         Size         // by how much the event has changed the size of the state's contents
 	// The fields from here to QueueLength are for events of leases.
 	Ticket      uint64 // the waiter's ticket; 0 for a grant that did not wait
 	Slots, Take uint64 // how many slots the lease has, and how many of them the holder or waiter takes

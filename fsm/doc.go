@@ -61,6 +61,7 @@
 //	state.go            the State, its indexes, and the methods that read it
 //	records.go          the types of leases, holders and keys
 //	table.go            how leases, keys, tokens and deadlines are packed into rows of internal/table
+//	contents.go         the keys and holders that a mirror copies, and their size
 //	floor.go            which lease keeps the floor from rising
 //	usage.go            figures for admission control and operators
 //	digest.go           the state digest, which equal states share (P14)

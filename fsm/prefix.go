@@ -71,7 +71,10 @@ func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
 		tombstone := &Key{Key: name, Lease: lease, Watermark: k.Watermark}
 		s.keepTombstoneOwner(tombstone)
 		s.replaceKey(name, k, tombstone)
-		s.emit(Event{Kind: EventDeleted, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: lease})
+		s.emit(Event{
+			Kind: EventDeleted, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: lease,
+			Growth: k.Size().negated(),
+		})
 	}
 	s.remember(c.Principal, c.Request, o, keepUsualTime)
 	return o

@@ -160,6 +160,7 @@ func sameEvent(a, b Event) bool {
 		return false
 	}
 	a.Metadata, b.Metadata, a.Decided, b.Decided = nil, nil, nil, nil
+	a.Growth, b.Growth = Size{}, Size{} // the tests of package mirror compare it with the contents
 	return reflect.DeepEqual(a, b)
 }
 

@@ -325,7 +325,7 @@ func (s *State) keyAfter(op *fsmpb.WriteOp, writers []writer, old *Key) *Key {
 func (s *State) emitKeyEvent(kind fsmpb.WriteOp_Kind, w writer, next, old *Key) {
 	e := Event{
 		Name: next.Key, Holder: w.holder.Holder, Token: w.holder.Token,
-		Watermark: next.Watermark, Version: next.Version, Lease: next.Lease,
+		Watermark: next.Watermark, Version: next.Version, Lease: next.Lease, Growth: next.Size().Plus(old.Size().negated()),
 	}
 	switch kind {
 	case fsmpb.WriteOp_KIND_PUT:

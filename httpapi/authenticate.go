@@ -128,6 +128,14 @@ func releasing(c *service.Caller, name string) error { return c.MayRelease(name)
 // read or to watch the name.
 func lookingBack(c *service.Caller, name string) error { return c.MayLookBack(name) }
 
+// mirroring is the permission for a mirror, which shows values as a list does, and changes as a watch does.
+func mirroring(c *service.Caller, prefix string) error {
+	if err := c.May(access.Read, prefix); err != nil {
+		return err
+	}
+	return c.May(access.Watch, prefix)
+}
+
 // each is the permission for a route with many names, which come in the body or on a stream. It only requires an
 // authenticated caller, because package service checks the permission for each name later.
 func each(c *service.Caller, _ string) error { return c.RequireAuthenticated() }

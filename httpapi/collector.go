@@ -26,7 +26,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	status := c.node.Status()
 	gauge("has_leader", "1 if this node knows a leader.", oneIf(status.IsLeader || status.LeaderURL != ""))
 	gauge("is_leader", "1 if this node leads.", oneIf(status.IsLeader))
-	gauge("watchers", "Watches served by this node.", uint64(status.Watchers))
+	gauge("watchers", "Watches and mirrors served by this node.", uint64(status.Watchers))
 
 	var counts fsm.Counts
 	var totals fsm.Totals

@@ -23,7 +23,7 @@
 //
 // The leader answers mutations and linearizable reads. A follower forwards them to the leader, once, or redirects the
 // client if it asks for that. A follower that is cut off from the leader forwards through a peer. Stale reads,
-// watches, health checks and metrics are answered by the node that receives them.
+// watches, mirrors, health checks and metrics are answered by the node that receives them.
 //
 // # The path of a request
 //

@@ -55,6 +55,7 @@ type handlers struct {
 //	may(action)  a principal that is allowed this action on the name or prefix
 //	releasing    an admin, or a principal that may acquire the lease
 //	lookingBack  a principal that may read or watch the name or prefix
+//	mirroring    a principal that may both read and watch the prefix
 //	each         any authenticated caller; each name in the body or on the stream is checked later
 //	known        any authenticated caller
 //	admin        an admin
@@ -107,6 +108,7 @@ func operations(h handlers) []operation {
 		{method: methodLock, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Acquire), class: admission.Common, body: lockBody, run: h.states.lock},
 		{method: methodUnlock, path: terraformPath + "{name}", query: terraformQuery, need: releasing, class: admission.Common, body: lockBody, run: h.states.unlock},
 		{method: http.MethodGet, path: "/v1/watch", query: " prefix kind from since renewals follow ", need: may(access.Watch), class: admission.Common, run: h.watches.watch},
+		{method: http.MethodGet, path: "/v1/mirror", query: " prefix kind ", need: mirroring, class: admission.Common, run: h.watches.mirror},
 		{method: http.MethodGet, path: past.HistoryPath + "{name}", query: " since limit consistency ", need: lookingBack, class: admission.History, run: h.histories.get},
 		{method: http.MethodGet, path: past.RefusalsPath, query: " prefix since limit consistency ", need: lookingBack, class: admission.History, run: h.histories.refusals},
 		{method: http.MethodGet, path: wire.StreamPath, need: each, class: admission.Common, run: h.openStream},

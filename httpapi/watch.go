@@ -56,7 +56,7 @@ type watchQuery struct {
 	follow   bool       // whether to wait for new events; if false, the watch ends after the past ones
 }
 
-// watches has the handler of /v1/watch.
+// watches has the handlers of /v1/watch and /v1/mirror.
 type watches struct {
 	node      Node
 	forwarder *forward.Forwarder
@@ -81,7 +81,7 @@ func (ws watches) watch(x *exchange) error {
 	}
 	request := x.forwarding()
 	// A forwarded watch calls Begin to start the answer, and to get the writer for the events.
-	request.Begin = func() io.Writer { beginWatch(x); return forwardedWatch{x} }
+	request.Begin = func() io.Writer { beginWatch(x); return forwardedWatch{x, x.caller.StillWatches} }
 	mustBeCurrent := !params.follow // so that no past event is missing
 	if handled, err := ws.forwarder.ForwardIfCutOff(&x.w, request, mustBeCurrent); handled {
 		return err
@@ -186,13 +186,16 @@ func beginWatch(x *exchange) {
 
 var errWatchRevoked = errors.New("the permission was taken away")
 
-// forwardedWatch is the writer for a watch that this node has forwarded. It flushes the other node's events to the
+// forwardedWatch is the writer for a watch or a mirror that this node has forwarded. It flushes the other node's events to the
 // client immediately. Before each write it checks that the caller may still watch: only this node knows the caller's
 // auth token, and so whether it has been replaced.
-type forwardedWatch struct{ x *exchange }
+type forwardedWatch struct {
+	x            *exchange
+	stillAllowed func(prefix string) bool
+}
 
 func (f forwardedWatch) Write(b []byte) (int, error) {
-	if !f.x.caller.StillWatches(f.x.query.prefix) {
+	if !f.stillAllowed(f.x.query.prefix) {
 		return 0, errWatchRevoked
 	}
 	n, err := f.x.w.Write(b)

@@ -121,7 +121,7 @@ func (w *Watcher) take(through uint64) ([]Entry, error) {
 		w.group = nil
 	}
 	renewals := w.selection.hasRenewals()
-	if oldest := f.lowestStart(renewals); w.next < oldest {
+	if oldest := f.lowestStart(renewals); w.next < oldest && w.next <= through {
 		return nil, &CompactedError{oldest}
 	}
 	// Get the unread entries of each ring that this watcher reads.

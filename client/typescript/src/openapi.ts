@@ -467,6 +467,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/mirror": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Keep a live copy of a prefix
+         * @description A stream of server-sent events from the node asked, with the keys and the holders of leases under the prefix. With kind=kv or kind=lease, it has only those. Each event named changes has a Changes document. Apply it to your copy, and use that copy only after an event with last, which also has the index as its id. The first such step has everything, and is at least as new as the request. Later ones have what has changed, and may skip states. A quiet stream has a bare id every 3 s: your copy is also that index's. There is no resuming: after a reconnection, a restore or a long delay, everything comes again. Another node may be a moment behind the last one, so use no copy of the same cluster with a lower index than before. A node ends the stream when it loses the leader, falls behind or shuts down, and when you lose a permission. If the prefix turns out too large once the stream has begun, it ends with the event refused, whose data is a Problem document.
+         */
+        get: operations["mirror"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/openapi.json": {
         parameters: {
             query?: never;
@@ -858,6 +878,28 @@ export interface components {
              */
             code: "cancelled";
         };
+        /** @description Changes is a part of one step of a mirror. Apply all parts in order. After the last, your copy is a state that the cluster has had. Fields that are false or empty are omitted. */
+        Changes: {
+            /** @description Empty your copy before you apply this part. That can also happen in the middle of a step. */
+            reset?: boolean;
+            /** @description With reset: the cluster's id. Indexes of different clusters can't be compared. */
+            cluster_id?: string;
+            /** @description Keys that are new, or have a new value. */
+            keys?: components["schemas"]["MirroredKey"][];
+            /** @description Holders that were granted a lease. Your copy may have some of them already. */
+            holders?: components["schemas"]["MirroredHolder"][];
+            /** @description Keys that have no value any more. Your copy may never have had some of them. */
+            deleted?: string[];
+            /** @description Holders whose lease has ended. Your copy may never have had some of them. Leave out a lease without holders. */
+            ended?: components["schemas"]["EndedHolder"][];
+            /** @description The step ends with this part. */
+            last?: boolean;
+            /**
+             * Format: int64
+             * @description With last: the index at which the cluster had what your copy now has.
+             */
+            index?: number;
+        };
         /** @description Cluster is the answer to GET /v1/cluster. */
         Cluster: {
             /** @description The id of the cluster. Empty: the node is not a member of a cluster yet. */
@@ -989,6 +1031,16 @@ export interface components {
             next: string;
             /** @description The keys that would be deleted. Only in a dry run. */
             keys?: components["schemas"]["MatchedKey"][];
+        };
+        /** @description EndedHolder names a holder that has left a mirror. */
+        EndedHolder: {
+            /** @description The name of the lease. */
+            lease: string;
+            /**
+             * Format: int64
+             * @description The holder's fencing token.
+             */
+            token: number;
         };
         /** @description Event is one thing that a log entry did, or refused to do. Fields whose names begin with "previous" describe the state before the entry, and the others the state after it. Fields that are zero or empty are omitted. */
         Event: {
@@ -1527,6 +1579,36 @@ export interface components {
              * @enum {string}
              */
             code: "method_not_allowed";
+        };
+        /** @description MirroredHolder is a holder of a lease in a mirror. */
+        MirroredHolder: {
+            /** @description The name of the lease. */
+            lease: string;
+            /**
+             * Format: int64
+             * @description The holder's fencing token.
+             */
+            token: number;
+            /** @description The label that the holder gave in its acquire. */
+            holder: string;
+            /** @description The metadata that the holder gave in its acquire. */
+            metadata: {
+                [key: string]: string;
+            };
+        };
+        /** @description MirroredKey is a key in a mirror. */
+        MirroredKey: {
+            /** @description The name of the key. */
+            key: string;
+            /** @description The stored Content-Type; empty if none was given. */
+            content_type: string;
+            /**
+             * Format: int64
+             * @description Index of the write that put the value.
+             */
+            version: number;
+            /** @description The value, in standard base64 with padding. */
+            value_base64: string;
         };
         /** @description A healthy member has this name */
         NameInUseProblem: {
@@ -2943,7 +3025,7 @@ export interface components {
         /** @description First index wanted; one that has not been reached is waited for, unless it is over a million ahead. Without it and without Last-Event-ID: from now on. */
         from: number;
         key: string;
-        /** @description Only these events; repeated or separated by commas. */
+        /** @description Only these events; repeated or separated by commas. A mirror takes lease and kv. */
         kind: ("lease" | "kv" | "refused")[];
         /** @description At most so many. */
         limit: number;
@@ -4759,6 +4841,45 @@ export interface operations {
             504: components["responses"]["OutcomeUnknown"];
         };
     };
+    mirror: {
+        parameters: {
+            query?: {
+                /** @description Only leases and keys whose name begins so. */
+                prefix?: components["parameters"]["prefix"];
+                /** @description Only these events; repeated or separated by commas. A mirror takes lease and kv. */
+                kind?: components["parameters"]["kind"];
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Done. */
+            200: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/event-stream": string;
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthenticated"];
+            403: components["responses"]["Forbidden"];
+            413: components["responses"]["TooLarge"];
+            429: components["responses"]["TooManyRequests"];
+            500: components["responses"]["Internal"];
+            503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
+        };
+    };
     openAPI: {
         parameters: {
             query?: never;
@@ -5352,7 +5473,7 @@ export interface operations {
             query?: {
                 /** @description Only leases and keys whose name begins so. */
                 prefix?: components["parameters"]["prefix"];
-                /** @description Only these events; repeated or separated by commas. */
+                /** @description Only these events; repeated or separated by commas. A mirror takes lease and kv. */
                 kind?: components["parameters"]["kind"];
                 /** @description First index wanted; one that has not been reached is waited for, unless it is over a million ahead. Without it and without Last-Event-ID: from now on. */
                 from?: components["parameters"]["from"];

@@ -38,7 +38,7 @@ func Parameters() []Parameter {
 		{"back", "query", "", `{"type":"integer","minimum":0,"maximum":9,"default":0}`, "1: the state that the newest one has replaced, and so on."},
 		{"all", "query", "", aFlag, "All states: the newest and the earlier ones."},
 		{"earlier", "query", "", aFlag, "Only the earlier states: the newest stays."},
-		{"kind", "query", "", `{"type":"array","items":{"type":"string","enum":["lease","kv","refused"]}}`, "Only these events; repeated or separated by commas."},
+		{"kind", "query", "", `{"type":"array","items":{"type":"string","enum":["lease","kv","refused"]}}`, "Only these events; repeated or separated by commas. A mirror takes lease and kv."},
 		{"from", "query", "", anyNumber, "First index wanted; one that has not been reached is waited for, unless it is over a million ahead. Without it and without Last-Event-ID: from now on."},
 		{"since", "query", "", anyText, "Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first."},
 		{"renewals", "query", "", aFlag, "With renewals, which are many."},

@@ -29,6 +29,8 @@ type Limits struct {
 	PageItems     int // items in one page of a list
 	DefaultItems  int // items in a page if the request gives no limit
 	PageBytes     int // total size of the values in a page; the page ends early at this size
+	MirrorItems   int // keys and holders in a mirror
+	MirrorBytes   int // total size of their names, values, content types, labels and metadata
 
 	ClientRate int // requests per second from one principal or address; 0 means no limit
 	ClientOpen int // watches and waiting requests that one principal or address may have open
@@ -86,6 +88,7 @@ func DefaultLimits() Limits {
 		MinTTLMS: 100, MaxTTLMS: 24 * 60 * 60 * 1000, DefaultTTLMS: 10_000,
 		MaxWaitMS: wire.MaxWaitMS, MaxGraceMS: 60_000,
 		TxnOps: 128, BatchRenewals: 1000, PageItems: 1000, DefaultItems: 100, PageBytes: 8 << 20,
+		MirrorItems: 200_000, MirrorBytes: 64 << 20,
 		ClientOpen: 5000,
 	}
 }

@@ -72,6 +72,11 @@ func (c *Caller) stillMay(a access.Action, name string) bool {
 // StillWatches reports whether the caller may still watch the prefix, and its credentials are still valid.
 func (c *Caller) StillWatches(prefix string) bool { return c.stillMay(access.Watch, prefix) }
 
+// StillMirrors is like StillWatches, but the caller must also still be allowed to read the prefix.
+func (c *Caller) StillMirrors(prefix string) bool {
+	return (c.unrestricted() || c.allowed(access.Read, prefix)) && c.StillWatches(prefix)
+}
+
 // stillAuthenticated reports whether the caller's credential would still be accepted now.
 func (c *Caller) stillAuthenticated() bool {
 	if c.Authorizer.access == nil {

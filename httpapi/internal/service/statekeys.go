@@ -70,6 +70,16 @@ func (c *Caller) KeyHidden(a access.Action, key string) bool {
 	return permissionName != key && !c.unrestricted() && !c.allowed(a, permissionName)
 }
 
+// HiddenState returns the name of the Terraform state whose keys must be left out of a mirror of the prefix, or "". Only
+// one state can be hidden: the one whose name ends at the last slash of the prefix.
+func (c *Caller) HiddenState(prefix string) string {
+	key := prefix[:strings.LastIndexByte(prefix, '/')+1] + "0" // any key of that state will do
+	if c.KeyHidden(access.Read, key) || c.KeyHidden(access.Watch, key) {
+		return PermissionName(key)
+	}
+	return ""
+}
+
 // RefusalHidden is like KeyHidden, for the event of a refused write. The event is hidden if its key stores a Terraform
 // state, and the caller may neither read nor watch any of these: that state, the lease that owns the key (e.Lease), and
 // the lease of the refused token (e.WriterLease). An event that is not hidden must still pass through Redact.

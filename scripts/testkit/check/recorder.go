@@ -60,8 +60,8 @@ func (r *Recorder) number() int {
 	return r.last
 }
 
-// Transport records what goes through another one, under a client's name. Watches
-// (/v1/watch) pass unrecorded: whoever reads them calls AddStream. The operations of a
+// Transport records what goes through another one, under a client's name. Watches and
+// mirrors pass unrecorded: whoever reads them records what they have told. The operations of a
 // stream are recorded as the plain requests that they stand for.
 func (r *Recorder) Transport(client string, next http.RoundTripper) http.RoundTripper {
 	return &recording{r, client, next}
@@ -74,7 +74,7 @@ type recording struct {
 }
 
 func (t *recording) RoundTrip(q *http.Request) (*http.Response, error) {
-	if q.URL.Path == "/v1/watch" {
+	if q.URL.Path == "/v1/watch" || q.URL.Path == "/v1/mirror" {
 		return t.next.RoundTrip(q)
 	}
 	if q.URL.Path == wire.StreamPath {

@@ -16,7 +16,7 @@ type Action func(*Exchange)
 
 // Pass relays the request and its answer. It is what happens without a fault.
 func Pass(x *Exchange) {
-	if x.URL.Path == "/v1/watch" {
+	if x.URL.Path == "/v1/watch" || x.URL.Path == "/v1/mirror" {
 		x.Stream(func([]byte) bool { return false })
 		return
 	}

@@ -10,6 +10,7 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/cluster/feed"
+	"fencepost/cluster/mirror"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -26,7 +27,8 @@ type Cluster struct {
 	// Log is told of each entry, under a lock. One without a command is Raft's own.
 	Log func(index uint64, c *fsmpb.Command)
 
-	began time.Time
+	began   time.Time
+	mirrors *mirror.Source
 
 	mu      sync.Mutex // guards what follows
 	state   *fsm.State
@@ -39,11 +41,19 @@ type Cluster struct {
 
 // New makes a cluster without nodes. The caller must Close it.
 func New() *Cluster {
-	return &Cluster{
+	c := &Cluster{
 		ID: "c1", began: time.Now(), Feed: feed.New(1<<18, 10_000), state: fsm.New(),
 		decided: make(map[string]cluster.Reply[*fsmpb.Outcome]), changed: make(chan struct{}),
 	}
+	c.mirrors = mirror.NewSource(lockedState{c}, mirror.PieceItems)
+	return c
 }
+
+// lockedState is the cluster's state for its mirrors.
+type lockedState struct{ c *Cluster }
+
+func (l lockedState) View(visit func(*fsm.State))          { l.c.See(visit) }
+func (l lockedState) ViewExclusive(visit func(*fsm.State)) { l.c.See(visit) }
 
 // Close stops the clock.
 func (c *Cluster) Close() {

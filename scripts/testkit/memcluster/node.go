@@ -8,6 +8,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/cluster/backup"
 	"fencepost/cluster/feed"
+	"fencepost/cluster/mirror"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -109,6 +110,14 @@ func (n *Node) Read(_ context.Context, _ bool, see func(*fsm.State)) (info clust
 		info.Index = s.Index()
 	})
 	return info, nil
+}
+
+func (n *Node) Mirror(o mirror.Options) (*mirror.Mirror, error) {
+	watcher, err := n.Watch(0, o.Selection())
+	if err != nil {
+		return nil, err
+	}
+	return n.mirrors.Open(watcher, o), nil
 }
 
 func (n *Node) Watch(from uint64, selection feed.Selection) (*feed.Watcher, error) {

@@ -34,6 +34,7 @@ var layers = map[string][]string{
 	"cluster/backup":    {"fsm", "internal/noroom"},
 	"cluster/recovery":  {"cluster/storage", "cluster/datadir", "fsm"},
 	"cluster/feed":      {"cluster/internal/await", "fsm"},
+	"cluster/mirror":    {"cluster/feed", "fsm"},
 	"cluster":           {"cluster", "fsm", "internal/noroom", "internal/peers"},
 
 	"httpapi/wire":                {},

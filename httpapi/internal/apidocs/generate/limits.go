@@ -62,6 +62,7 @@ func listRequestLimits(p *markdown.Page, l service.Limits) {
 	p.Row("Terraform lock", showBytes(l.MetadataBytes), "the whole body of a LOCK or UNLOCK")
 	// StateRuns also counts the newest state.
 	p.Row("earlier Terraform states of a name", showCount(terraform.StateRuns-1), "and "+showBytes(terraform.EarlierBytes)+" together, compressed; the oldest are dropped")
+	p.Row("a mirror", showCount(l.MirrorItems)+" keys and holders", "with "+showBytes(l.MirrorBytes)+" of names, values, content types, labels and metadata")
 	p.Row("token, version or index", showCount(uint64(wire.MaxNumber)), "exact in every JSON parser")
 }
 
@@ -75,8 +76,8 @@ func listQuotas(p *markdown.Page, l service.Limits, c cluster.Config) {
 	p.Row("remembered requests", showCount(c.MaxRequests), "`--max-requests`", "one principal gets half; "+showCount(c.ReservedRequests)+" more are reserved for requests that make room, and another 10,000 for an admin's deletions by prefix and unblocking")
 	p.Row("waiters for one lease", showCount(c.MaxQueue), "`--max-queue`", "a read shows the first "+showCount(service.WaitersShown))
 	p.Row("waiters in all", showCount(c.MaxWaiters), "`--max-waiters`", "")
-	p.Row("watches at a node", showCount(c.MaxWatchers), "`--max-watchers`", "")
-	p.Row("one client's watches and waits at a node", showCount(l.ClientOpen), "`--max-client-open`", "")
+	p.Row("watches and mirrors at a node", showCount(c.MaxWatchers), "`--max-watchers`", "")
+	p.Row("one client's watches, mirrors and waits at a node", showCount(l.ClientOpen), "`--max-client-open`", "")
 	p.Row("one client's requests a second", showCount(l.ClientRate), "`--max-client-rate`", "0 is unlimited; renewals and releases are refused last")
 
 	p.Text("## Retention")
@@ -110,7 +111,7 @@ func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
 	p.Row("request headers", showBytes(s.maxHeaderBytes)+", within "+showTime(s.readHeaderBound))
 	p.Row("slowest request body", showBytes(s.minBytesPerSecond)+" a second, with no pause of "+showTime(s.bodyPause))
 	p.Row("idle connection", showTime(s.idleBound))
-	p.Row("a watcher that reads nothing", showTime(s.watchWriteBound))
+	p.Row("a watcher or a mirror that reads nothing", showTime(s.watchWriteBound))
 	p.Row("in-flight bytes of large requests, and of large responses", showBytes(admission.TransferBytes)+" each")
 	p.Row("in-flight bytes of Terraform states", showBytes(admission.StateBytes)+", of which "+showBytes(admission.SmallStateBytes)+" only for small ones; more uploads wait for up to "+showTime(admission.StateWait))
 	p.Row("slowest upload of a state, while others wait", showBytes(admission.StateProgress)+" in "+showTime(admission.StateStall))

@@ -48,9 +48,10 @@ func (d *description) document() string {
 		}
 		paths[o.Path].(object)[otherMethods].(object)[o.Method] = d.operation(o)
 	}
-	// Register the schemas of the messages in watches and streams, which are no call's body.
+	// Register the schemas of the messages in watches, mirrors and streams, which are no call's body.
 	d.schema(reflect.TypeFor[wire.Event]())
 	d.schema(reflect.TypeFor[wire.Compacted]())
+	d.schema(reflect.TypeFor[wire.Changes]())
 	d.schema(reflect.TypeFor[wire.StreamRequest]())
 	d.schema(reflect.TypeFor[wire.StreamAnswer]())
 	// all gets the parameters of requests, and answered gets the headers of answers.

@@ -54,6 +54,7 @@ func apiReference(src *source) (string, error) {
 	p.Text("## Events\n\nThe data of each is an " + p.link(wire.Event{}) + ".")
 	p.constantTable("event", "Event")
 	p.Row("`"+wire.EventCompacted+"`", "the watch fell behind and ends: list again. Its data is a "+p.link(wire.Compacted{}))
+	p.Text("A mirror has its own events, whose data is a " + p.link(wire.Changes{}) + ".")
 	p.parametersAndHeaders()
 	p.documents()
 	return p.String(), errors.Join(p.errs...)
@@ -63,7 +64,7 @@ func apiReference(src *source) (string, error) {
 func (p apiPage) index() {
 	// o.permission is the name of an action, such as Read, or of a function of httpapi that decides who may make the
 	// call. words translates the lower-cased names of those functions for the reader.
-	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "backingup", "backup, or admin", "lookingback", "read, or watch", "releasing", "acquire, or admin", "nodes", "a node, or admin")
+	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "backingup", "backup, or admin", "lookingback", "read, or watch", "mirroring", "read and watch", "releasing", "acquire, or admin", "nodes", "a node, or admin")
 	punctuation := regexp.MustCompile(`[^a-z0-9-]`)
 	seen := map[string]int{}
 	p.Table("call", "purpose", "[permission](permissions.md#what-a-principal-may-do)")
