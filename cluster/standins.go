@@ -11,6 +11,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/logcheck"
+	"fencepost/cluster/mirror"
 	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
 )
@@ -39,6 +40,8 @@ type StandIns struct {
 	Peers http.RoundTripper // reaches the other nodes' APIs; if nil, none can be reached
 	Clock func() time.Time  // the monotonic clock that drives the cluster clock; nil means time.Now
 
+	MirrorPieceItems int // lets a small state take several pieces of a mirror; 0 means mirror.PieceItems
+
 	schema *schema // lets tests pretend that the node knows other log formats; nil means this program's
 }
 
@@ -63,6 +66,7 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	if s.Clock != nil {
 		n.lead.clock = s.Clock
 	}
+	n.mirrors = mirror.NewSource(n.machine, cmp.Or(s.MirrorPieceItems, mirror.PieceItems))
 	if s.schema != nil {
 		n.proposer.schema = *s.schema
 	}

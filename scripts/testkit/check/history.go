@@ -80,6 +80,7 @@ type Entry struct {
 type History struct {
 	Exchanges []*Exchange
 	Streams   []*Stream
+	Mirrors   []*Mirror // they are not written
 	// Drift is by which part of a time the nodes' clocks may run fast against the
 	// one of Start and End. It is not written.
 	Drift float64

@@ -37,7 +37,7 @@ func (r *Recorder) Now() int64 { return int64(time.Since(r.began)) + 1 }
 func (r *Recorder) History() *History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return &History{Exchanges: append([]*Exchange(nil), r.history.Exchanges...), Streams: append([]*Stream(nil), r.history.Streams...)}
+	return &History{Exchanges: append([]*Exchange(nil), r.history.Exchanges...), Streams: append([]*Stream(nil), r.history.Streams...), Mirrors: append([]*Mirror(nil), r.history.Mirrors...)}
 }
 
 // AddStream records a watch that has ended.

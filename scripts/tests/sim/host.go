@@ -92,9 +92,10 @@ func (h *host) start() error {
 	var err error
 	p.node, err = cluster.OpenOn(cfg, cluster.StandIns{
 		ID: h.id, ClusterID: "sim", Voters: voters, Logs: p.inspector, Stable: store, HasRoom: store.hasRoom, Snapshots: p.inspector,
-		Transport: &transport{memraft.New(p.trans), w.net, h.name, life, w.lateMessages, p.inspector},
-		Peers:     nodes,
-		Clock:     func() time.Time { return booted.Add(time.Duration(float64(time.Since(booted)) * rate)) },
+		Transport:        &transport{memraft.New(p.trans), w.net, h.name, life, w.lateMessages, p.inspector},
+		Peers:            nodes,
+		MirrorPieceItems: 1 + int(w.opts.Seed%7),
+		Clock:            func() time.Time { return booted.Add(time.Duration(float64(time.Since(booted)) * rate)) },
 	})
 	if err != nil {
 		p.end()

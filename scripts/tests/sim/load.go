@@ -55,6 +55,7 @@ func startLoad(w *world) *load {
 		name := fmt.Sprintf("w%d", i+1)
 		l.wg.Go(func() { l.watch(name, i) })
 	}
+	l.startMirrors()
 	l.wg.Go(l.runAdmin)
 	return l
 }

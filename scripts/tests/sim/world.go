@@ -181,7 +181,7 @@ func Run(opts Options) *Report {
 	report.Operations, report.Entries = len(report.History.Exchanges), len(report.Log)
 	report.Installs = int(w.net.installs.Load())
 	w.reportOverlaps(report.Landed)
-	report.Verdicts = append(w.seen(digests), w.invariants.verdict(), live, registered, keptUp(report.History.Streams, told))
+	report.Verdicts = append(w.seen(digests), w.invariants.verdict(), live, registered, keptUp(report.History.Streams, told), mirrorsKeptUp(report.History.Mirrors, told))
 	report.Verdicts = append(report.Verdicts, cleanedUp...)
 	report.world = w
 	return report

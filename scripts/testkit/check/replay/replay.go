@@ -34,6 +34,7 @@ type replay struct {
 	pace     *pace
 	tenure   *tenure
 	upkeep   *upkeep
+	mirrors  *mirrors
 
 	kept, answers, once, reading, realTime, phantom, surplus, jump check.Verdict
 }
@@ -57,6 +58,7 @@ func Judge(h *check.History, entries []check.Entry) []*check.Verdict {
 		for ; read < len(r.reads) && r.reads[read].Index < e.Index; read++ {
 			r.judgeRead(r.reads[read])
 		}
+		r.mirrors.judgeBefore(e.Index, r.m)
 		if e.Command != nil {
 			r.apply(e)
 		} else {
@@ -76,6 +78,7 @@ func Judge(h *check.History, entries []check.Entry) []*check.Verdict {
 			r.judgeRead(a)
 		}
 	}
+	r.mirrors.judgeBefore(last+1, r.m)
 	for index := range r.at {
 		r.notDecided(index, "is not in the log")
 	}
@@ -111,6 +114,7 @@ func newReplay(h *check.History) *replay {
 	}
 	r.scope = newScope(r.promises)
 	r.upkeep = newUpkeep()
+	r.mirrors = newMirrors(h)
 	slices.SortStableFunc(r.reads, func(a, b *asked) int { return cmp.Compare(a.Index, b.Index) })
 	return r
 }
@@ -278,6 +282,9 @@ func (r *replay) verdicts(h *check.History) []*check.Verdict {
 	all = append(append(all, r.promises.verdicts()...), r.scope.verdicts()...)
 	all = append(append(all, r.tenure.verdicts()...), r.pace.verdict())
 	all = append(all, r.upkeep.judge(r.asked), judgeLiveOwners(r.asked))
+	if len(h.Mirrors) > 0 {
+		all = append(all, r.mirrors.verdict())
+	}
 	return append(all, r.honoured.judge(r.asked, h.Drift), judgeStreams(h.Streams, r.events, r.m.Index))
 }
 
