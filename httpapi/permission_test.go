@@ -128,6 +128,7 @@ func TestEveryRouteHasItsPermission(t *testing.T) {
 		{"GET /v1/refusals?prefix=jobs/", "", " reader worker watcher all a node "},
 		{"GET /v1/refusals", "", " all a node "},
 		{"HEAD /v1/watch", "", " all a node "},
+		{"HEAD /v1/mirror?prefix=jobs/", "", " all a node "},
 		{"POST /v1/cluster/transfer", "", " ops all a node "},
 		{"POST /v1/cluster/members", `{}`, " ops all a node "},
 		{"DELETE /v1/cluster/members/n9", "", " ops all a node "},

@@ -137,7 +137,10 @@ func newWatchServer(t *testing.T, feed *feed.Feed) *watchServer {
 	if feed != nil {
 		node.Feed = feed
 	}
-	h := New(node, Options{})
+	return serveInMemory(t, node, New(node, Options{}))
+}
+
+func serveInMemory(t *testing.T, node *memory, h *Handler) *watchServer {
 	s := &watchServer{t: t, node: node, l: newPipeListener()}
 	server := NewServer(h)
 	served := make(chan error, 1)
