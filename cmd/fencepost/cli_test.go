@@ -272,6 +272,7 @@ func TestExitCodes(t *testing.T) {
 		{"two names", []string{"acquire", "a", "b"}, exitUsage, `unexpected argument "b"`},
 		{"short lease", []string{"acquire", "a", "--ttl", "1ms"}, exitUsage, `"--ttl" flag: must be a duration such as 10s, 1m30s or 1d, from 100ms to 24h`},
 		{"no token", []string{"release", "a"}, exitUsage, "--token is missing"},
+		{"no token for a write", []string{"kv", "put", "k", "v"}, exitUsage, "fencepost lock NAME -- fencepost kv put"},
 		{"token no number", []string{"release", "a", "--token", "x"}, exitUsage, "invalid argument"},
 		{"output", []string{"leases", "-o", "token"}, exitUsage, "text, json"},
 		{"endpoint", []string{"leases", "--endpoints", "localhost:7001/v1"}, exitUsage, "--endpoints"},
