@@ -1,5 +1,5 @@
 // Package cluster is a fencepost node. It runs the state machine of package fsm on hashicorp/raft, and adds what
-// the promises need beyond Raft: membership, leadership, the cluster clock, quotas and backups. P1 to P16 refer
+// the promises need beyond Raft: membership, leadership, the cluster clock, quotas and backups. P1 to P17 refer
 // to docs/reference/promises.md.
 //
 // This package and those below it are internal to the server, and may change in any release.

@@ -11,7 +11,7 @@
 //
 // # Words
 //
-// docs/reference/glossary.md explains the general terms, and docs/reference/promises.md states the promises P1 to P16.
+// docs/reference/glossary.md explains the general terms, and docs/reference/promises.md states the promises P1 to P17.
 // These are the words for leases and keys:
 //
 //   - A record is one item of the state, such as a lease, a key, a member or a remembered request.

@@ -11,7 +11,7 @@
 // The package validates requests, so that a malformed or oversized one costs the cluster nothing (P15). It turns the
 // state machine's outcomes into answers, and keeps those honest (P10): a refusal means that nothing was changed, 503
 // that the request was definitely not accepted, and 504 that the outcome is unknown. Only the state machine decides
-// whether a lease is granted or a write is applied. P1 to P16 are the promises in docs/reference/promises.md.
+// whether a lease is granted or a write is applied. P1 to P17 are the promises in docs/reference/promises.md.
 //
 // # Paths
 //

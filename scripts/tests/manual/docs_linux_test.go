@@ -88,7 +88,7 @@ func prepareFor(t *testing.T, page string) string {
 		testtools.Need(t, "jq")
 	case name == "terraform.md":
 		return startOneNode + copyTerraform(t)
-	case name == "python.md" || name == "election.md":
+	case name == "python.md" || name == "election.md" || name == "mirror.md":
 		testtools.Need(t, "python3")
 	}
 	return startOneNode
