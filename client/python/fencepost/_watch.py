@@ -9,7 +9,6 @@ Nodes is the client's view of the cluster, and a Call sends a Request to its nod
 import collections
 import contextlib
 import dataclasses
-import random
 import urllib.parse
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -18,10 +17,9 @@ from . import _limits as limits
 from ._arguments import check_index
 from ._cluster.calls import Call, Request, back_off
 from ._cluster.nodes import Nodes
-from ._errors import Compacted, NetworkError, Refused, TimedOut, Unavailable
-from ._http.connection import Connection
+from ._cluster.streams import Closed, Message, Stream, is_final, pause_after
+from ._errors import Compacted, NetworkError, Refused, Unavailable
 from ._http.messages import document
-from ._http.socket import Timeout
 from ._runtime.clock import monotonic
 
 
@@ -35,11 +33,6 @@ class Event:
     key: str  # the key's name, or ""
     last: bool  # True for the last event of its entry: a later watch can then start at index + 1
     fields: Mapping[str, Any]  # the event's whole JSON, which the HTTP API calls an Event
-
-
-# Raised to stop the retries of opening a stream when the watch is closed.
-class _Closed(Exception):
-    pass
 
 
 class Follower:
@@ -61,8 +54,7 @@ class Follower:
         # stream has yet to send again.
         self._entry = self._had = self._repeats = 0
         self._events: collections.deque[Event] = collections.deque()  # received, and not yet returned by next
-        self._stream: Connection | None = None
-        self._heard = 0.0  # when the stream last delivered data
+        self._stream: Stream | None = None
         self._begun = self._reading = self._closed = False  # _reading: a thread or task is in _advance
 
     async def begin(self) -> None:
@@ -91,14 +83,14 @@ class Follower:
             raise RuntimeError("two threads or tasks read one watch")
         self._reading = True
         try:
-            with contextlib.suppress(_Closed):
+            with contextlib.suppress(Closed):
                 await self._read(self._stream or await self._open(give_up), give_up)
         finally:
             self._reading = False
             if self._closed:
                 self._drop()
 
-    async def _open(self, give_up: float) -> Connection:
+    async def _open(self, give_up: float) -> Stream:
         """Opens a stream that resumes at the current position. Once the watch has begun, it retries through any outage.
 
         Nodes differ in which old events they still have, so it raises Compacted only after as many such answers as
@@ -116,49 +108,35 @@ class Follower:
                 if compacted >= len(nodes.all()):
                     raise
             except (Refused, Unavailable) as e:
-                # Before the watch has begun, these errors are final. Afterwards, only a node's refusal is final, unless
-                # it is a rate limit (429). A node's refusal has a code, and a proxy's has none.
-                if not self._begun or isinstance(e, Refused) and e.code and e.status != 429:
+                if not self._begun or is_final(e):  # before the watch has begun, all these errors are final
                     raise
-                nodes.waiters.get().warn("a watch is interrupted, and will resume", str(e))  # a rate-limited warning
-                await nodes.driver.sleep(random.uniform(0.5, 1.5) * limits.CONNECT_SECONDS)
+                await pause_after(nodes, "a watch is interrupted, and will resume", e)
             else:
-                self._stream, self._heard, self._repeats = answer.connection, monotonic(), self._had
-                return answer.connection
+                self._stream = Stream(nodes, answer.connection, limits.SILENCE_SECONDS)
+                self._repeats = self._had
+                return self._stream
 
     def _check_open(self) -> None:
         if self._closed:
-            raise _Closed
+            raise Closed
 
-    async def _read(self, stream: Connection, give_up: float) -> None:
+    async def _read(self, stream: Stream, give_up: float) -> None:
         """Waits briefly for data, and processes the complete messages. It closes a stream that has broken or is silent
         for too long."""
-        self._nodes.refresh()  # starts DNS lookups and polls for members, if they are due
-        await self._nodes.credentials.refresh()  # rereads the auth token and TLS files, if that is due
-        # If the TLS files have changed, reconnect: the new ones may no longer trust this stream's CA.
-        if self._begun and stream.tls is not self._nodes.credentials.tls:
+        if self._begun and stream.has_old_tls():
             self._drop()
             return
-        body = stream.response.body
         try:
-            if b"\n\n" not in body:
-                await stream.read(Timeout(stream.driver, limits.PROBE_SECONDS))  # a short timeout, so that close() is noticed
-                self._heard = monotonic()
-            *messages, body[:] = bytes(body).split(b"\n\n")  # an incomplete last message stays in body
-            for message in messages:
-                # Each line of a message is "name: value".
-                self._take({name: value.strip() for name, _, value in (line.partition(b":") for line in message.split(b"\n"))})
+            for message in await stream.read():
+                self._take(message)
         except NetworkError as e:
-            silent = isinstance(e, TimedOut)
-            if not silent or monotonic() >= self._heard + limits.SILENCE_SECONDS:
-                # Switch to another node. The second argument, if positive, makes the client avoid this one for a while.
-                self._nodes.failed(stream.address, limits.SILENCE_SECONDS if silent else 0.0)
-                self._drop()
-                if not (self._begun or self._closed) and monotonic() >= give_up:
-                    raise Unavailable(f"GET {self._path}: the stream broke before its first message: {stream.address}: {e}") from e
-                await back_off(self._nodes)
+            stream.blame_node(e)
+            self._drop()
+            if not (self._begun or self._closed) and monotonic() >= give_up:
+                raise Unavailable(f"GET {self._path}: the stream broke before its first message: {stream.connection.address}: {e}") from e
+            await back_off(self._nodes)
 
-    def _take(self, message: Mapping[bytes, bytes]) -> None:
+    def _take(self, message: Message) -> None:
         """Processes one server-sent message, given as its fields. It queues the event, unless that is a duplicate.
 
         Only the last event of an entry has an id, from which a stream can resume. So if a stream breaks in the middle
@@ -184,4 +162,4 @@ class Follower:
     def _drop(self) -> None:
         stream, self._stream = self._stream, None
         if stream:
-            stream.close()
+            stream.connection.close()

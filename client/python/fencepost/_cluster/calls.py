@@ -89,6 +89,7 @@ class Call:
         self._give_up = 0.0  # when the patience ends
         self._reached = False  # a node has answered, and not just a proxy
         self._failures: dict[str, Exception] = {}  # the latest error of each address, the newest last
+        self._unanswered: dict[Address, float] = {}  # when the call was sent to each address that has timed out
         # A waiter's previous attempt. It stays open to keep the place in the queue until the next attempt has reached
         # the queue.
         self._previous: Connection | None = None
@@ -146,6 +147,7 @@ class Call:
         request = self._request
         connection = self._nodes.connection(address, self._seconds * request.stretch, request.priority)
         stays_open = connected = False
+        tried = monotonic()
         try:
             await connection.open()
             connected = True
@@ -174,6 +176,8 @@ class Call:
             await self._lacks_descriptor(address, e)
             return None
         except NetworkError as e:
+            if isinstance(e, TimedOut):
+                self._unanswered[address] = tried
             if connected and isinstance(e, TimedOut) and not self._hedged:
                 request.stretch = min(2 * request.stretch, limits.MAX_STRETCH)
             # A pooled connection can be closed although its node is healthy. The first such failure doesn't count as an
@@ -190,6 +194,7 @@ class Call:
             if not stays_open:
                 self._close_previous()
                 connection.close()
+        self._note_answer(address, response, monotonic() - sent[0])
         # Record whether the auth token was accepted. This suspends only after a 401.
         await credentials.note(self._token, response.status)
         if self._succeeded(response):
@@ -200,6 +205,17 @@ class Call:
         self.unknown = was_unknown
         self._judge(address, response)
         return None
+
+    def _note_answer(self, address: Address, response: Response, took: float) -> None:
+        """Tells Nodes if this answer, which took `took` seconds, shows that the nodes of earlier attempts are silent."""
+        self._unanswered.pop(address, None)
+        if not self._unanswered:
+            return
+        # Without hedging, an overdue attempt is closed, and the next one gets more time. If that one needed the extra
+        # time, the whole cluster may be slow, and the first node might have answered just as soon (C25).
+        fair = self._hedged or took < self._seconds
+        if fair and (self._succeeded(response) or _is_decisive(*refusal(address, response, self._token))):
+            self._nodes.moved_on(self._unanswered, address)
 
     async def _lacks_descriptor(self, address: Address, error: NoDescriptor) -> None:
         """Handles an attempt that got no file descriptor.
@@ -257,7 +273,7 @@ class Call:
         refused, of_proxy = refusal(address, response, self._token)
         if not of_proxy and response.status < 500:
             self._nodes.answered_by = response.headers.get("fencepost-cluster", "")
-        if response.status in (404, 409, 412, 422) and refused.code and not of_proxy:
+        if _is_decisive(refused, of_proxy):
             self._nodes.answered(address, response)
             raise refused  # these answers are final, even if an earlier attempt had an unknown outcome (C1)
         self._note(address, refused)
@@ -312,6 +328,11 @@ class Call:
     def _causes(self) -> str:
         causes = [f"{address}: {error}" for address, error in sorted(self._failures.items())]
         return "; ".join(self._nodes.unresolved() + causes)
+
+
+def _is_decisive(refused: Refused, of_proxy: bool) -> bool:
+    """Reports whether a refusal is the cluster's decision on the request."""
+    return refused.status in (404, 409, 412, 422) and bool(refused.code) and not of_proxy
 
 
 def refusal(address: Address, response: Response, token: Secret) -> tuple[Refused, bool]:

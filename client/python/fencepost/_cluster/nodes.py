@@ -73,6 +73,7 @@ class Nodes:
         self.answered_by: str | None = None
         self._at: Address | None = None  # the address in use; None if pick has to choose one
         self._failures: dict[Address, Failure] = {}  # each address's failures since it last answered
+        self._silent_since: dict[tuple[Any, ...], float] = {}  # by target; see silent_since
         self._reconnect_from = -math.inf  # the earliest time at which `refused` may close connections again
         self._leader: str | None = None  # the leader's URL in the latest answer; None until a node has answered
         # The pause between discoveries is short after a change, and doubles up to limits.MEMBERS_SECONDS.
@@ -222,6 +223,24 @@ class Nodes:
         elif not isinstance(error, NoDescriptor):  # running out of file descriptors is not the node's fault
             self.failed(address, math.inf if isinstance(error, TimedOut) else 0.0)  # avoid it for a while only after a timeout
 
+    def moved_on(self, unanswered: Mapping[Address, float], to: Address) -> None:
+        """Records that the address `to` has answered a call that other nodes have left unanswered. The watches and
+        mirrors on those nodes then move, too.
+
+        unanswered has the monotonic time at which the call was sent to each address that has timed out."""
+        if not unanswered:
+            return
+        known = {address.target for address in self.all()}
+        silent = {target: sent for target, sent in self._silent_since.copy().items() if target in known}
+        for address, sent in unanswered.items():
+            if address.target != to.target:
+                silent[address.target] = max(sent, self.silent_since(address))
+        self._silent_since = silent
+
+    def silent_since(self, address: Address) -> float:
+        """Returns when the latest call was sent that this address has left unanswered, and another node has answered."""
+        return self._silent_since.get(address.target, -math.inf)
+
     async def await_lookups(self) -> None:
         """Starts the DNS lookups that are due, and waits briefly for them. Renewals must not call this, because they
         never wait for DNS."""
@@ -276,18 +295,22 @@ class Nodes:
 
     async def _poll(self) -> None:
         """Asks for the cluster's members, trying one address after another, and updates self.members."""
+        unanswered: dict[Address, float] = {}  # when the poll was sent to each address that has timed out
         for _ in self.all():
             address = await self._pick_for_poll()
             if address is None:
                 return
             await self.credentials.refresh()
             token = self.credentials.token
+            tried = monotonic()
             try:
                 with contextlib.closing(self.connection(address, limits.MAX_STRETCH * limits.ATTEMPT_SECONDS)) as connection:
                     await connection.open()
                     began = monotonic()
                     response = await connection.get("/v1/cluster?consistency=stale", {"Prefer": "return=minimal", **authorization(token)})
             except NetworkError as e:
+                if isinstance(e, TimedOut):
+                    unanswered[address] = tried
                 self.broke(address, e)
                 continue
             if connection.kept and response.status < 500:  # a spare is useful only if connections are kept alive
@@ -297,6 +320,7 @@ class Nodes:
             cluster = response.document
             if response.status == 200 and cluster.get("cluster_id") and cluster.get("leader") and not cluster.get("removed"):
                 self.answered(address, response, background=True)
+                self.moved_on(unanswered, address)
                 self._listing = _Listing(cluster, response.headers.get("fencepost-members"))
                 await self._learn(address.endpoint.scheme, cluster)
                 return

@@ -14,6 +14,7 @@ from .. import _limits as limits
 from .._cluster.nodes import Nodes
 from .._errors import Error, LeaseLost, log
 from .._hooks import HookQueue
+from .._http.endpoints import Address
 from .._runtime import clock
 from .._runtime.process import First, PerProcess
 
@@ -47,6 +48,7 @@ class Grant:
         self.cluster_replaced = False  # a different cluster has answered, where the token may belong to another holder
         self.lease: object = None  # the Lease or AsyncLease that the hooks receive
         self.failure: Error | None = None  # why the latest renewal failed; None after a success
+        self.unanswered: dict[Address, float] = {}  # since the last success: when a renewal went to each address that timed out
         self.on_loss: Callable[[], None] = _do_nothing  # called when the lease is lost, in any thread
         self.renewed = sent  # when the newest successful acquire or renewal was sent
         self.renewed_before = sent  # the previous value of renewed; an open attempt that is older than this is abandoned

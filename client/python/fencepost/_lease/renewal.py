@@ -21,6 +21,7 @@ from .._cluster.nodes import Nodes
 from .._credentials.credentials import authorization
 from .._errors import Error, NetworkError, TimedOut, Unavailable
 from .._http.connection import Connection
+from .._http.endpoints import Address
 from .._runtime import clock
 from .._runtime.descriptors import Priority
 from .grant import Grant
@@ -51,6 +52,7 @@ class Renewal:
         self._seconds = attempt_seconds(grants)
         self._can_wait = alone and self._seconds >= _MIN_SECONDS_TO_WAIT and not any(grant.failure for grant in grants)
         self._nodes = nodes
+        self._began = clock.monotonic()
         if len(grants) == 1:
             body: Mapping[str, Any] = {"token": grants[0].token}
             path = path_of("leases", grants[0].name, "renew")
@@ -82,7 +84,7 @@ class Renewal:
                 if not await self._receive(connection, sent, overdue):
                     return
         except NetworkError as e:
-            nodes.broke(address, e)
+            self._broke(address, e)
             # A TLS handshake may have failed because the TLS files have changed. So reread them sooner than usual.
             await nodes.credentials.refresh(limits.REREAD_SECONDS / 10)
             raise self._unanswered(f"{address}: {e}") from e
@@ -92,10 +94,12 @@ class Renewal:
             # The header is a hash of the member list. While it is unchanged, the client need not ask for that list.
             nodes.pacing.get().note_members(response.headers.get("fencepost-members", ""))
             nodes.answered(address, response, background=True)  # background: make no TLS handshake just to reach the leader
+            self._moved_on(address)
             return
         refused, of_proxy = refusal(address, response, token)  # of_proxy: the answer is not from a fencepost node
         if refused.code == "lease_lost" and len(self.grants) == 1 and not of_proxy:
             nodes.answered(address, response)
+            self._moved_on(address)
             self.grants[0].end(str(refused))
             return
         nodes.refused(address)
@@ -121,7 +125,7 @@ class Renewal:
                 late = True
                 # Keep waiting, but only so long that at most MAX_OPEN_RENEWALS attempts of a lease are open at once.
                 timeout.left = (limits.MAX_OPEN_RENEWALS - 1) * self._seconds
-                self._nodes.broke(connection.address, e)
+                self._broke(connection.address, e)
                 overdue(self._unanswered(f"{connection.address}: {e}"))
             try:
                 connection.read_now()
@@ -130,6 +134,21 @@ class Renewal:
                     return False
                 raise
         return not self._is_overtaken(sent)
+
+    def _broke(self, address: Address, error: NetworkError) -> None:
+        """Reports a network error to Nodes. A timeout is also noted in the grants, for the attempt that follows."""
+        self._nodes.broke(address, error)
+        if isinstance(error, TimedOut):
+            for grant in self.grants:
+                grant.unanswered = {**grant.unanswered, address: self._began}
+
+    def _moved_on(self, address: Address) -> None:
+        """Tells Nodes which addresses have left earlier attempts unanswered, now that this address has answered."""
+        unanswered: dict[Address, float] = {}
+        for grant in self.grants:
+            unanswered.update(grant.unanswered)
+            grant.unanswered = {}
+        self._nodes.moved_on(unanswered, address)
 
     def _is_overtaken(self, sent: clock.Instant) -> bool:
         """Reports whether this attempt, sent at `sent`, is overtaken. Its result then says nothing current about the
