@@ -28,7 +28,7 @@ OUTCOMES = {
     asyncio.CancelledError: "cancelled",
     KeyboardInterrupt: "cancelled",
 }
-ABILITIES = ["hooks", "nested", "busy", "slots", "lease", "list", "several", "lead"]
+ABILITIES = ["hooks", "nested", "busy", "slots", "lease", "list", "several", "lead", "mirror"]
 output = threading.Lock()
 
 
@@ -47,6 +47,16 @@ def say_error(request: Fields, error: BaseException) -> None:
 
 def say_seen(request: Fields, event: fencepost.Event) -> None:
     say(request, event="seen", index=event.index, kind=event.kind, name=event.key or event.name)
+
+
+def say_view(request: Fields, view: fencepost.View) -> None:
+    keys = {name: {"value_base64": base64.b64encode(key.value).decode(), "content_type": key.content_type, "version": key.version} for name, key in view.keys.items()}
+    leases = {name: [holder_fields(one) for one in held] for name, held in view.leases.items()}
+    say(request, event="view", index=view.index, current=view.current, keys=keys, leases=leases)
+
+
+def holder_fields(one: fencepost.Holder | fencepost.MirroredHolder) -> Fields:
+    return {"holder": one.holder, "token": one.token, "metadata": dict(one.metadata)}
 
 
 def hooks_of(mode: str) -> fencepost.Hooks:
@@ -116,7 +126,7 @@ def found(entry: fencepost.Entry | None) -> Fields:
 
 
 def holders(lease: fencepost.LeaseInfo | None) -> Fields:
-    return {"holders": [{"holder": one.holder, "token": one.token, "metadata": one.metadata} for one in (lease.holders if lease else ())]}
+    return {"holders": [holder_fields(one) for one in (lease.holders if lease else ())]}
 
 
 def check(lease: fencepost.Lease | fencepost.AsyncLease, request: Fields) -> None:
@@ -197,6 +207,11 @@ class Sync:
             with self.client.watch(request["prefix"], start=request["from"]) as events:
                 for event in events:
                     say_seen(request, event)
+        elif op == "mirror":
+            with self.client.mirror(request["prefix"], kind=request.get("kind")) as views:
+                for view in views:
+                    time.sleep(request.get("pause_ms", 0) / 1000)
+                    say_view(request, view)
         else:
             return {"version": write(self.client, self.leases, request) or 0}
         return None
@@ -274,6 +289,11 @@ class Async:
             async with self.client.watch(request["prefix"], start=request["from"]) as events:
                 async for event in events:
                     say_seen(request, event)
+        elif op == "mirror":
+            async with self.client.mirror(request["prefix"], kind=request.get("kind")) as views:
+                async for view in views:
+                    await asyncio.sleep(request.get("pause_ms", 0) / 1000)
+                    say_view(request, view)
         else:
             return {"version": await write(self.client, self.leases, request) or 0}
         return None

@@ -15,25 +15,28 @@ unless you give it a Client. This package needs only the standard library, and P
 The protocol is written once, as coroutines. They sleep and wait for sockets only through an object called the "driver".
 The driver of the blocking API (_sync) blocks the thread, and that of the asyncio API (_async) uses the event loop.
 
-Each subpackage imports only earlier ones in this list: _runtime, _http, _credentials, _cluster, _lease, _client, _once, _sql.
+Each subpackage imports only earlier ones in this list: _runtime, _http, _credentials, _cluster, _lease, _mirror, _client,
+_once, _sql.
 A pickle names the module of its class, so moving a public class such as Entry would break stored values.
 """
 
-from ._async import AsyncClient, AsyncLease, AsyncWatch
+from ._async import AsyncClient, AsyncLease, AsyncMirror, AsyncWatch
 from ._errors import Compacted, Error, GuardSetupError, Held, LeaseLost, NotRecorded, OutcomeUnknown, Refused, StaleToken, Unavailable
 from ._hooks import Hooks
 from ._keys import Check, Delete, Entry, Put
+from ._mirror.views import MirroredHolder, MirroredKey, View
 from ._once import Run
 from ._reads import Holder, KeyInfo, LeaseInfo
 from ._sql.fenced import fenced, reset_fence
 from ._sql.refusal import refusal
 from ._sql.scope import unfenced
-from ._sync import Client, Lease, Watch
+from ._sync import Client, Lease, Mirror, Watch
 from ._watch import Event
 
 __all__ = [
     "AsyncClient",
     "AsyncLease",
+    "AsyncMirror",
     "AsyncWatch",
     "Check",
     "Client",
@@ -50,6 +53,9 @@ __all__ = [
     "Lease",
     "LeaseInfo",
     "LeaseLost",
+    "Mirror",
+    "MirroredHolder",
+    "MirroredKey",
     "NotRecorded",
     "OutcomeUnknown",
     "Put",
@@ -57,6 +63,7 @@ __all__ = [
     "Run",
     "StaleToken",
     "Unavailable",
+    "View",
     "Watch",
     "fenced",
     "refusal",

@@ -1,5 +1,5 @@
-"""The asyncio API: AsyncClient, AsyncLease and AsyncWatch. _sync.py has their blocking twins, and documents the
-arguments.
+"""The asyncio API: AsyncClient, AsyncLease, AsyncWatch and AsyncMirror. _sync.py has their blocking twins, and
+documents the arguments.
 
 A Block (_client/block.py) runs one `async with` block from acquire to release. An Interrupter (_lease/interrupter.py)
 cancels the block's task when the lease is lost. A Turn (_once) reads and writes the job's record for one call of
@@ -17,7 +17,7 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta, tzinfo
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 from . import _keys, _lead, _reads
 from ._client.block import Block
@@ -28,6 +28,8 @@ from ._errors import LeaseLost, OutcomeUnknown, _LostWhileWriting
 from ._hooks import Hooks
 from ._lease.acquire import Terms
 from ._lease.interrupter import Interrupter
+from ._mirror.reader import Reader
+from ._mirror.views import View
 from ._once import Run, Turn, check_has_run
 from ._runtime.driver import T
 from ._runtime.eventloop import EventLoop
@@ -51,9 +53,11 @@ class AsyncClient(BaseClient):
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Cancels the client's background search for nodes, and closes its idle connections. The client stays usable.
+        """Cancels the client's background search for nodes, and closes its mirrors and idle connections. The client
+        stays usable.
 
         Without this call, asyncio.run cancels the search, and the garbage collector closes the connections."""
+        await self._close_mirrors()
         await self._nodes.driver.close()
         self._nodes.close_idle()
 
@@ -85,6 +89,10 @@ class AsyncClient(BaseClient):
     def watch(self, prefix: str = "", *, kinds: Sequence[str] = (), start: int = 0, renewals: bool = False) -> AsyncWatch:
         """See Client.watch."""
         return AsyncWatch(Follower(self._nodes, prefix, kinds, start, renewals))
+
+    def mirror(self, prefix: str = "", *, kind: Literal["kv", "lease"] | None = None) -> AsyncMirror:
+        """See Client.mirror."""
+        return AsyncMirror(self._new_mirror(prefix, kind))
 
     async def once(
         self,
@@ -315,3 +323,39 @@ class AsyncWatch:
 
     def __del__(self) -> None:
         self._follower.close()
+
+
+class AsyncMirror:
+    """The asyncio version of Mirror, for `async with` and `async for`. A task does the reading.
+
+    Cancelling an `async for` loop closes the mirror. Cancelling anext(), as by a timeout, leaves it open, and loses no
+    view."""
+
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+
+    async def __aenter__(self) -> Self:
+        self._reader.start()
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self.aclose()
+
+    async def __aiter__(self) -> AsyncIterator[View]:
+        try:
+            while view := await self._reader.next():
+                yield view
+        finally:
+            await self.aclose()
+
+    async def __anext__(self) -> View:
+        if view := await self._reader.next():
+            return view
+        raise StopAsyncIteration
+
+    async def aclose(self) -> None:
+        """Closes the mirror. That ends the iteration, even if another task is iterating."""
+        await self._reader.close()
+
+    def __del__(self) -> None:
+        self._reader.stop()

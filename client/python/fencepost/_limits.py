@@ -23,6 +23,7 @@ QUEUE_SECONDS = 20.0
 # How often a waiter checks that its node is alive. The cluster keeps a disconnected waiter's place for only 2 s.
 PROBE_SECONDS = 0.5
 SILENCE_SECONDS = 25.0  # a watch that is silent for this long is dead: a node sends something every 10 s
+MIRROR_SILENCE_SECONDS = 7.0  # the same for a mirror, to which a node sends something every 3 s
 AVOID_SECONDS = 8.0  # the longest time for which an unresponsive address is avoided
 LOOKUP_SECONDS = 10.0  # the pause between DNS lookups of a name; it is ten times shorter while an address fails
 MEMBERS_SECONDS = 5.0  # the pause between requests for the member list; it is five times shorter after a change

@@ -1,8 +1,9 @@
-"""The blocking API: Client, Lease and Watch.
+"""The blocking API: Client, Lease, Watch and Mirror.
 
 The logic is shared with the asyncio API, and is written as coroutines. Here they never suspend, so `run` executes them
 without an event loop. A Block (_client/block.py) runs one `with` block from acquire to release. A Turn (_once) reads
-and writes the job's record for one call of once(). A Follower (_watch.py) reads the events of a watch.
+and writes the job's record for one call of once(). A Follower (_watch.py) reads the events of a watch. A
+Reader (_mirror) keeps the newest view of a mirror.
 
 From the base classes: self._nodes is the client's view of the cluster, with its connections. self._terms holds the
 options of a lease's acquire, and its cleanup_seconds() is how long to retry a release. self._blocks has the running
@@ -17,7 +18,7 @@ import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta, tzinfo
 from types import TracebackType
-from typing import Self
+from typing import Literal, Self
 
 from . import _keys, _lead, _reads
 from ._client.block import Block
@@ -26,6 +27,8 @@ from ._client.lease import BaseLease, txn_under_several, write
 from ._errors import LeaseLost
 from ._hooks import Hooks
 from ._lease.acquire import Terms
+from ._mirror.reader import Reader
+from ._mirror.views import View
 from ._once import Run, Turn, check_has_run
 from ._runtime.blocking import Blocking, run
 from ._runtime.driver import T
@@ -45,8 +48,9 @@ class Client(BaseClient):
         self.close()
 
     def close(self) -> None:
-        """Closes the client's idle connections, which the garbage collector would otherwise do. The client stays
-        usable."""
+        """Closes the client's mirrors and idle connections, which the garbage collector would otherwise do. The client
+        stays usable."""
+        run(self._close_mirrors())
         self._nodes.close_idle()
 
     def get(self, key: str) -> bytes | None:
@@ -88,6 +92,13 @@ class Client(BaseClient):
         With renewals, it also delivers the renewals of leases."""
         _warn_in_event_loop("Client")
         return Watch(Follower(self._nodes, prefix, kinds, start, renewals))
+
+    def mirror(self, prefix: str = "", *, kind: Literal["kv", "lease"] | None = None) -> Mirror:
+        """Returns a Mirror: a live copy of the keys and leases whose names have a prefix.
+
+        With kind="kv" it has only the keys, and with kind="lease" only the leases."""
+        _warn_in_event_loop("Client")
+        return Mirror(self._new_mirror(prefix, kind))
 
     def once(
         self,
@@ -298,6 +309,46 @@ class Watch:
         self._follower.close()
 
     __del__ = close
+
+
+class Mirror:
+    """Iterates over the views of a prefix: first all that it has, and then a view after each change. A thread does the
+    reading, so a slow loop skips to the newest view.
+
+    It outlasts every outage, and meanwhile yields the last view once more, with current=False. Before the first view,
+    it just waits. It raises Refused if no retry can help, as for a missing permission.
+
+    The mirror starts when its `with` block is entered or, without such a block, when the iteration begins. Leaving the
+    block or a `for` loop closes it. To take single views, call next()."""
+
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+
+    def __enter__(self) -> Self:
+        self._reader.start()
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    def __iter__(self) -> Iterator[View]:
+        try:
+            while view := run(self._reader.next()):
+                yield view
+        finally:
+            self._reader.stop()
+
+    def __next__(self) -> View:
+        if view := run(self._reader.next()):
+            return view
+        raise StopIteration
+
+    def close(self) -> None:
+        """Closes the mirror. That ends the iteration, even if another thread is iterating."""
+        run(self._reader.close())
+
+    def __del__(self) -> None:
+        self._reader.stop()
 
 
 def _warn_in_event_loop(kind: str) -> None:

@@ -17,7 +17,7 @@ from .servers import ask, eventually
 
 TTL = 3600
 HOOKS = Hooks(acquired=lambda *_: None, lost=lambda *_: None, released=lambda *_: None)
-USES = "plain", "lease_in_context", "overlapping", "once", "watch", "failed_try", "loss", "new_client"
+USES = "plain", "lease_in_context", "overlapping", "once", "watch", "mirror", "failed_try", "loss", "new_client"
 
 
 class BlockingUses:
@@ -51,6 +51,10 @@ class BlockingUses:
         with self.lease() as lease, self.client.watch(self.name, kinds=["kv"]) as events:
             lease.put(self.name, "v")
             next(events)
+
+    def mirror(self, number: int) -> None:
+        with self.client.mirror(self.name) as views:
+            next(views)
 
     def failed_try(self, number: int) -> None:
         with self.lease(), pytest.raises(Held):
@@ -96,6 +100,10 @@ class AsyncUses:
         async with self.lease() as lease, self.client.watch(self.name, kinds=["kv"]) as events:
             await lease.put(self.name, "v")
             await events.__anext__()
+
+    async def mirror(self, number: int) -> None:
+        async with self.client.mirror(self.name) as views:
+            await anext(views)
 
     async def failed_try(self, number: int) -> None:
         async with self.lease():

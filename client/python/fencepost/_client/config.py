@@ -8,6 +8,7 @@ A Secret is a str whose repr hides it from tracebacks. A PerProcess holds a valu
 import dataclasses
 import os
 import ssl
+import weakref
 from collections.abc import Sequence
 from typing import cast
 
@@ -21,6 +22,7 @@ from .._hooks import Hooks, check_hooks
 from .._http.endpoints import Endpoint, parse_endpoints
 from .._http.messages import Secret
 from .._lease.keeper import Keeper
+from .._mirror.reader import Reader
 from .._runtime.driver import Driver
 from .._runtime.process import PerProcess
 
@@ -115,6 +117,7 @@ class BaseClient:
             kind, auth_token = type(auth_token).__name__, None
             raise TypeError(f"auth_token must be str, not {kind}")
         self._hooks = check_hooks(hooks)
+        self._mirrors: PerProcess[weakref.WeakSet[Reader]] = PerProcess(weakref.WeakSet)  # those that closing the client ends
         self._patience_given = patience is not None  # if not, once() retries its record of a success for longer
         arguments = _Arguments(endpoints, auth_token, auth_token_file, tls, tls_ca, tls_cert, tls_key, patience)
         # A client that takes its endpoints from the environment keeps its arguments, so that _session can rebuild it
@@ -138,6 +141,18 @@ class BaseClient:
     @property
     def _nodes(self) -> Nodes:
         return self._session().nodes
+
+    def _new_mirror(self, prefix: str, kind: str | None) -> Reader:
+        reader = Reader(self._nodes, prefix, kind)
+        self._mirrors.get().add(reader)
+        return reader
+
+    async def _close_mirrors(self) -> None:
+        readers = list(self._mirrors.get())
+        for reader in readers:  # stop all before waiting for any, so that their threads end side by side
+            reader.stop()
+        for reader in readers:
+            await reader.close()
 
 
 def default_client[C: BaseClient](kind: type[C]) -> C:

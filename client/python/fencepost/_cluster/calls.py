@@ -13,7 +13,7 @@ import dataclasses
 import math
 import os
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, NamedTuple, Union
 
 from .. import _limits as limits
@@ -55,7 +55,7 @@ class Request:
     # The idempotency key. All attempts carry it, so the change is applied once.
     key: str = dataclasses.field(default_factory=lambda: os.urandom(16).hex())
     expect: Expect = ""
-    stream: bool = False  # the answer is a watch's event stream, so its connection stays open
+    stream: bool = False  # the answer is a watch's or a mirror's event stream, so its connection stays open
     patience: float | None = None  # how many seconds to retry; None means the client's patience
     max_attempt_seconds: float = math.inf  # lowers the timeout of an attempt below limits.ATTEMPT_SECONDS
     queue_until: float = 0.0  # for an acquire, the monotonic time at which its wait ends; 0 for other requests
@@ -63,6 +63,7 @@ class Request:
     priority: Priority = Priority.NORMAL  # the request's priority when file descriptors are scarce
     stretch: int = 1  # multiplies the timeout of an acquire's or a watch's attempts; each timeout doubles it
     awaits_route: bool = False  # retry after a proxy's 404 if the client has reached the cluster before (C2)
+    skip: Collection[Address] = ()  # the addresses that get no attempt
 
 
 class Answer(NamedTuple):
@@ -76,6 +77,7 @@ class Call:
 
     def __init__(self, nodes: Nodes, request: Request) -> None:
         self.unknown = False  # True if an attempt may have been applied
+        self.address: Address | None = None  # where the latest attempt went
         self._nodes, self._request = nodes, request
         self._name = f"{request.method} {request.path}"
         self._seconds = min(limits.ATTEMPT_SECONDS, request.max_attempt_seconds)  # the timeout of one attempt
@@ -104,14 +106,14 @@ class Call:
             while True:
                 self._may_go_on()
                 nodes.refresh()  # starts DNS lookups and polls for members in the background, if they are due
-                address = nodes.pick()
+                address = nodes.pick(request.skip)
                 if address and (answer := await self._attempt(address)):
                     return answer
                 if self._previous:  # the attempt has not failed: it is waiting in the queue, and is due to be replaced
                     self._failures = {}
                     failing_since = monotonic()
                     continue
-                count = len(nodes.all())
+                count = len(nodes.all(request.skip))
                 tried_all = self._attempts >= min(count, 5)  # even with little patience, try up to five addresses
                 if monotonic() >= self._give_up and tried_all:
                     raise self._undecided() from self._last_cause()
@@ -139,6 +141,7 @@ class Call:
         """Makes one attempt. Returns its answer if it succeeds, and None if the call should retry. Raises if the call
         has failed."""
         self._attempts += 1
+        self.address = address
         # Wait for our turn in a burst of attempts. A holder's requests (releases and cancels) go first.
         await self._nodes.driver.pace(self._request.priority is Priority.HOLDER)
         credentials = self._nodes.credentials

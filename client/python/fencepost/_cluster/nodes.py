@@ -16,7 +16,7 @@ import functools
 import math
 import urllib.parse
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from .. import _limits as limits
@@ -98,17 +98,20 @@ class Nodes:
         """Returns one message for each endpoint that DNS has not resolved, with the reason."""
         return [f"{endpoint.url}: {endpoint.problem}" for endpoint in self.endpoints if not endpoint.addresses]
 
-    def all(self) -> list[Address]:
-        """Returns the configured addresses, followed by the discovered ones that are not among them."""
+    def all(self, skip: Collection[Address] = ()) -> list[Address]:
+        """Returns the configured addresses, followed by the discovered ones that are not among them. It leaves out
+        those in skip."""
         configured = self.configured()
         targets = {address.target for address in configured}
-        return configured + [member for member in self.members if member.target not in targets]
+        addresses = configured + [member for member in self.members if member.target not in targets]
+        return [address for address in addresses if address not in skip] if skip else addresses
 
-    def pick(self) -> Address | None:
-        """Returns the address for the next attempt, or None if no endpoint has been resolved yet."""
-        at, among, failures = self._at, self.all(), self._failures
+    def pick(self, skip: Collection[Address] = ()) -> Address | None:
+        """Returns the address for the next attempt, which is none of `skip`. Returns None if there is no other, or if no
+        endpoint has been resolved yet."""
+        at, among, failures = self._at, self.all(skip), self._failures
         if at and at in among:
-            return self._replace_if_restarted(at)
+            return at if skip else self._replace_if_restarted(at)
         # While some configured address has not failed, ignore the discovered members.
         if any(not address.cluster and address not in failures for address in among):
             among = [address for address in among if not address.cluster]

@@ -206,6 +206,11 @@ class Socket:
                 break
         return b"".join(parts)
 
+    def shut_down(self) -> None:
+        """Ends the connection, but keeps the descriptor. That wakes a thread or task that waits for the socket."""
+        with contextlib.suppress(OSError):
+            self._raw.shutdown(socket.SHUT_RDWR)
+
     def close(self) -> None:
         """Closes the socket without sending anything, not even TLS's close_notify. So a forked child can safely close
         its copy."""
