@@ -132,7 +132,11 @@ class Blocking(unittest.TestCase):
             next(views)
             self.assertEqual((len(threads()), is_connected(self.node)), (1, True))
         self.assertEqual((threads(), is_connected(self.node)), ([], False))
-        self.assertEqual(self.client._nodes._failures, {})
+
+    def test_closing_is_no_failure_of_the_node(self):
+        with Client(real_node()) as client, client.mirror(self.id()) as views:
+            next(views)
+        self.assertEqual(client._nodes._failures, {})
 
     def test_leaving_the_loop_leaves_nothing(self):
         views = self.client.mirror()
