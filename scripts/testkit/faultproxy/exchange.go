@@ -148,6 +148,15 @@ func (x *Exchange) hideNodes(header http.Header, body []byte) []byte {
 	return body
 }
 
+// SendEvents writes text as the next part of a stream of server-sent events, without asking the node.
+// The first call also sends the header.
+func (x *Exchange) SendEvents(text string) {
+	x.w.Header().Set("Content-Type", wire.ContentTypeEvents)
+	x.w.Header().Set(wire.HeaderNode, "n1")
+	io.WriteString(x.w, text)
+	http.NewResponseController(x.w).Flush()
+}
+
 // Stream relays a watch, in pieces that split characters. It stops when until is true of the
 // bytes sent so far, or when the node ends the stream.
 func (x *Exchange) Stream(until func(sent []byte) bool) {

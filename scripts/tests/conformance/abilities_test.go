@@ -58,9 +58,9 @@ func listKeys(s *scene) {
 		x.URL.RawQuery = query.Encode()
 		faultproxy.Pass(x)
 	})
-	equal(s, "the keys", fmt.Sprintf("%q", a.send("list", fields{"prefix": prefix}).want("ok").Keys), fmt.Sprintf("%q", want))
+	equal(s, "the keys", fmt.Sprintf("%q", a.send("list", fields{"prefix": prefix}).want("ok").Keys.listed), fmt.Sprintf("%q", want))
 	equal(s, "there were several pages", len(pages.Hits()) >= 3, true)
-	equal(s, "the keys of an unused prefix", len(a.send("list", fields{"prefix": s.name("none")}).want("ok").Keys), 0)
+	equal(s, "the keys of an unused prefix", len(a.send("list", fields{"prefix": s.name("none")}).want("ok").Keys.listed), 0)
 }
 
 func sharedLease(s *scene) {

@@ -33,8 +33,24 @@ type line struct {
 	Found, Ran             bool
 	Value                  []byte `json:"value_base64"`
 	WaitedMS               int64  `json:"waited_ms"`
-	Abilities, Keys        []string
+	Abilities              []string
+	Keys                   keys
 	Holders                []holder
+	Current                bool
+	Leases                 map[string][]holder
+}
+
+// keys is the field of that name: an array in the result of a list, and an object in a mirror's view.
+type keys struct {
+	listed   []string
+	mirrored map[string]mirroredKey
+}
+
+func (k *keys) UnmarshalJSON(text []byte) error {
+	if text[0] == '[' {
+		return json.Unmarshal(text, &k.listed)
+	}
+	return json.Unmarshal(text, &k.mirrored)
 }
 
 // is matches an outcome, such as "ok", or a refusal, such as "refused lease_held".

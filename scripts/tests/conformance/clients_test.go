@@ -164,6 +164,9 @@ func cases() []testCase {
 		{"C13 silent stream", silentStream},
 		{"C13 empty streams", emptyStreams},
 		{"C13 compacted", compacted},
+		{"C13 streams follow the other calls", streamsFollowTheOtherCalls},
+		{"C13 streams that deliver stay", streamsThatDeliverStay},
+		{"C13 streams stay in a slow cluster", streamsStayInASlowCluster},
 		{"C14 once for a value", onceForAValue},
 		{"C14 once per period", oncePerPeriod},
 		{"C14 at most once", atMostOnce},
@@ -218,6 +221,16 @@ func cases() []testCase {
 		{"C26 an auth token leaves loopback and http alone", authTokenKeepsPlainHTTP},
 		{"C26 no fallback to plain HTTP", noFallbackToPlainHTTP},
 		{"C26 an endpoint without TLS is named", clearTextIsNamed},
+		{"C27 keys and leases", mirrorKeysAndLeases},
+		{"C27 only whole steps", mirrorShowsWholeSteps},
+		{"C27 never back", mirrorNeverGoesBack},
+		{"C27 a slow loop", mirrorWithASlowLoop},
+		{"C27 an outage", mirrorOutlastsAnOutage},
+		{"C27 refusals", mirrorEndsAtARefusal},
+		{"C27 old nodes", mirrorAtOldNodes},
+		{"C27 a frozen node", mirrorLeavesAFrozenNode},
+		{"C27 only silence ends a connection", mirrorKeepsALiveConnection},
+		{"C27 the token and the CAs rotate", mirrorOutlastsARotation},
 	}
 }
 

@@ -98,6 +98,7 @@ func (s *scene) endpoints() string {
 
 func members(x *exchange) bool  { return x.URL.Path == "/v1/cluster" }
 func watches(x *exchange) bool  { return x.URL.Path == "/v1/watch" }
+func mirrors(x *exchange) bool  { return x.URL.Path == "/v1/mirror" }
 func txns(x *exchange) bool     { return x.URL.Path == "/v1/txn" }
 func acquires(x *exchange) bool { return hasVerb(x, "acquire") }
 func renewals(x *exchange) bool { return hasVerb(x, "renew") }

@@ -53,7 +53,7 @@ func foreignEndpoint(do faultproxy.Action) func(*scene) {
 		})
 		meets(to(key), func() { equal(s, "the value that was read", string(a.get(key).want("ok").Value), "second") })
 		meets(faultproxy.PathEndsWith("/v1/kv"), func() {
-			equal(s, "the keys", strings.Join(a.send("list", fields{"prefix": key}).want("ok").Keys, " "), key)
+			equal(s, "the keys", strings.Join(a.send("list", fields{"prefix": key}).want("ok").Keys.listed, " "), key)
 		})
 		meets(faultproxy.PathEndsWith(name), func() {
 			equal(s, "the holders", len(a.send("lease", fields{"name": name}).want("ok").Holders), 1)
@@ -139,7 +139,7 @@ func strippedHeaders(s *scene) {
 	a := s.connect().needs("list")
 	name, key := s.name("job"), s.name("k")
 	lease := a.hold(name, 10*time.Second)
-	equal(s, "the number of keys", len(a.send("list", fields{"prefix": key}).want("ok").Keys), 0)
+	equal(s, "the number of keys", len(a.send("list", fields{"prefix": key}).want("ok").Keys.listed), 0)
 	for _, value := range []string{page, "", `{"status":"ok"}`} {
 		lease.put(key, value).want("ok")
 		got := a.get(key).want("ok")
