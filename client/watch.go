@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
 	"net/http"
@@ -172,21 +171,18 @@ func (w *watcher) madeProgress(began time.Time) {
 
 // follow opens a connection to a node, and yields its events until the connection or the watch ends.
 func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Result {
-	connection, disconnect := context.WithCancelCause(ctx)
-	defer disconnect(nil)
-	tlsAtConnect := w.caller.Credentials.Current(ctx).TLS
 	path, header := w.request()
-	// Send the GET, and expect an event stream. Only the start of the response must arrive within the timeout.
-	resp, result := w.caller.Open(connection, node, path, header, call.Events(), w.multiplier.Apply(w.caller.Config.AttemptTimeout))
-	if resp == nil {
+	// Only the start of the response must arrive within the timeout.
+	stream, result := w.caller.Subscribe(ctx, node, path, header, w.multiplier.Apply(w.caller.Config.AttemptTimeout), maxWatchSilence)
+	if stream == nil {
 		if w.begun {
 			// The watch has worked before, so a proxy's 404 is probably temporary.
 			w.caller.RetryIfLostRoute(&result)
 		}
 		return result
 	}
-	defer resp.Body.Close()
-	cluster := resp.Header.Get(wire.HeaderCluster)
+	defer stream.Close()
+	cluster := stream.Header.Get(wire.HeaderCluster)
 	if w.boundToCluster && differentClusters(w.cluster, cluster) {
 		// Sent says that the request has reached a node.
 		return retry.Result{Verdict: retry.Rejected, Sent: true, Err: events.ErrOtherCluster}
@@ -197,18 +193,12 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	}
 	w.begun = true
 
-	silence := time.AfterFunc(maxWatchSilence, func() { disconnect(call.OverdueError(node, maxWatchSilence)) })
-	defer silence.Stop()
 	connected := false
 	// Read calls Line for each line, Message for each complete message, and Event for each event that is new.
-	err := w.cursor.Read(resp.Body, events.Handler{
+	err := w.cursor.Read(stream, events.Handler{
 		Line: func() {
-			silence.Reset(maxWatchSilence)
-			w.caller.Discovery.Refresh() // looks up DNS names and polls the members, if that is due
-			// If the TLS files have changed, reconnect with the new ones, provided that the watch can resume.
-			_, canResume := w.cursor.Position()
-			if w.caller.Credentials.Current(ctx).TLS != tlsAtConnect && canResume && !w.caller.Config.NoRetry {
-				disconnect(errors.New("the TLS files have changed"))
+			if _, canResume := w.cursor.Position(); canResume {
+				stream.DisconnectIfTLSChanged()
 			}
 		},
 		Message: func() {
@@ -224,18 +214,15 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 		w.reportConnected(false)
 	}
 	leftLoop := err == events.ErrStopped
-	gotAllEvents := err == io.EOF && w.watch.UntilNow && w.caughtUp(resp)
+	gotAllEvents := err == io.EOF && w.watch.UntilNow && w.caughtUp(stream.Header)
 	if leftLoop || gotAllEvents {
 		return retry.Result{Verdict: retry.Answered}
 	}
-	if ctx.Err() == nil {
-		w.caller.Nodes.MarkFailed(node, endpoints.NoHint)
+	result = stream.Broken(err)
+	if _, compacted := err.(*events.CompactedError); compacted { // it says more than the end of the stream does
+		result.Err = err
 	}
-	// Keep an error that says that the events are gone. Otherwise prefer the reason why the connection was cancelled.
-	if _, compacted := err.(*events.CompactedError); !compacted {
-		err = cmp.Or(context.Cause(connection), fmt.Errorf("the stream of %s ended: %w", node.URL, err))
-	}
-	return retry.Result{Verdict: retry.Unavailable, Sent: true, Err: err}
+	return result
 }
 
 // differentClusters reports whether two cluster ids are known to differ. An empty id is unknown, since a proxy may
@@ -250,15 +237,15 @@ func (w *watcher) reportConnected(connected bool) {
 
 // caughtUp reports whether the watch has reached the index that the node reported when it began to answer.
 // The end of the response does not prove that, because a proxy may end a truncated response as if it were complete.
-func (w *watcher) caughtUp(resp *http.Response) bool {
-	present, err := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
+func (w *watcher) caughtUp(header http.Header) bool {
+	present, err := strconv.ParseUint(header.Get(wire.HeaderIndex), 10, 64)
 	position, known := w.cursor.Position()
 	return err == nil && known && position >= present
 }
 
 // request returns the path and the header that resume the watch at its position.
 func (w *watcher) request() (path string, header http.Header) {
-	header = http.Header{"Accept": {wire.ContentTypeEvents}}
+	header = http.Header{}
 	query := url.Values{}
 	position, known := w.cursor.Position()
 	if known {

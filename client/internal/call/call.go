@@ -92,6 +92,9 @@ type call struct {
 	key     string    // the idempotency key; "" for a read
 	lane    wire.Lane // the lane that key belongs to; zero if the application supplied the key
 	hedge   hedge     // the attempts that are still open while their retries run
+
+	unanswered Unanswered // the nodes that have left an attempt unanswered
+
 	// queued is set once a waiting acquire has sent its second request: a long wait is a series of overlapping
 	// requests. From then on, the acquire is assumed to have a place in the queue.
 	queued bool

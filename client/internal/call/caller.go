@@ -81,6 +81,8 @@ type Caller struct {
 
 	probers probers   // probe the nodes at which acquires are waiting
 	outages outageLog // the causes of outages that were logged recently, to suppress repeated warnings
+
+	subscriptions subscriptions // the open connections of watches and mirrors
 }
 
 // Pick returns the node for the next attempt. It also starts a background refresh of the list of nodes, if one is due.

@@ -43,6 +43,9 @@ func (c *Caller) checkNetworkIfSilent(a *attempt) *time.Timer {
 // tell these cases apart, and always closes idle connections.
 func (c *Caller) markSilent(a *attempt) {
 	c.Nodes.MarkSilent(a.node)
+	if a.unanswered != nil {
+		a.unanswered.add(a.node, a.began)
+	}
 	// Clearing the flag keeps a second markSilent for the same attempt from closing connections again.
 	if a.connMayBeDropped.Swap(false) || c.Config.CustomTransport {
 		c.Nodes.CloseSuspects(a.node, a.maxSilence())

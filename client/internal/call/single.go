@@ -15,9 +15,9 @@ type Single struct {
 }
 
 // NewSingle returns an attempt at node that is closed after timeout. overdueAfter is the earlier time after which the
-// caller may start another attempt concurrently.
-func (c *Caller) NewSingle(node *endpoints.Endpoint, overdueAfter, timeout time.Duration) *Single {
-	return &Single{caller: c, attempt: attempt{node: node, overdueAfter: overdueAfter, timeout: timeout}}
+// caller may start another attempt concurrently. Pass the same unanswered for all attempts of one call.
+func (c *Caller) NewSingle(node *endpoints.Endpoint, overdueAfter, timeout time.Duration, unanswered *Unanswered) *Single {
+	return &Single{caller: c, attempt: attempt{node: node, overdueAfter: overdueAfter, timeout: timeout, unanswered: unanswered, began: time.Now()}}
 }
 
 // Node returns the endpoint to which the attempt is sent.

@@ -45,7 +45,11 @@ func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r re
 		onLateSuccess = func() { caller.cancelLateGrant(name, key) }
 	}
 	line := c.req.line(c.key)
+	began := time.Now()
 	answer, err := conn.Do(ctx, &line, onLateSuccess)
+	if errors.Is(err, context.DeadlineExceeded) {
+		c.unanswered.add(node, began)
+	}
 
 	switch {
 	case errors.Is(err, stream.ErrNotTaken): // the node has definitely not processed the operation
