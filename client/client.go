@@ -126,7 +126,8 @@ func (c config) schemeSettings() endpointlist.Settings {
 // That call stays in the queue until its turn, and fails only then. To end it sooner, cancel its context.
 //
 // Close releases no lease, because it can't know whether the work under it has stopped. Each lease ends
-// when its TTL runs out, or when you release it, which also works after Close. Other calls keep working, too.
+// when its TTL runs out, or when you release it, which also works after Close. Other calls keep working, too,
+// except [Client.Mirror], which ends with ErrClosed.
 //
 // Close waits for the client's goroutines, except those that run [Hooks]. That takes at most a second.
 // It always returns nil, and may be called more than once.

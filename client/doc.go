@@ -50,6 +50,7 @@
 //
 // Every change has an index, which is its position in the cluster's log. The version of a key is the index of
 // its last write. [Client.Watch] reports changes in the order of their indexes.
+// [Client.Mirror] keeps a live copy of the keys and leases under a prefix.
 //
 // Reads need a majority of the nodes. Without one, [Client.GetStale] and its relatives still return what one node has.
 //

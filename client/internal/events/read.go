@@ -1,4 +1,4 @@
-// Package events reads the server-sent events of a watch, and keeps the watch's position across connections.
+// Package events reads the server-sent events of a watch or a mirror, and keeps a watch's position across connections.
 package events
 
 import (
@@ -7,8 +7,8 @@ import (
 	"io"
 )
 
-// maxLine limits the length of a line. An event has little more than a name, a holder and metadata, so a longer line
-// can't come from a fencepost node.
+// maxLine limits the length of a line. The longest that a node sends is a mirror's, with a value of the largest size,
+// and has about 800 KB.
 const maxLine = 1 << 20
 
 // A message is one server-sent event: the fields between two empty lines.
