@@ -23,7 +23,7 @@ type request struct {
 	Key, Prefix, Endpoints string
 	Text                   *string
 	From, Slots, Take      uint64
-	Hooks                  string
+	Hooks, Kind            string
 	Metadata               map[string]string
 	Also                   []int
 	Fail                   bool
@@ -37,6 +37,7 @@ type request struct {
 	TTL                    millis  `json:"ttl_ms"`
 	Wait                   millis  `json:"wait_ms"`
 	Per                    millis  `json:"per_ms"`
+	Pause                  millis  `json:"pause_ms"`
 	AtMostOnce             bool    `json:"at_most_once"`
 	Block                  millis  `json:"block_ms"`
 	BlockUntil             string  `json:"block_until"`
@@ -144,7 +145,7 @@ func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 	options = append(options, client.Slots(max(c.Slots, 1)), client.Take(max(c.Take, 1)), client.Metadata(c.Metadata))
 	switch c.Op {
 	case "connect":
-		return fields{"abilities": []string{"hooks", "nested", "busy", "slots", "lease", "list", "several", "lead"}}, a.connect(c)
+		return fields{"abilities": []string{"hooks", "nested", "busy", "slots", "lease", "list", "several", "lead", "mirror"}}, a.connect(c)
 	case "hold":
 		hold := func(ctx context.Context) error {
 			return cl.Do(ctx, c.Name, func(ctx context.Context, l *client.Lease) error { return a.work(ctx, c, l) }, options...)
@@ -194,6 +195,8 @@ func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 		return fields{"found": true, "value_base64": k.Value, "version": k.Version}, nil
 	case "put", "delete", "txn":
 		return write(ctx, cl, c, earlier.lease.Load())
+	case "mirror":
+		return nil, a.mirror(ctx, cl, c)
 	case "watch":
 		for e, err := range cl.Watch(ctx, client.Watch{Prefix: c.Prefix, From: c.From, Patience: time.Duration(a.patience.Load())}) {
 			if err != nil {
@@ -230,6 +233,29 @@ func (a *adapter) work(ctx context.Context, c *call, l *client.Lease) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// mirror sends the event view for each view of a mirror, until the mirror fails or is cancelled.
+func (a *adapter) mirror(ctx context.Context, cl *client.Client, c *call) error {
+	options := map[string][]client.MirrorOption{"kv": {client.OnlyKeys()}, "lease": {client.OnlyLeases()}}
+	for view, err := range cl.Mirror(ctx, c.Prefix, options[c.Kind]...) {
+		if err != nil {
+			return err
+		}
+		time.Sleep(c.Pause.duration())
+		keys, leases := fields{}, map[string][]fields{}
+		for name, k := range view.Keys {
+			keys[name] = fields{"value_base64": k.Value, "content_type": k.ContentType, "version": k.Version}
+		}
+		for name, holders := range view.Leases {
+			leases[name] = []fields{}
+			for _, h := range holders {
+				leases[name] = append(leases[name], fields{"holder": h.Holder, "token": h.Token, "metadata": h.Metadata})
+			}
+		}
+		a.send(c, fields{"event": "view", "index": view.Index, "current": view.Current, "keys": keys, "leases": leases})
+	}
+	return errors.New("the mirror has ended without an error")
 }
 
 // block returns when the call's file exists.
