@@ -134,9 +134,10 @@ class Blocking(unittest.TestCase):
         self.assertEqual((threads(), is_connected(self.node)), ([], False))
 
     def test_closing_is_no_failure_of_the_node(self):
+        failed = self.enterContext(unittest.mock.patch("fencepost._cluster.streams.Stream.blame_node"))
         with Client(real_node()) as client, client.mirror(self.id()) as views:
             next(views)
-        self.assertEqual(client._nodes._failures, {})
+        failed.assert_not_called()
 
     def test_leaving_the_loop_leaves_nothing(self):
         views = self.client.mirror()
