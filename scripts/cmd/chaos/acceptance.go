@@ -80,6 +80,7 @@ func acceptance(args []string) (code int, err error) {
 	kill := *killAfter
 	for _, f := range []flood{
 		{load.FloodMix, 4000, *first}, {load.FloodRenewals, 200, *each}, {load.FloodRenewal, 4000, *each}, {load.FloodValues, 500, *each}, {load.FloodWatches, 9000, *each},
+		{load.FloodMirrors, 4000, *each},
 		{load.FloodIdle, 5000, *each}, {load.FloodHeaders, 2000, *each}, {load.FloodBodies, 1500, *each}, {load.FloodEndless, 200, *each},
 		{load.FloodStreams, 200, *each}, {load.FloodUnreadStreams, 200, *each},
 		{load.FloodRefusedStreams, 32, 2 * *each}, {load.FloodRefused, 4000, *each},
@@ -223,7 +224,7 @@ func (h *renewers) under(ctx context.Context, c *testbed.Cluster, f flood, killA
 		return false, errors.New("the nodes' logs don't show who won an election")
 	}
 	urls := c.Endpoints(0)
-	if f.kind == load.FloodValues || f.kind == load.FloodWatches {
+	if f.kind == load.FloodValues || f.kind == load.FloodWatches || f.kind == load.FloodMirrors {
 		urls = []string{before.Node.URL()}
 	}
 	args := []string{"-kind", f.kind, "-connections", fmt.Sprint(f.connections), "-time", f.time.String(), "-token", fmt.Sprint(h.token)}

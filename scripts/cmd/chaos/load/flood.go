@@ -61,6 +61,7 @@ const (
 	FloodLists    = "lists"
 	FloodValues   = "values"  // not read
 	FloodWatches  = "watches" // not read
+	FloodMirrors  = "mirrors" // of all keys and leases; not read
 
 	// Streams of operations, as full as the leader lets them be. Without a token they only read.
 	FloodStreams       = "streams"
@@ -96,7 +97,7 @@ const FloodLease = "flood"
 func FloodMain(args []string) error {
 	f := &flood{}
 	flags := flag.NewFlagSet("flood", flag.ContinueOnError)
-	flags.StringVar(&f.kind, "kind", FloodMix, "mix, renewals, renewal, lists, values, watches, streams, unread-streams, refused, refused-streams, idle, headers, bodies or endless")
+	flags.StringVar(&f.kind, "kind", FloodMix, "mix, renewals, renewal, lists, values, watches, mirrors, streams, unread-streams, refused, refused-streams, idle, headers, bodies or endless")
 	flags.IntVar(&f.connections, "connections", 1000, "how many")
 	flags.Uint64Var(&f.token, "token", 0, "to write with")
 	hold := flags.Duration("time", 10*time.Second, "how long")
@@ -141,7 +142,7 @@ func FloodMain(args []string) error {
 }
 
 func (f *flood) unread() bool {
-	return f.kind == FloodValues || f.kind == FloodWatches || f.kind == FloodUnreadStreams
+	return f.kind == FloodValues || f.kind == FloodWatches || f.kind == FloodMirrors || f.kind == FloodUnreadStreams
 }
 
 // landBound is how much longer a flood may take until it has reached the cluster as often as it has
@@ -283,6 +284,8 @@ func (f *flood) request(ctx context.Context, url string) *http.Request {
 		path = "/v1/kv?values=true&limit=1000"
 	case FloodWatches:
 		path = "/v1/watch?renewals=true"
+	case FloodMirrors:
+		path = "/v1/mirror"
 	case FloodMix:
 		switch n := rand.IntN(100); {
 		case n < 45:
