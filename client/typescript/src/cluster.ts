@@ -15,7 +15,7 @@ import { authorization, REREAD_MS } from "./credentials.js";
 import { descriptorLimit, type Purpose } from "./descriptors.js";
 import { describe, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import { Gate } from "./gate.js";
-import { Hedge } from "./hedge.js";
+import { type Attempt, Hedge } from "./hedge.js";
 import { LeaderHints } from "./leader.js";
 import { Members } from "./members.js";
 import { type Answer, type Message, NetworkError, type Node } from "./node.js";
@@ -262,12 +262,13 @@ export class Cluster {
   async #attempt<T extends object>(call: HedgedCall<T>, limitMs: number, signal: Signal): Promise<Reply<T> | Failure> {
     const { credentials } = this.settings;
     let node: Node | undefined;
+    let attempt: Attempt | undefined;
     let silence: Silence | undefined;
     try {
       await credentials.refresh();
       node = await this.pool.pick(signal);
       if (call.signals?.some((s) => s?.aborted)) return { verdict: "unsent", error: new Error("aborted") };
-      const attempt = { node, sent: new Stopwatch(), token: credentials.token };
+      attempt = { node, sent: new Stopwatch(), token: credentials.token };
       // If a reused connection stays silent, the node may hang, or a NAT may have dropped the client's connections.
       // Silence finds out which: after `suspect`, it pings another node at half of the timeout. A wait is silent
       // anyway, so it passes Infinity, which means no ping; prober.ts checks its node instead.
@@ -292,6 +293,7 @@ export class Cluster {
       // the leader. Otherwise leave the node; `false` means that it has not timed out.
       if ("document" in result || result.verdict === "refused") {
         this.pool.answered(node);
+        call.hedge.unanswered.answered(answered);
         if (call.purpose === "renewal") this.members.noteDigest(answer);
         this.hints.follow(node, answer, call.purpose, this.members.inUse);
       } else {
@@ -307,6 +309,7 @@ export class Cluster {
       if (node && !cancelled && !error.local) this.pool.failed(node, error.silent);
       // After a timeout, close the idle connections that a NAT may have dropped.
       if (error.silent && !cancelled) silence?.closeUnproven();
+      if (attempt && error.silent && !cancelled) call.hedge.unanswered.timedOut(attempt);
       await credentials.refresh(REREAD_MS / 10); // the TLS handshake may have failed because the files are outdated
       return { verdict: error.sent ? "unknown" : "unsent", error, silent: error.silent };
     } finally {

@@ -1,6 +1,7 @@
 import { type Answer, LINGER_MS, type Message, NetworkError, type Node } from "./node.js";
 import { Scope } from "./scope.js";
 import { type Signal, type Stopwatch, timeout } from "./time.js";
+import { Unanswered } from "./unanswered.js";
 
 /** One sending of a request to a node. */
 export interface Attempt {
@@ -29,6 +30,8 @@ interface Open {
  * them. So a slow answer still counts (C18).
  */
 export class Hedge {
+  /** The request's attempts that have timed out. They are kept here because a renewal makes one call for each attempt. */
+  readonly unanswered = new Unanswered();
   readonly #most: number;
   readonly #signal: Signal;
   /** The open attempts, oldest first. */
@@ -92,6 +95,7 @@ export class Hedge {
    */
   outdate(): void {
     for (const open of this.#open) open.outdated = true;
+    this.unanswered.clear();
   }
 
   /**

@@ -97,6 +97,11 @@ export class Node {
   pinging = false;
   /** How many pings in a row have failed. */
   failedPings = 0;
+  /**
+   * The listeners of the streams that are open at this node. They are called when another node has answered a call that
+   * this one left unanswered, with the time at which that call was sent here.
+   */
+  readonly onOvertaken = new Set<(sentAt: number) => void>();
   readonly #credentials: Credentials;
   #agents: Agents | undefined;
   readonly #secure: boolean;

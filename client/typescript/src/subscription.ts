@@ -136,7 +136,16 @@ async function* stream<T>(
     cluster.pool.worked = true;
     const parser = new StreamParser();
     scope.timeout(silenceMs);
+    let heardAt = now();
+    const leaveIfSilent = (callSentAt: number) => {
+      // Bytes that a slow consumer has not read yet (readableLength) have been delivered, too.
+      if (heardAt > callSentAt || response.readableLength > 0) return;
+      scope.abort(new Error("the stream is silent, and another node has answered a call in this one's place"));
+    };
+    node.onOvertaken.add(leaveIfSilent);
+    scope.addEventListener("abort", () => node.onOvertaken.delete(leaveIfSilent));
     for await (const text of response.setEncoding("utf8") as AsyncIterable<string>) {
+      heardAt = now();
       // Move to a new connection after the TLS files have changed (C16), once there is a position to resume from.
       if (credentials.tls !== tls && subscriber.canReconnect) throw new Error("the TLS files have changed");
       const before = subscriber.messages;
