@@ -2,13 +2,14 @@
 import { AsyncResource } from "node:async_hooks";
 import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 import {
   Client,
   type Hooks,
   type Lease,
   LeaseLostError,
   type LeaseOperation,
+  type MirrorView,
   type Operation,
   OutcomeUnknownError,
   RefusedError,
@@ -52,6 +53,8 @@ interface Request extends Write {
   also?: number[];
   prefix: string;
   from: number;
+  kind?: "kv" | "lease";
+  pause_ms?: number;
 }
 
 interface Call {
@@ -68,6 +71,11 @@ function send(id: number, line: object): void {
 
 function valueOf({ text, value_base64 }: Write): Buffer | string {
   return text ?? Buffer.from(value_base64 ?? "", "base64");
+}
+
+function viewEvent({ index, current, keys, leases }: MirrorView): object {
+  const encoded = [...keys].map(([name, { value, ...rest }]) => [name, { ...rest, value_base64: value.toString("base64") }] as const);
+  return { event: "view", index, current, keys: Object.fromEntries(encoded), leases: Object.fromEntries(leases) };
 }
 
 function block(ms: number): void {
@@ -116,7 +124,7 @@ async function run(r: Request, call: Call): Promise<object | void> {
         hooks: r.hooks && hooks(r.hooks),
         ...credentials,
       });
-      return { abilities: ["hooks", "nested", "busy", "slots", "lease", "list", "several", "lead"] };
+      return { abilities: ["hooks", "nested", "busy", "slots", "lease", "list", "several", "lead", "mirror"] };
     }
     case "hold": {
       const hold = () => client.withLease(r.name, { ...options, slots: r.slots, take: r.take, metadata: r.metadata }, work);
@@ -153,6 +161,12 @@ async function run(r: Request, call: Call): Promise<object | void> {
     case "watch":
       for await (const event of client.watch({ prefix: r.prefix, from: r.from, signal })) {
         send(r.id, { event: "seen", index: event.index, kind: event.kind, name: event.key ?? event.name });
+      }
+      return;
+    case "mirror":
+      for await (const view of client.mirror(r.prefix, { kind: r.kind, signal })) {
+        if (r.pause_ms) await setTimeout(r.pause_ms);
+        send(r.id, viewEvent(view));
       }
       return;
     default:

@@ -3,10 +3,12 @@ import { Cluster } from "./cluster.js";
 import { type Entry, get, type KeyInfo, list, type ListOptions } from "./keys.js";
 import { campaign, type LeadOptions } from "./lead.js";
 import { type Abortable, getLease, hold, Lease, type LeaseInfo, type LeaseOperation, type Work } from "./lease.js";
+import { mirror, type MirrorOptions } from "./mirror.js";
 import { type Job, once, type OnceOptions, type OnceResult } from "./once.js";
 import { checkHooks, checkLastArgument, checkOptions, OPTIONS, type OptionSet } from "./options.js";
 import { Renewer } from "./renewer.js";
 import { type ClientOptions, settings, warnOfClearText } from "./settings.js";
+import type { MirrorView } from "./view.js";
 import { watch, type WatchOptions } from "./watch.js";
 import type { TxnResult, WatchEvent } from "./wire.js";
 
@@ -137,6 +139,18 @@ export class Client {
   watch(options: WatchOptions = {}): AsyncGenerator<WatchEvent, void> {
     this.#check("watch", options, OPTIONS.watch);
     return watch(this.#cluster, options);
+  }
+
+  /**
+   * Yields a view of the keys and leases under a prefix, and another after each change. Every view is a state that the
+   * cluster has had, and a slow loop skips to the newest. To stop, leave the loop, or abort the option `signal`.
+   *
+   * It keeps retrying through outages, also before the first view. When it loses its connection, it yields the last view
+   * with `current` false. It does that, too, before it throws a RefusedError for a refusal that no retry can cure.
+   */
+  mirror(prefix: string, options: MirrorOptions = {}): AsyncGenerator<MirrorView, void> {
+    this.#check("mirror", options, OPTIONS.mirror);
+    return mirror(this.#cluster, prefix, options);
   }
 }
 

@@ -12,7 +12,7 @@
 // - A Scope is a cheap AbortController that also aborts with its parent signals (scope.ts).
 // - A "spare" is a node that is not in use, but to which the client connects ahead of a failover (warmer.ts).
 // - A "gateway" is a proxy or load balancer in front of the nodes.
-// C1 to C26 are the rules in docs/reference/clients.md, and P1 to P16 the promises in docs/reference/promises.md.
+// C1 to C27 are the rules in docs/reference/clients.md, and P1 to P17 the promises in docs/reference/promises.md.
 //
 // The published type declarations must compile without Node's types, which TypeScript 7 loads only on request. Loading
 // them from here would change the user's global types, such as the result of setTimeout. So a declaration that names
@@ -35,9 +35,11 @@ export type { Condition, Entry, KeyInfo, ListOptions, Operation, PutOptions, Val
 export type { LeadOptions } from "./lead.js";
 export type { Abortable, Lease, LeaseInfo, LeaseOperation, Work } from "./lease.js";
 export type { Logger } from "./log.js";
+export type { MirrorOptions } from "./mirror.js";
 export type { Job, OnceOptions, OnceResult } from "./once.js";
 export type { Run } from "./record.js";
 export { type Refusal, refusal } from "./refusal.js";
 export type { ClientOptions } from "./settings.js";
+export type { MirroredHolder, MirroredKey, MirrorView } from "./view.js";
 export type { WatchOptions } from "./watch.js";
 export type { Code, Problem, Schemas, TxnResult, WatchEvent } from "./wire.js";

@@ -9,6 +9,7 @@ import type { Hooks } from "./hooks.js";
 import type { ListOptions, PutOptions } from "./keys.js";
 import type { LeadOptions } from "./lead.js";
 import type { Log } from "./log.js";
+import type { MirrorOptions } from "./mirror.js";
 import type { OnceOptions } from "./once.js";
 import type { ClientOptions } from "./settings.js";
 import type { WatchOptions } from "./watch.js";
@@ -86,6 +87,7 @@ export const OPTIONS = {
   read: { names: ["signal"] },
   list: { names: namesOf<ListOptions>({ prefix: 0, after: 0, values: 0, signal: 0 }) },
   watch: { names: namesOf<WatchOptions>({ prefix: 0, kinds: 0, from: 0, renewals: 0, signal: 0 }) },
+  mirror: { names: namesOf<MirrorOptions>({ kind: 0, signal: 0 }) },
   put: { names: [...put, "signal"], conditions: [ifVersion] },
   delete: { names: ["ifVersion", "signal"], conditions: [ifVersion] },
   txn: { names: ["signal"], conditions: [{ ...ifVersion, advice: "give ifVersion to one of its operations" }] },
