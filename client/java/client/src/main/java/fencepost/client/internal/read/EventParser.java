@@ -8,26 +8,19 @@ import java.util.Map;
 
 /**
  * Parses one stream of server-sent events incrementally, from pieces of any size, and passes each complete message to
- * the watch's {@link Position}, which drops duplicates and queues the events for the program. A message consists of
- * "name: value" lines, and ends with an empty line. If the stream breaks off within a message, that message is never
- * passed on.
+ * a {@link Subscriber}. A message consists of "name: value" lines, and ends with an empty line. If the stream breaks
+ * off within a message, that message is never passed on.
  */
 final class EventParser {
     private static final int MAX_MESSAGE_BYTES = 1 << 20;
 
-    private final Position position;
+    private final Subscriber subscriber;
     private final ByteArrayOutputStream line = new ByteArrayOutputStream();
     private final Map<String, String> fields = new HashMap<>();
     private int messageBytes;
-    private long messages;
 
-    EventParser(Position position) {
-        this.position = position;
-    }
-
-    /** Returns the number of complete messages so far, including those that carry no event. */
-    long messages() {
-        return messages;
+    EventParser(Subscriber subscriber) {
+        this.subscriber = subscriber;
     }
 
     void feed(byte[] bytes) {
@@ -55,10 +48,9 @@ final class EventParser {
             String value = text.substring(text.startsWith(" ", colon + 1) ? colon + 2 : colon + 1);
             fields.merge(name, value, (before, next) -> name.equals("data") ? before + "\n" + next : next);
         } else if (text.isEmpty()) {
-            position.take(fields.get("event"), fields.get("id"), fields.get("data"));
+            subscriber.take(fields.get("event"), fields.get("id"), fields.get("data"));
             fields.clear();
             messageBytes = 0;
-            messages++;
         }
     }
 }

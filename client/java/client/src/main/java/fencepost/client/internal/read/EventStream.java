@@ -7,26 +7,24 @@ import fencepost.client.internal.http.Answer;
 import fencepost.client.internal.http.Exchange;
 import fencepost.client.internal.http.NetworkException;
 import fencepost.client.internal.http.Node;
-import fencepost.client.internal.http.Request;
 import fencepost.client.internal.runtime.Allowance;
 import java.io.ByteArrayOutputStream;
 import javax.net.ssl.SSLContext;
 
 /**
- * One HTTP request of a watch, to one node, whose response is a stream of server-sent events. The stream has no normal
- * end: sooner or later {@link #read} throws, and the {@link Watcher} then decides whether to open another.
+ * One HTTP request to one node, whose response is a stream of server-sent events. The stream has no normal end: sooner
+ * or later {@link #read} throws, and the {@link Subscription} then decides whether to open another.
  *
- * <p>The watch's {@link Position} outlives the stream. It records how far the watch has read, and queues the events.
+ * <p>The {@link Subscriber}, which gets the messages, outlives the stream.
  */
 final class EventStream {
-    /** A stream without a message for this long counts as dead. A healthy node sends its position every 10 seconds. */
-    private static final long SILENCE_MS = 25_000;
     /** The longest time for which one call of {@link #read} waits for data. */
     private static final long STEP_MS = 500;
 
     private final Credentials credentials;
     private final Node node;
-    private final Position position;
+    private final Route route;
+    private final Subscriber subscriber;
     /** The auth token and the TLS context with which the request was sent. */
     private final String token;
     private final SSLContext tls;
@@ -36,36 +34,33 @@ final class EventStream {
     /** Collects the body if the response is not an event stream, but an error. */
     private final ByteArrayOutputStream refusal = new ByteArrayOutputStream();
     /**
-     * The timeout: first for the response to begin, and then for the next message. It does not count pauses of this
-     * process, and is used up in steps: {@code spend} returns false when nothing is left.
+     * The timeout: first for the response to begin, and then for the next sign of life. It does not count pauses of
+     * this process, and is used up in steps: {@code spend} returns false when nothing is left.
      */
     private Allowance allowance;
     /** Whether the headers of an event stream have arrived. */
     private boolean begun;
 
-    /** Sends the request, to continue from the position. The node has limitMs to begin its response. */
-    EventStream(Credentials credentials, Node node, Request request, Position position, long limitMs) throws NetworkException {
+    /** Sends the request. The node has limitMs to begin its response. */
+    EventStream(Credentials credentials, Node node, Route route, Subscriber subscriber, long limitMs) throws NetworkException {
         credentials.refresh();
         this.credentials = credentials;
         this.node = node;
-        this.position = position;
+        this.route = route;
+        this.subscriber = subscriber;
         this.token = credentials.token();
         this.tls = credentials.tls();
-        this.parser = new EventParser(position);
+        this.parser = new EventParser(subscriber);
         this.allowance = new Allowance(limitMs, STEP_MS);
-        this.exchange = node.send(position.resume(request).bearer(token), limitMs);
+        this.exchange = node.send(subscriber.resume(route.request()).bearer(token), limitMs);
     }
 
-    long messages() {
-        return parser.messages();
-    }
-
-    /** Waits up to the timeout for more of the stream, and passes complete messages to the position. */
+    /** Waits up to the timeout for more of the stream, and passes complete messages to the subscriber. */
     void read(long timeoutMs) throws NetworkException {
         credentials.refresh();
-        // refresh() has reread the credential files. If the TLS files have changed, fail, so that the watch reconnects
-        // with the new ones. But wait until the position is known, which a new stream needs to resume without a gap.
-        if (credentials.tls() != tls && position.known()) {
+        // refresh() has reread the credential files. If the TLS files have changed, fail, so that the next stream
+        // uses the new ones. But a watch must first know its position, which it needs to resume without a gap.
+        if (credentials.tls() != tls && subscriber.canReconnect()) {
             // LOCAL: the node is not to blame. true: the request was sent.
             throw new NetworkException("the TLS files have changed", NetworkException.Kind.LOCAL, true, null);
         }
@@ -93,7 +88,7 @@ final class EventStream {
             // Record that the node has accepted the auth token.
             credentials.note(token, part.status());
             begun = true;
-            allowance = new Allowance(SILENCE_MS, STEP_MS);
+            allowance = new Allowance(route.silenceMs(), STEP_MS);
             take(part);
             return;
         }
@@ -102,16 +97,17 @@ final class EventStream {
             credentials.note(token, part.status());
             Answer whole = new Answer(part.status(), part.headers(), refusal.toByteArray());
             // judge turns the error answer into an exception. 0 is the size of the request's body.
-            throw (FencepostException) Failure.judge("watch", node, whole, 0).error();
+            throw (FencepostException) Failure.judge(route.what(), node, whole, 0).error();
         }
     }
 
-    /** Parses the next part of the stream, and restarts the timeout if the part has completed a message. */
+    /** Parses the next part of the stream, and restarts the timeout if the part is a sign of life. */
     private void take(Answer part) {
-        long before = parser.messages();
+        long before = subscriber.messages();
         parser.feed(part.body());
-        if (parser.messages() > before) {
-            allowance = new Allowance(SILENCE_MS, STEP_MS);
+        boolean alive = route.signOfLife() == Route.SignOfLife.ANY_BYTE ? part.body().length > 0 : subscriber.messages() > before;
+        if (alive) {
+            allowance = new Allowance(route.silenceMs(), STEP_MS);
         }
         if (exchange.ended()) {
             throw new FencepostException(node + ": the stream has ended");

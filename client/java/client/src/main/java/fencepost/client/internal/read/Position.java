@@ -3,9 +3,12 @@ package fencepost.client.internal.read;
 import fencepost.client.Event;
 import fencepost.client.FencepostException;
 import fencepost.client.RefusedException;
+import fencepost.client.internal.cluster.Pool;
+import fencepost.client.internal.http.Node;
 import fencepost.client.internal.http.Request;
 import fencepost.client.internal.json.Document;
 import java.util.ArrayDeque;
+import java.util.Optional;
 import java.util.Queue;
 
 /**
@@ -17,9 +20,10 @@ import java.util.Queue;
  * received. So if a stream breaks in the middle of an entry, the next stream repeats that entry from its first event.
  * This class counts the entry's events to drop the duplicates.
  */
-final class Position {
+final class Position implements Subscriber {
     private static final long UNKNOWN = -1;
 
+    private final Pool pool;
     /** The events that the program has not taken yet. */
     private final Queue<Event> pending = new ArrayDeque<>();
     /**
@@ -33,9 +37,15 @@ final class Position {
     private int entryTaken;
     /** How many events of that entry the current stream has delivered. */
     private int entryRead;
+    /** How many messages have arrived on all streams together, and how many of them before the current stream. */
+    private long messages;
+    private long messagesBefore;
+    /** How many streams were refused as "compacted" since one last delivered more than its first message. */
+    private int compactions;
 
     /** Creates a position before the log index {@code from}. With 0, the watch starts with the events from now on. */
-    Position(long from) {
+    Position(Pool pool, long from) {
+        this.pool = pool;
         done = from == 0 ? UNKNOWN : from - 1;
     }
 
@@ -43,21 +53,27 @@ final class Position {
         return pending;
     }
 
-    boolean known() {
+    @Override
+    public long messages() {
+        return messages;
+    }
+
+    @Override
+    public boolean canReconnect() {
         return done != UNKNOWN;
     }
 
     /** Prepares for a new stream, and returns the request with the header that makes the stream resume here. */
-    Request resume(Request request) {
+    @Override
+    public Request resume(Request request) {
         entryRead = 0;
-        return known() ? request.header("Last-Event-ID", Long.toString(done)) : request;
+        messagesBefore = messages;
+        return canReconnect() ? request.header("Last-Event-ID", Long.toString(done)) : request;
     }
 
-    /**
-     * Handles one message of the stream: it queues the event if that is new, and advances the position. The parameters
-     * are the message's fields "event", "id" and "data", each of which is null if it is missing.
-     */
-    void take(String name, String id, String data) {
+    /** Handles one message of the stream: it queues the event if that is new, and advances the position. */
+    @Override
+    public void take(String name, String id, String data) {
         Document document = data == null ? Document.EMPTY : Document.parse(data);
         if ("compacted".equals(name)) {
             throw new RefusedException("watch: compacted: the events before index " + document.number("oldest") + " are no longer kept",
@@ -78,6 +94,23 @@ final class Position {
         if (id != null) {
             done = Math.max(done, Long.parseLong(id));
         }
+        messages++;
+        if (messages > messagesBefore + 1) {
+            compactions = 0;
+        }
+    }
+
+    @Override
+    public Retry failed(Exception error, Node node) {
+        if (!(error instanceof RefusedException refused) || !refused.code().equals(Optional.of("compacted"))) {
+            return Retry.UNDECIDED;
+        }
+        // Nodes differ in how far back they keep events, so fail only after as many refusals as there are nodes.
+        compactions++;
+        if (compactions >= pool.nodes().size()) {
+            throw refused;
+        }
+        return Retry.AFTER_BACKOFF;
     }
 
     /** Counts an event of the entry with this index, and returns false if an earlier stream has already delivered it. */

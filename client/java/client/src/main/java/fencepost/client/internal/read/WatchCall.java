@@ -4,8 +4,6 @@ import fencepost.client.Watch;
 import fencepost.client.WatchRequest;
 import fencepost.client.internal.cluster.Cluster;
 import fencepost.client.internal.http.Names;
-import fencepost.client.internal.http.Purpose;
-import fencepost.client.internal.http.Request;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
@@ -18,6 +16,9 @@ import java.util.Locale;
  * @param renewals whether to deliver the events of renewals, too
  */
 public record WatchCall(Cluster cluster, String prefix, long from, List<Kind> kinds, boolean renewals) implements WatchRequest {
+    /** A stream without a message for this long counts as dead. A healthy node sends its position every 10 seconds. */
+    private static final long SILENCE_MS = 25_000;
+
     @Override
     public WatchRequest from(long index) {
         if (index < 0) {
@@ -46,8 +47,9 @@ public record WatchCall(Cluster cluster, String prefix, long from, List<Kind> ki
         if (renewals) {
             query.add("renewals=true");
         }
-        Request request = Request.of("GET", "/v1/watch?" + String.join("&", query)).header("Accept", "text/event-stream");
-        // The purpose WAIT marks a request that stays open for long. The Position tracks how far the watch has read.
-        return Watcher.open(cluster, request.purpose(Purpose.WAIT), new Position(from));
+        String path = "/v1/watch?" + String.join("&", query);
+        Route route = new Route("watch", path, cluster.patienceMs(), SILENCE_MS, Route.SignOfLife.COMPLETE_MESSAGE);
+        // The Position tracks how far the watch has read.
+        return Watcher.open(cluster, route, new Position(cluster.pool(), from));
     }
 }
