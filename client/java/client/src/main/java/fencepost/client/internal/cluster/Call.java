@@ -58,6 +58,8 @@ public final class Call {
     private long maxAttemptMs = Time.FOREVER;
     private Supplier<RuntimeException> stop = () -> null;
     private Sender sender;
+    /** The attempts that have timed out. {@link #run} sets it. */
+    private Unanswered unanswered;
     /** Logs long outages. It is null unless {@link #logOutage} was called. */
     private Outage outage;
     /** Whether to retry after a proxy's 404, which may mean that the proxy has briefly lost its route to the cluster. */
@@ -129,6 +131,7 @@ public final class Call {
         if (sender == null) {
             sender = hedge;
         }
+        unanswered = sender instanceof Hedge used ? used.unanswered() : new Unanswered();
         // Between follow and unfollow, the client keeps its list of the cluster's members up to date.
         cluster.members().follow();
         try {
@@ -278,12 +281,13 @@ public final class Call {
     private Outcome attempt(long limitMs) {
         Credentials credentials = cluster.credentials();
         Node node = null;
+        Attempt attempt = null;
         try {
             // Reread the auth token and TLS files, if that is due.
             credentials.refresh();
             node = cluster.pool().pick();
             throwIfStopped();
-            Attempt attempt = new Attempt(node, credentials.token(), Stopwatch.start());
+            attempt = new Attempt(node, credentials.token(), Stopwatch.start());
             Sender.Answered answered = sender.exchange(attempt, request.bearer(attempt.token()), limitMs, () -> stopReason() != null);
             // The sender returns null for an acquire that is still queued. That failure has no error.
             return answered == null ? new Failure(Failure.Verdict.QUEUED, null) : judge(answered.attempt(), answered.answer());
@@ -294,6 +298,9 @@ public final class Call {
                 cluster.pool().closeIdleConnections();
             } else if (node != null && !e.local()) {
                 cluster.pool().failed(node, e.silent());
+            }
+            if (attempt != null && e.silent()) {
+                unanswered.timedOut(attempt);
             }
             cluster.failing().set(e);
             credentials.refreshAfterFailure();
@@ -317,6 +324,7 @@ public final class Call {
             } else {
                 cluster.pool().answered(attempt.node(), leader);
             }
+            unanswered.answered(attempt);
             cluster.failing().set(null);
             return new Reply(document, attempt.sent(), answer.header("fencepost-cluster"));
         }
@@ -324,6 +332,7 @@ public final class Call {
         // A definite refusal shows that the node works. After any other failure, the pool picks a node again.
         if (failure.verdict() == Failure.Verdict.REFUSED) {
             cluster.pool().answered(attempt.node(), leader);
+            unanswered.answered(attempt);
         } else {
             cluster.pool().answeredBadly(attempt.node(), answer.status());
         }

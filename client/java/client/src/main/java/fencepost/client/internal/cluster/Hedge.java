@@ -27,10 +27,16 @@ public final class Hedge implements Sender {
     private final int maxOpen;
     /** The open attempts, oldest first. Another thread may close them. */
     private final Deque<Open> open = new ConcurrentLinkedDeque<>();
+    /** The request's attempts that have timed out. They are kept here because a renewal makes one call for each attempt. */
+    private final Unanswered unanswered = new Unanswered();
 
     /** Creates a hedge that keeps at most maxOpen attempts open. It closes the oldest to make room for a new one. */
     public Hedge(int maxOpen) {
         this.maxOpen = maxOpen;
+    }
+
+    Unanswered unanswered() {
+        return unanswered;
     }
 
     /**
@@ -134,5 +140,6 @@ public final class Hedge implements Sender {
     /** Closes all open attempts. The hedge can be used again. */
     public void close() {
         open.forEach(this::close);
+        unanswered.clear();
     }
 }

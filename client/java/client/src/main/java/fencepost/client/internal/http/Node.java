@@ -9,6 +9,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
@@ -52,6 +53,7 @@ public final class Node {
     private final Pinger pinger = new Pinger(this);
     /** Runs the pings, and finishes the TLS handshakes of requests that have timed out. */
     private final Background background = new Background();
+    private final AtomicLong overtakenAt = new AtomicLong();
     private volatile long heardAt;
     private volatile boolean retired;
 
@@ -111,6 +113,19 @@ public final class Node {
     void noteAnswer() {
         heardAt = Time.now();
         pinger.postpone();
+    }
+
+    /**
+     * Returns when the latest call was sent that this node left unanswered, and that another node then answered. It is 0
+     * if there was none.
+     */
+    public long overtakenAt() {
+        return overtakenAt.get();
+    }
+
+    /** Records that another node has answered a call that this one has left unanswered since {@code sentAt}. */
+    public void noteOvertaken(long sentAt) {
+        overtakenAt.accumulateAndGet(sentAt, Math::max);
     }
 
     /**

@@ -8,6 +8,7 @@ import fencepost.client.internal.http.Exchange;
 import fencepost.client.internal.http.NetworkException;
 import fencepost.client.internal.http.Node;
 import fencepost.client.internal.runtime.Allowance;
+import fencepost.client.internal.runtime.Time;
 import java.io.ByteArrayOutputStream;
 import javax.net.ssl.SSLContext;
 
@@ -40,6 +41,8 @@ final class EventStream {
     private Allowance allowance;
     /** Whether the headers of an event stream have arrived. */
     private boolean begun;
+    /** When the stream began, or last delivered anything. */
+    private long heardAt;
 
     /** Sends the request. The node has limitMs to begin its response. */
     EventStream(Credentials credentials, Node node, Route route, Subscriber subscriber, long limitMs) throws NetworkException {
@@ -70,6 +73,10 @@ final class EventStream {
         } else {
             readHead(exchange.pollPart(stepMs));
         }
+        // This comes after the read, because a slow program may have left bytes unread that the node has delivered.
+        if (begun && heardAt < node.overtakenAt()) {
+            throw exchange.giveUp("the stream is silent, and another node has answered a call in this one's place");
+        }
         if (!allowance.spend()) {
             throw exchange.giveUp(begun ? "the stream is silent" : "no answer in time");
         }
@@ -88,6 +95,7 @@ final class EventStream {
             // Record that the node has accepted the auth token.
             credentials.note(token, part.status());
             begun = true;
+            heardAt = Time.now();
             allowance = new Allowance(route.silenceMs(), STEP_MS);
             take(part);
             return;
@@ -103,9 +111,13 @@ final class EventStream {
 
     /** Parses the next part of the stream, and restarts the timeout if the part is a sign of life. */
     private void take(Answer part) {
+        boolean delivered = part.body().length > 0;
+        if (delivered) {
+            heardAt = Time.now();
+        }
         long before = subscriber.messages();
         parser.feed(part.body());
-        boolean alive = route.signOfLife() == Route.SignOfLife.ANY_BYTE ? part.body().length > 0 : subscriber.messages() > before;
+        boolean alive = route.signOfLife() == Route.SignOfLife.ANY_BYTE ? delivered : subscriber.messages() > before;
         if (alive) {
             allowance = new Allowance(route.silenceMs(), STEP_MS);
         }
