@@ -58,6 +58,9 @@ public interface Fencepost extends AutoCloseable {
     /** Returns a request for the events of the leases and keys whose names have this prefix. Nothing is sent yet. */
     WatchRequest watch(String prefix);
 
+    /** Returns a request for a live copy of the keys and leases whose names have this prefix. Nothing is sent yet. */
+    MirrorRequest mirror(String prefix);
+
     /**
      * Reads the state of the cluster from its leader, as for a health check.
      *
@@ -67,8 +70,8 @@ public interface Fencepost extends AutoCloseable {
     ClusterStatus status(Duration timeout);
 
     /**
-     * Stops all watches and all waits for leases, and closes the connections. Leases that are still held count as lost.
-     * They are not released, because their work may still be running; {@link Lease#close} can still release them.
+     * Stops all watches, mirrors and waits for leases, and closes the connections. Leases that are still held count as
+     * lost. They are not released, because their work may still be running; {@link Lease#close} can still release them.
      */
     @Override
     void close();

@@ -10,6 +10,9 @@ import fencepost.client.Lease;
 import fencepost.client.LeaseInfo;
 import fencepost.client.LeaseLostException;
 import fencepost.client.LeaseRequest;
+import fencepost.client.Mirror;
+import fencepost.client.MirrorRequest;
+import fencepost.client.MirrorView;
 import fencepost.client.OnceRequest;
 import fencepost.client.Operation;
 import fencepost.client.OutcomeUnknownException;
@@ -27,14 +30,17 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Base64;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 
 /** The adapter for scripts/tests/conformance. docs/reference/clients.md describes its protocol. */
 public final class Adapter {
-    private static final List<String> ABILITIES = List.of("hooks", "nested", "busy", "slots", "lease", "list", "several", "lead");
+    private static final List<String> ABILITIES =
+            List.of("hooks", "nested", "busy", "slots", "lease", "list", "several", "lead", "mirror");
     private static final PrintStream OUT = new PrintStream(System.out, true, StandardCharsets.UTF_8);
 
     /** A request, with the thread that serves it. */
@@ -125,6 +131,7 @@ public final class Adapter {
             }
             case "busy" -> block(r);
             case "watch" -> watch(r);
+            case "mirror" -> mirror(r);
             case "get", "lease", "list" -> {
                 return read(r);
             }
@@ -199,6 +206,29 @@ public final class Adapter {
                 send(r.number("id"), Json.object("event", "seen", "index", event.index(), "kind", event.kind(), "name", name));
             }
         }
+    }
+
+    private void mirror(Document r) throws InterruptedException {
+        MirrorRequest request = client.mirror(r.text("prefix"));
+        if (r.has("kind")) {
+            request = request.kind(MirrorRequest.Kind.valueOf(r.text("kind").toUpperCase(Locale.ROOT)));
+        }
+        try (Mirror mirror = request.open()) {
+            for (MirrorView view : mirror) {
+                Thread.sleep(r.number("pause_ms"));
+                send(r.number("id"), viewEvent(view));
+            }
+        }
+    }
+
+    private static Map<String, Object> viewEvent(MirrorView view) {
+        Map<String, Object> keys = new HashMap<>();
+        view.keys().forEach((name, key) -> keys.put(name, Json.object("value_base64", Base64.getEncoder().encodeToString(key.value()),
+                "content_type", key.contentType(), "version", key.version())));
+        Map<String, Object> leases = new HashMap<>();
+        view.leases().forEach((name, holders) -> leases.put(name,
+                holders.stream().map(h -> Json.object("holder", h.holder(), "token", h.token(), "metadata", h.metadata())).toList()));
+        return Json.object("event", "view", "index", view.index(), "current", view.current(), "keys", keys, "leases", leases);
     }
 
     private Map<String, Object> read(Document r) {

@@ -6,11 +6,13 @@ import fencepost.client.Fencepost;
 import fencepost.client.KeyInfo;
 import fencepost.client.LeaseInfo;
 import fencepost.client.LeaseRequest;
+import fencepost.client.MirrorRequest;
 import fencepost.client.Operation;
 import fencepost.client.WatchRequest;
 import fencepost.client.internal.cluster.Cluster;
 import fencepost.client.internal.lease.Leases;
 import fencepost.client.internal.lease.Writes;
+import fencepost.client.internal.read.MirrorCall;
 import fencepost.client.internal.read.Reads;
 import fencepost.client.internal.read.WatchCall;
 import fencepost.client.internal.runtime.Time;
@@ -61,6 +63,12 @@ final class Client implements Fencepost {
         // The defaults of a watch: start from now (0), deliver all kinds of events (an empty list), and omit renewals
         // (false).
         return new WatchCall(cluster, Objects.requireNonNull(prefix, "prefix"), 0, List.of(), false);
+    }
+
+    @Override
+    public MirrorRequest mirror(String prefix) {
+        // null: mirror both keys and leases.
+        return new MirrorCall(cluster, Objects.requireNonNull(prefix, "prefix"), null);
     }
 
     @Override

@@ -104,6 +104,11 @@ public final class Pool {
         return nodes;
     }
 
+    /** Returns whether each configured endpoint has an address. */
+    public boolean allResolved() {
+        return configured.stream().noneMatch(endpoint -> endpoint.nodes().isEmpty());
+    }
+
     /**
      * Returns the nodes with TLS that are worth a spare connection. If the node in use is one of several configured
      * nodes, they are chosen from the configured nodes, and otherwise from all known nodes.

@@ -53,7 +53,7 @@ public final class Node {
     private final Pinger pinger = new Pinger(this);
     /** Runs the pings, and finishes the TLS handshakes of requests that have timed out. */
     private final Background background = new Background();
-    private final AtomicLong overtakenAt = new AtomicLong();
+    private final AtomicLong overtakenAt = new AtomicLong(-Time.FOREVER);
     private volatile long heardAt;
     private volatile boolean retired;
 
@@ -116,8 +116,8 @@ public final class Node {
     }
 
     /**
-     * Returns when the latest call was sent that this node left unanswered, and that another node then answered. It is 0
-     * if there was none.
+     * Returns when the latest call was sent that this node left unanswered, and that another node then answered. It is
+     * far in the past if there was none.
      */
     public long overtakenAt() {
         return overtakenAt.get();

@@ -28,7 +28,8 @@ final class Subscription {
     /** Counts consecutive failures, and logs a warning if no node can be reached for a while. */
     private final Outage outage;
     private final Stopwatch began = Stopwatch.start();
-    private final AtomicBoolean closed = new AtomicBoolean();
+    private final AtomicBoolean released = new AtomicBoolean();
+    private volatile boolean closed;
     /** The open stream, or null between streams. It is volatile because any thread may close it. */
     private volatile EventStream stream;
     /** The node of the latest stream, or null if none could be picked. */
@@ -47,7 +48,7 @@ final class Subscription {
         this.route = route;
         this.subscriber = subscriber;
         this.outage = new Outage(cluster, "a " + route.what());
-        // Until close() calls unfollow, the client keeps its list of the cluster's members up to date.
+        // Until release() calls unfollow, the client keeps its list of the cluster's members up to date.
         cluster.members().follow();
     }
 
@@ -58,7 +59,7 @@ final class Subscription {
 
     /** Returns whether the subscription or its client is closed. */
     boolean closed() {
-        return closed.get() || cluster.closed();
+        return closed || cluster.closed();
     }
 
     /** Makes one step: it sleeps during a backoff, or else reads from the stream, after opening one if necessary. */
@@ -91,7 +92,7 @@ final class Subscription {
     private void failed(Exception error) {
         closeStream();
         stream = null;
-        if (closed.get()) {
+        if (closed) {
             return;
         }
         long messages = subscriber.messages() - messagesBefore;
@@ -146,7 +147,13 @@ final class Subscription {
     }
 
     void close() {
-        if (closed.compareAndSet(false, true)) {
+        closed = true;
+        release();
+    }
+
+    /** Closes the stream, and stops the polls of the members. Unlike close, it doesn't mark the subscription as closed. */
+    void release() {
+        if (released.compareAndSet(false, true)) {
             cluster.members().unfollow();
         }
         closeStream();

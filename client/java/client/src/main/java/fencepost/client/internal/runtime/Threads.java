@@ -38,6 +38,20 @@ public final class Threads {
         return CompletableFuture.runAsync(task, WORKERS);
     }
 
+    /** Returns an unstarted thread with this role in its name, for a long task that its owner interrupts and joins. */
+    public static Thread create(String role, Runnable task) {
+        return named(role).newThread(task);
+    }
+
+    /** Waits until a thread has ended, or the current thread is interrupted. */
+    public static void join(Thread thread) {
+        try {
+            thread.join();
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
     /**
      * Waits until a task is done, the timeout has passed, or the thread is interrupted. Returns whether the task is
      * done.
