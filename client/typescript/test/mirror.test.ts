@@ -9,6 +9,7 @@ import { Client, type MirrorView, RefusedError } from "../src/index.js";
 import { Replica } from "../src/replica.js";
 import { settings } from "../src/settings.js";
 import { Unanswered } from "../src/unanswered.js";
+import { watch } from "../src/watch.js";
 import { FakeNode, HOUR_MS, until } from "./fakenode.js";
 
 const RESET = { reset: true, cluster_id: "c" };
@@ -162,6 +163,29 @@ test("an answer moves only the streams of other nodes that were asked before", (
   assert.ok(attempts[1]);
   unanswered.answered({ ...attempts[1], sent: { elapsedMs: 6000 } as never });
   assert.deepEqual(moved, ["1"]);
+});
+
+test("a watch stays if its node has delivered what a slow loop has not read yet", async (t) => {
+  const server = await FakeNode.start(t);
+  server.override = ({ verb, response }) => {
+    if (verb === "watch") response.writeHead(200, { "content-type": "text/event-stream" }).write('data: {"index":1}\nid: 1\n\n');
+    return verb === "watch";
+  };
+  const cluster = new Cluster(settings({ endpoints: server.url }));
+  const [node] = cluster.pool.nodes;
+  assert.ok(node);
+  const open = t.mock.method(node, "open");
+  const events = watch(cluster, {});
+  t.after(() => events.return());
+  await events.next();
+  const response = await open.mock.calls.findLast((call) => call.arguments[0].purpose === "wait")?.result;
+  server.seen("watch").at(-1)?.response.write("id: 2\n\n");
+  await until("the bytes have arrived", () => response?.readableLength);
+
+  for (const listener of node.onOvertaken) listener(Infinity);
+  assert.equal(node.onOvertaken.size, 1);
+  await events.return();
+  assert.equal(node.onOvertaken.size, 0);
 });
 
 test("a renewal that another node answers moves a mirror", async (t) => {
