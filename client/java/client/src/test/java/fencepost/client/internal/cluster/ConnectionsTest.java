@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import fencepost.client.UnavailableException;
 import fencepost.client.internal.credentials.Credentials;
 import fencepost.client.internal.credentials.Tls;
 import fencepost.client.internal.credentials.Token;
@@ -93,6 +94,23 @@ class ConnectionsTest {
             assertTrue(Time.now() < deadline, "timed out until " + what);
             Threads.sleep(5);
         }
+    }
+
+    /** A renewal makes one call for each attempt, and the calls share a hedge. */
+    @Test
+    void aLaterCallOfTheSameHedgeOvertakesASilentNode() throws NetworkException {
+        servers.get(1).hangingPath = "/other";
+        servers.get(2).hangingPath = "/other";
+        Hedge hedge = new Hedge(Cluster.MAX_STRETCH);
+        Call silent = cluster.read("renew", HANG, answer -> false).sender(hedge).patience(0).maxAttempt(100);
+        first.exchange(GET, LIMIT_MS);
+        assertThrows(UnavailableException.class, silent::run);
+        assertEquals(-Time.FOREVER, first.overtakenAt());
+
+        cluster.read("renew", HANG, answer -> true).sender(hedge).run();
+        hedge.close();
+
+        assertTrue(first.overtakenAt() > -Time.FOREVER);
     }
 
     @Test
