@@ -97,6 +97,16 @@ func TestThePackage(t *testing.T) {
 		s.Expect("true", "node", "required.cjs")
 	})
 
+	t.Run("the mirror guide's example", func(t *testing.T) {
+		s := install(t)
+		linkModules(t, built, s, "@types")
+		s.WriteExamples("docs/guide/mirror.md", "ts", "replica.ts")
+		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--module", "nodenext", "--lib", "es2022", "--types", "node", "replica.ts")
+		s.Env = append(s.Env, clusterVariables(t, nodes.Config{TLS: true, Permissions: true})...)
+		s.Run("sh", "-c", `node replica.js a:80 > out & trap "kill $!" EXIT
+			until grep -q "leader: 'a:80'" out && grep -q "Set(1) { 'a:80' }" out; do kill -0 $! && sleep 0.1 || exit 1; done`)
+	})
+
 	t.Run("the testing guide's example", func(t *testing.T) {
 		s := install(t)
 		s.Env = append(s.Env, "FENCEPOST_BIN="+testtools.Program(t))
