@@ -105,7 +105,8 @@ class Blocking(unittest.TestCase):
             old = next(views)
             self.node.send(put(6), put(7), b'event: refused\ndata: {"status":413,"code":"too_large"}\n\n')
             eventually("the thread has read everything", lambda: not threads())
-            self.assertEqual((old.keys["k"].version, next(views).keys["k"].version), (5, 7))
+            last = next(views)
+            self.assertEqual((old.keys["k"].version, last.keys["k"].version, last.current), (5, 7, False))
             self.assertRaisesRegex(Refused, "too_large", next, views)
             self.assertEqual(list(views), [])
 

@@ -127,6 +127,7 @@ class Reader:
         except Closed:
             pass
         except Exception as e:  # noqa: BLE001 - next raises it
+            self._interrupt()
             self._error = e
         finally:
             if self._error is None:
