@@ -6,9 +6,15 @@ package fsm
 type Contents interface {
 	Index() uint64
 	Key(key string) (*Key, bool)
-	Keys(prefix, after string, limit int) (page []*Key, more bool)
+	KeysAndTombstones(prefix, after string, limit int) (page []*Key, more bool)
 	Lease(name string) (*Lease, bool)
 	Leases(prefix, after string, limit int) (page []*Lease, more bool)
+}
+
+// KeysAndTombstones is like Keys, but also returns the records of keys without a value. So its time depends only on
+// limit, however many keys were deleted.
+func (s *State) KeysAndTombstones(prefix, after string, limit int) (page []*Key, more bool) {
+	return scan(s.keys, prefix, after, limit, func(*Key) bool { return true })
 }
 
 // CopyContents returns a copy of the contents that never changes, and that several goroutines may read at once. It
@@ -28,6 +34,9 @@ type Size struct {
 
 // Plus returns the sum of two sizes.
 func (a Size) Plus(b Size) Size { return Size{a.Items + b.Items, a.Bytes + b.Bytes} }
+
+// Exceeds reports whether a has more items or more bytes than limit.
+func (a Size) Exceeds(limit Size) bool { return a.Items > limit.Items || a.Bytes > limit.Bytes }
 
 func (a Size) negated() Size { return Size{-a.Items, -a.Bytes} }
 

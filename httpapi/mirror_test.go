@@ -161,6 +161,28 @@ func TestAMirrorSendsLargeValuesWhole(t *testing.T) {
 	})
 }
 
+// Of all text, control characters grow the most in JSON. A step's items come in a random order.
+func TestNoLineOfAMirrorIsLongerThanClientsAccept(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newWatchServer(t, nil)
+		defer s.stop()
+		token := s.node.grant("l", "h", 60_000)
+		w := s.watch("/v1/mirror?prefix=k/")
+		metadata := []*fsmpb.Pair{{Key: "k", Value: strings.Repeat("\x01", 4000)}}
+		for round := range 100 {
+			for i := range 20 {
+				s.node.Apply(&fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: &fsmpb.Acquire{Name: fmt.Sprint("k/", round, "/", i), Holder: "h", TtlMs: 60_000, Metadata: metadata}}})
+			}
+			s.node.change(token, &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_PUT, Key: "k/large", Value: make([]byte, DefaultLimits().ValueBytes)})
+			for _, b := range w.until(s.node.index()) {
+				if len(b.data) > 1<<20 {
+					t.Fatalf("a line has %d bytes", len(b.data))
+				}
+			}
+		}
+	})
+}
+
 func TestAQuietMirrorSendsOnlyItsIndex(t *testing.T) {
 	schema := loadSpec(t)
 	bubble.Test(t, func(t *testing.T) {

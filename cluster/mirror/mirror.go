@@ -25,14 +25,21 @@ import (
 
 const (
 	// A piece ends after PieceItems items, or with the item that reaches pieceBytes. That bounds how long the state is
-	// locked, and how much a client that doesn't read keeps in memory.
+	// locked, and how much a client that doesn't read keeps in memory. Clients accept 1 MiB of JSON for a piece, in
+	// which escaping can make metadata six times as long, and a last item can be the largest value.
 	PieceItems = 256
-	pieceBytes = 64 << 10
+	pieceBytes = 32 << 10
 	// piecesWithoutView is how many pieces a step reads from the state itself. Taking a view costs about as much.
 	piecesWithoutView = 4
 	// maxChanged is how many changed items a Mirror remembers. If there are more, it sends the whole prefix again.
 	maxChanged = 16_384
+	// maxChangedBytes is the most that the names of those items can have.
+	maxChangedBytes = 8 << 20
 )
+
+// ErrTooSlow means that the prefix changes faster than the client reads, while other slow clients have all views. The
+// step would never end, and the client would take its last copy for current.
+var ErrTooSlow = errors.New("the prefix changes faster than the client reads")
 
 // Options say what to mirror.
 type Options struct {
@@ -104,6 +111,7 @@ type Mirror struct {
 	size    fsm.Size          // of the prefix; while measuring, only up to scanned
 	changed map[Item]struct{} // the items that the client may have in another version than the state
 	pieces  int               // how many pieces the current step has had
+	sent    fsm.Size          // by those of them that had no view
 	view    *view             // on which the current step continues; nil if it reads the state itself
 }
 
@@ -130,8 +138,8 @@ func (m *Mirror) Wait(ctx context.Context, timeout time.Duration) error {
 	return m.watcher.Sleep(ctx, timeout)
 }
 
-// Next returns the next piece, without waiting. The error is a *TooLargeError, or the one with which the node has ended
-// its watches.
+// Next returns the next piece, without waiting. The error is a *TooLargeError, ErrTooSlow, or the one with which the
+// node has ended its watches.
 func (m *Mirror) Next() (piece Piece, err error) {
 	if m.view == nil && m.pieces >= piecesWithoutView {
 		m.view = m.source.acquireView(m.watcher.Reached())
@@ -143,8 +151,21 @@ func (m *Mirror) Next() (piece Piece, err error) {
 	if err := m.noteChanges(math.MaxUint64); err != nil {
 		return piece, err
 	}
+	if m.chasesChanges() {
+		return piece, ErrTooSlow
+	}
 	m.source.state.View(func(s *fsm.State) { piece, err = m.read(s) })
+	if !piece.Last {
+		m.sent = m.sent.Plus(piece.size)
+	}
 	return piece, err
+}
+
+// chasesChanges reports whether the current step has sent much more than any step on a view could: twice the prefix,
+// beside the names of the items that are gone.
+func (m *Mirror) chasesChanges() bool {
+	gone := fsm.Size{Items: maxChanged, Bytes: maxChangedBytes}
+	return m.phase != measuring && m.sent.Exceeds(m.size.Plus(m.size).Plus(gone))
 }
 
 // read returns the next piece from contents, which must be at least as new as all events that were read.
@@ -157,8 +178,8 @@ func (m *Mirror) read(contents fsm.Contents) (Piece, error) {
 	if m.phase == measuring && !m.measure(contents) {
 		return piece, nil
 	}
-	if limit := m.options.Limit; m.size.Items > limit.Items || m.size.Bytes > limit.Bytes {
-		return piece, &TooLargeError{m.size, limit}
+	if m.size.Exceeds(m.options.Limit) {
+		return piece, &TooLargeError{m.size, m.options.Limit}
 	}
 	if m.phase == measuring {
 		m.phase, m.scanned = copying, Item{}
@@ -252,7 +273,7 @@ func (m *Mirror) endStep() {
 	if m.pieces > 1 {
 		m.changed = map[Item]struct{}{} // a map never shrinks
 	}
-	m.pieces = 0
+	m.pieces, m.sent = 0, fsm.Size{}
 	if m.view != nil {
 		m.source.releaseView(m.view)
 		m.view = nil

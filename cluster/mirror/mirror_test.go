@@ -284,6 +284,55 @@ func TestSlowClientsFinishAndKeepNoQuickOneOut(t *testing.T) {
 	}
 }
 
+func TestP17_AStepThatCannotEndFailsItsMirror(t *testing.T) {
+	n := newNode(t, 10_000, PieceItems)
+	large := strings.Repeat("v", pieceBytes)
+	const keys = 10
+	for i := range keys {
+		n.put(fmt.Sprint("a/", i), large)
+	}
+	for range MaxViews {
+		n.put("b", "so that the views differ")
+		for stopped := n.open(keysOfA); stopped.view == nil; {
+			if _, err := stopped.receive(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	c, puts := n.open(keysOfA), 0
+	twoPuts := func() {
+		for range 2 {
+			puts++
+			n.put(fmt.Sprint("a/", puts%keys), large)
+		}
+	}
+	for range 100 { // these steps have more together than one may have
+		for range keys / 2 {
+			twoPuts()
+		}
+		if err := c.finishStep(t, nothing); err != nil {
+			t.Fatalf("a client that keeps up: %v", err)
+		}
+	}
+	twoPuts()
+	if err := c.finishStep(t, twoPuts); !errors.Is(err, ErrTooSlow) {
+		t.Errorf("a client that reads half of the changes: got %v", err)
+	}
+}
+
+func TestAPieceLooksAtALimitedNumberOfDeletedKeys(t *testing.T) {
+	n := newNode(t, 50, PieceItems)
+	const keys = 3 * maxPages * pageItems
+	n.fill(keys)
+	for i := 1; i < keys; i++ {
+		n.write(fsmpb.WriteOp_KIND_DELETE, fmt.Sprint("a/", i), "")
+	}
+	c, pieces := n.open(keysOfA), 1
+	if err := c.finishStep(t, func() { pieces++ }); err != nil || len(c.copy) != 1 || pieces < 3 {
+		t.Errorf("got %d keys in %d pieces: %v", len(c.copy), pieces, err)
+	}
+}
+
 func TestOnlyChangesAreSentAgain(t *testing.T) {
 	n := newNode(t, 50, PieceItems)
 	n.fill(5000)

@@ -9,11 +9,11 @@ import (
 // pageItems is how many keys or leases a scan takes from the state at a time.
 const pageItems = 64
 
-// maxLeasePages limits one call of scan. The state keeps ended leases for a while, and those have no items.
-const maxLeasePages = 16
+// maxPages limits one call of scan. The state keeps deleted keys and ended leases for a while, and those have no items.
+const maxPages = 16
 
 // scan calls visit for the items of the prefix that come after m.scanned, and advances m.scanned. It reports whether
-// it has reached the end. It stops sooner after visit has returned false, or after many leases without holders.
+// it has reached the end. It stops sooner after visit has returned false, or after many records without items.
 func (m *Mirror) scan(contents fsm.Contents, visit func(Item, record) (more bool)) (done bool) {
 	if m.options.Keys && m.scanned.isKey() && !m.scanKeys(contents, visit) {
 		return false
@@ -22,17 +22,19 @@ func (m *Mirror) scan(contents fsm.Contents, visit func(Item, record) (more bool
 }
 
 func (m *Mirror) scanKeys(contents fsm.Contents, visit func(Item, record) bool) (done bool) {
-	for more := true; more; {
-		var keys []*fsm.Key
-		keys, more = contents.Keys(m.options.Prefix, m.scanned.Name, pageItems)
+	for range maxPages {
+		keys, more := contents.KeysAndTombstones(m.options.Prefix, m.scanned.Name, pageItems)
 		for _, k := range keys {
 			m.scanned = Item{Name: k.Key}
-			if !m.hidden(k.Key) && !visit(m.scanned, record{key: k}) {
+			if k.Present && !m.hidden(k.Key) && !visit(m.scanned, record{key: k}) {
 				return false
 			}
 		}
+		if !more {
+			return true
+		}
 	}
-	return true
+	return false
 }
 
 func (m *Mirror) scanHolders(contents fsm.Contents, visit func(Item, record) bool) (done bool) {
@@ -56,7 +58,7 @@ func (m *Mirror) scanHolders(contents fsm.Contents, visit func(Item, record) boo
 			return false
 		}
 	}
-	for range maxLeasePages {
+	for range maxPages {
 		leases, more := contents.Leases(m.options.Prefix, m.scanned.Name, pageItems)
 		for _, l := range leases {
 			if !visitLease(l.Name, l.Holders) {

@@ -12,7 +12,8 @@ import (
 //
 // A mirror never waits for a view, and never loses one. If it gets none, it reads its next piece from the state, and
 // asks again. So slow clients can't keep quick ones out, which need no view to finish a step. They don't abort each
-// other either, and those that have fallen behind share the next view that becomes available.
+// other either, and those that have fallen behind share the next view that becomes available. A slow client
+// that gets none for long is disconnected (ErrTooSlow), and can try another node.
 const MaxViews = 2
 
 // State is the node's state. The node must append an entry's events to the feed while it has the state locked.
