@@ -19,6 +19,7 @@ import (
 	"fencepost/cluster/feed"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/access"
+	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/bubble"
 	"fencepost/scripts/testkit/poll"
@@ -401,6 +402,25 @@ func TestANodeThatIsCutOffForwardsAMirror(t *testing.T) {
 		mirrored.step()
 	}
 	mirrored.has("k", "l")
+}
+
+// The node that serves it may not have the new permissions yet.
+func TestAForwardedMirrorEndsWhenItsCallerMaySeeLess(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a := newGuardedAPI(t, nil)
+		go a.handler.auth.access.Run(t.Context())
+		const prefix = "tf/net/"
+		x := &exchange{}
+		x.caller = service.Caller{Authorizer: a.handler.authorizer, Principal: "all", Bearer: "allall"}
+		x.query.prefix = prefix
+		stillAllowed := forwardedMirrorCheck(x)
+		for read, want := range map[string]bool{"tf/net": true, "tf/net/": false, "other/": false} {
+			a.editPermissions(func(p *access.Policy) { p.Principals["all"].Read = []string{read} })
+			if stillAllowed(prefix) != want {
+				t.Errorf("with the permission to read %q: got %t", read, !want)
+			}
+		}
+	})
 }
 
 func TestMirrorChecksItsParameters(t *testing.T) {
