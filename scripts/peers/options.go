@@ -35,7 +35,7 @@ func parseOptions(args []string) (options, error) {
 	flags.TextVar(o.without, "without", o.without, "leave out the columns whose heading matches this `regexp`")
 	flags.IntVar(&o.runs, "runs", 1, "how often to measure everything, each time on new clusters")
 	flags.IntVar(&o.rounds, "rounds", 0, "how many turns each system gets in each row of a run (default: "+defaultRounds+")")
-	flags.DurationVar(&o.turn, "turn", 800*time.Millisecond, "how long a turn is measured; 2.5 times as long with independent arrivals, and 4 times with nodes 100 ms apart")
+	flags.DurationVar(&o.turn, "turn", 800*time.Millisecond, "how long a turn is measured; 2.5 times as long with independent arrivals, and 4 times with mirrors or with nodes 100 ms apart")
 	flags.DurationVar(&o.warmUp, "warm-up", 30*time.Second, "how long ZooKeeper and each Java and TypeScript client are loaded first; Python gets a tenth of it, other servers a twentieth")
 	flags.BoolVar(&o.ranges, "ranges", false, "show the lowest and the highest round beside each ratio")
 	flags.BoolVar(&o.smoke, "smoke", false, "only check that everything works: one short round with few callers, and no warm-up")

@@ -45,7 +45,7 @@ const (
 const (
 	fullRounds    = 5
 	fewerRounds   = 3
-	defaultRounds = "5, but 3 with 256 clients, with distant nodes, and in other languages than Go"
+	defaultRounds = "5, but 3 with 256 clients or more, with distant nodes, and in other languages than Go"
 )
 
 // A scenario is a row of the tables: the same turn for each contender.
@@ -89,6 +89,16 @@ func goScenarios(duration time.Duration) []scenario {
 func holdingScenarios(duration time.Duration) []scenario {
 	turn := load.Turn{Work: load.Hold, Callers: 400, Clients: 400, Duration: duration * 25 / 2}
 	return []scenario{{golang, "400 quiet holders", turn, []string{oursTLS, etcd, baselineTLS}, fewerRounds}}
+}
+
+// mirrorScenarios have no ZooKeeper, whose watches carry no values.
+func mirrorScenarios(duration time.Duration) []scenario {
+	var scenarios []scenario
+	for _, work := range []load.Work{load.MirroredWrite, load.Delivery} {
+		turn := load.Turn{Work: work, Callers: 1, Clients: 1000, Duration: duration * 4}
+		scenarios = append(scenarios, scenario{golang, "1,000 mirrors", turn, []string{ours, etcd, baseline}, fewerRounds})
+	}
+	return scenarios
 }
 
 func lightScenarios(callers string, duration time.Duration) []scenario {
@@ -152,6 +162,7 @@ func chooseScenarios(o options) ([]scenario, error) {
 	all := slices.Concat(
 		goScenarios(o.turn),
 		holdingScenarios(o.turn),
+		mirrorScenarios(o.turn),
 		lightScenarios(lightAtLeader, o.turn),
 		lightScenarios(lightSpread, o.turn),
 		programScenarios(python, "thread", kazoo, o.turn),

@@ -74,6 +74,9 @@ func sections() []section {
 	add("Latency in ms, with TLS and permissions", goAtLightLoad, latency, []string{oursTLS}, ours, zooKeeper, baselineTLS)
 	add("Operations a second, without the stream", goAtFullSpeed, throughput, []string{oursHTTP}, ours, zooKeeper, baselineHTTP)
 	add("The servers' processor time, in % of a core", holding, []report.Figure{report.ServerPercent}, []string{oursTLS}, etcd, baselineTLS)
+	add("With mirrors: the servers' processor time for a write in µs / writes a second", doing(load.MirroredWrite),
+		[]report.Figure{report.ServerMicros, report.PerSecond}, []string{ours}, etcd, baseline)
+	add("Time until all mirrors have a write in ms, median / 99th percentile", doing(load.Delivery), latency, []string{ours}, etcd, baseline)
 	for _, language := range []string{python, typeScript, java} {
 		add("Locks a second in "+language, inLanguage(language), throughput, []string{ours, oursTLS}, kazoo, etcd3, curator, baseline)
 	}
@@ -96,7 +99,13 @@ func loadedSections() []section {
 }
 
 func inLanguage(language string) func(scenario) bool {
-	return func(s scenario) bool { return s.language == language && !distant(s) && !holding(s) }
+	return func(s scenario) bool {
+		return s.language == language && !distant(s) && !holding(s) && !s.turn.Mirrored()
+	}
+}
+
+func doing(work load.Work) func(scenario) bool {
+	return func(s scenario) bool { return s.turn.Work == work }
 }
 
 func holding(s scenario) bool { return s.turn.Work == load.Hold }

@@ -17,7 +17,7 @@ const spareTime = 5 * time.Minute
 type Turn struct {
 	Work      Work
 	Callers   int
-	Clients   int           // the callers share them evenly
+	Clients   int           // the callers share them evenly, unless they are mirrors
 	Arrivals  float64       // operations a second that arrive independently; 0: each caller repeats without a pause
 	RoundTrip time.Duration // between the nodes; without arrivals, callers then pause for up to four of them before each operation
 	Duration  time.Duration // of the part that is measured
@@ -58,6 +58,9 @@ func Run(ctx context.Context, service Service, turn Turn) (result Result, err er
 	}
 	if turn.Work == Hold {
 		return measureHolding(ctx, service, turn)
+	}
+	if turn.Mirrored() {
+		return measureMirrors(ctx, service, leader, turn)
 	}
 	clients, err := createAll(turn.Clients, func(int) (Client, error) { return service.Connect(ctx, leader) })
 	defer func() { err = errors.Join(err, forAll(clients, Client.Close)) }()

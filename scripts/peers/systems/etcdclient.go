@@ -46,6 +46,36 @@ func (e *Etcd) Keep(ctx context.Context, name string) (end func() error, err err
 	return holder.Close, nil // revoking a lease fails if it has expired
 }
 
+// Mirror reads the prefix with a client of its own, and then watches it from that revision on.
+func (e *Etcd) Mirror(ctx context.Context, address, prefix, key string, onValue func([]byte)) error {
+	conn, err := dialEtcd(address)
+	if err != nil {
+		return err
+	}
+	defer closeEtcd(conn)
+	present, err := conn.Get(ctx, prefix, clientv3.WithPrefix())
+	if err != nil {
+		return err
+	}
+	changes := conn.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(present.Header.Revision+1))
+	for _, kv := range present.Kvs {
+		if string(kv.Key) == key {
+			onValue(kv.Value)
+		}
+	}
+	for response := range changes {
+		if err := response.Err(); err != nil {
+			return err
+		}
+		for _, event := range response.Events {
+			if string(event.Kv.Key) == key {
+				onValue(event.Kv.Value)
+			}
+		}
+	}
+	return errors.New("the watch was closed")
+}
+
 func dialEtcd(addresses ...string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: addresses, Logger: zap.NewNop()})
 }

@@ -38,6 +38,25 @@ func (f *Fencepost) Keep(ctx context.Context, name string) (end func() error, er
 	}, nil
 }
 
+// Mirror runs a mirror with a client of its own. A broken connection ends it, because the client would move to another node.
+func (f *Fencepost) Mirror(ctx context.Context, address, prefix, key string, onValue func([]byte)) error {
+	api, err := f.newClient([]string{address}, nil)
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	for view, err := range api.Mirror(ctx, prefix) {
+		if err != nil {
+			return err
+		}
+		if !view.Current {
+			break
+		}
+		onValue(view.Keys[key].Value)
+	}
+	return errors.New("it has lost its connection")
+}
+
 func (f *Fencepost) newClient(endpoints []string, transport *http.Transport) (*client.Client, error) {
 	var options []client.Option
 	if transport != nil {
