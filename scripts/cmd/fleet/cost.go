@@ -21,6 +21,9 @@ type cost struct {
 	terms       uint64
 	connections float64 // for each client
 	cores       float64 // that all nodes together have used
+
+	mirrorsCutOff int
+	mirrorOutage  time.Duration // from the start of the event until all mirrors were current again
 }
 
 // measure lets an event happen, and waits until all its effects show.
@@ -42,8 +45,17 @@ func (f *fleet) measure(ctx context.Context, e event) (c cost, err error) {
 
 	stopMeter := meterCores(f.cluster.Nodes)
 	defer stopMeter()
+	began := time.Now()
 	if err := e.happen(f, ctx, leader); err != nil {
 		return c, err
+	}
+	if f.mirrors > 0 {
+		var recovered time.Time
+		c.mirrorsCutOff, recovered, err = f.awaitMirrors(ctx)
+		if err != nil {
+			return c, err
+		}
+		c.mirrorOutage = recovered.Sub(began)
 	}
 	if err := f.settle(ctx); err != nil {
 		return c, err

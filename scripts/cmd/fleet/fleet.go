@@ -29,6 +29,7 @@ type fleet struct {
 	admin        *client.Client
 	throttle     *throttle
 	workers      []*worker
+	audience     audience
 	restarted    *nodes.Node // most recently
 }
 
@@ -76,6 +77,10 @@ func (f *fleet) start(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	f.audience.bearerToken, err = f.cluster.AddPrincipal("mirrors", "--read="+mirroredPrefix, "--watch="+mirroredPrefix)
+	if err != nil {
+		return err
+	}
 	if err := f.certificates.takeOver(); err != nil {
 		return err
 	}
@@ -88,6 +93,11 @@ func (f *fleet) start(ctx context.Context) (err error) {
 	f.admin, err = client.New(f.cluster.URLs(), client.WithTLSFiles(f.cluster.CAFile, "", ""), client.WithBearerToken(f.cluster.Token))
 	if err != nil {
 		return err
+	}
+	if f.mirrors > 0 {
+		if err := f.startMirrors(ctx); err != nil {
+			return fmt.Errorf("starting the mirrors: %w", err)
+		}
 	}
 	f.throttle = startThrottle(f.cluster.Nodes, f.quota, f.quotaByClock)
 	for _, w := range f.workers {
@@ -189,7 +199,7 @@ func (f *fleet) clients() (count int) {
 	for _, w := range f.workers {
 		count += w.holders + w.waiters + w.watchers
 	}
-	return count
+	return count + f.mirrors
 }
 
 // settle waits until every lease that is not renewed any more has been lost.
@@ -208,6 +218,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 func (f *fleet) close() {
+	f.audience.close()
 	for _, w := range f.workers {
 		if w.cmd != nil {
 			w.stdin.Close()

@@ -8,6 +8,11 @@
 // If that was over a second, the event is void: it has measured the generator. -quota makes the nodes the limit.
 //
 //	make fleet FLEETFLAGS='-holders 300 -ttl 5s -quota 0.25 -events pause-leader'
+//
+// With -mirrors, further clients mirror a prefix of 1 MiB, all at the first leader. After each event, all must be
+// current again, and it prints how long that took.
+//
+//	make fleet FLEETFLAGS='-holders 500 -mirrors 1000 -events kill-leader'
 package main
 
 import (
@@ -26,6 +31,7 @@ type settings struct {
 	bin, worker    string
 	events         string
 	holders        int
+	mirrors        int
 	ttl            time.Duration
 	quota          float64
 	quotaByClock   bool
@@ -39,6 +45,7 @@ func main() {
 	flag.StringVar(&s.worker, "worker", "bin/fleet-worker", "the program in scripts/cmd/fleet/worker")
 	flag.StringVar(&s.events, "events", usualEvents, "what happens to the cluster, in order: any of "+strings.Join(eventNames(), ", "))
 	flag.IntVar(&s.holders, "holders", 2000, "clients that hold a lease each")
+	flag.IntVar(&s.mirrors, "mirrors", 0, "clients that mirror a prefix of 1 MiB")
 	flag.DurationVar(&s.ttl, "ttl", 0, "of their leases; 0: the default")
 	flag.Float64Var(&s.quota, "quota", 1, "the part of a core that a node may use in each 100 ms")
 	flag.BoolVar(&s.quotaByClock, "quota-by-clock", false, "stop all nodes after that part of each 100 ms, however little they have used")
@@ -55,8 +62,8 @@ func main() {
 }
 
 func (s settings) run(ctx context.Context) error {
-	if s.holders < 1 || s.quota <= 0 || s.quota > 1 {
-		return errors.New("-holders must be positive, and -quota above 0 and at most 1")
+	if s.holders < 1 || s.mirrors < 0 || s.quota <= 0 || s.quota > 1 {
+		return errors.New("-holders must be positive, -mirrors not negative, and -quota above 0 and at most 1")
 	}
 	events, err := parseEvents(s.events)
 	if err != nil {
@@ -68,7 +75,7 @@ func (s settings) run(ctx context.Context) error {
 	}
 	defer f.close()
 
-	fmt.Printf("%d holders, and %d clients that wait or watch\n", s.holders, f.clients()-s.holders)
+	fmt.Printf("%d holders, %d mirrors, and %d clients that wait or watch\n", s.holders, s.mirrors, f.clients()-s.holders-s.mirrors)
 	fmt.Printf("%-18s %11s %13s %11s %6s %22s %12s %16s\n",
 		"EVENT", "LOST LEASES", "LATE RENEWALS", "LOST PLACES", "TERMS", "CONNECTIONS PER CLIENT", "NODES' CORES", "GENERATOR DELAY")
 	var failures []error
@@ -83,6 +90,9 @@ func (s settings) run(ctx context.Context) error {
 			fmt.Print("  VOID")
 		}
 		fmt.Println()
+		if cost.mirrorsCutOff > 0 {
+			fmt.Printf("  %d mirrors were cut off, and all were current %.1f s after the event began\n", cost.mirrorsCutOff, cost.mirrorOutage.Seconds())
+		}
 		failures = append(failures, cost.judge(e, s.maxConnections))
 		if len(cost.lost) > 0 {
 			break // the later events would meet a smaller fleet

@@ -15,7 +15,7 @@ func meterCores(all []*nodes.Node) (stop func() float64) {
 	sample := func() (total time.Duration) {
 		for _, n := range all {
 			pid := n.PID()
-			latest[pid] = max(latest[pid], processorTime(pid))
+			latest[pid] = max(latest[pid], nodes.ProcessorTime(pid))
 		}
 		for _, used := range latest {
 			total += used

@@ -1,4 +1,4 @@
-package main
+package nodes
 
 import (
 	"time"
@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// processorTime is that of all threads of a process, or 0 if it has ended.
-func processorTime(pid int) time.Duration {
+// ProcessorTime is that of all threads of a process, or 0 if it has ended.
+func ProcessorTime(pid int) time.Duration {
 	clock := ^int32(pid)<<3 | 2 // as clock_getcpuclockid(3) makes it
 	var used unix.Timespec
 	if pid == 0 || unix.ClockGettime(clock, &used) != nil {
