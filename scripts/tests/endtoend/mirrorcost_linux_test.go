@@ -56,7 +56,16 @@ func (n *meteredNode) microsPerPut(used time.Duration) float64 {
 	return float64(used.Microseconds()) / float64(n.puts)
 }
 
-// The node's time includes the heartbeats that it sends to the idle watches and mirrors.
+// coresAtRest returns the part of a core that the node uses without any puts.
+func (n *meteredNode) coresAtRest(duration time.Duration) float64 {
+	pid := n.cluster.Nodes[0].PID()
+	before := nodes.ProcessorTime(pid)
+	time.Sleep(duration)
+	return float64(nodes.ProcessorTime(pid)-before) / float64(duration)
+}
+
+// The node's time includes the heartbeats that it sends to the idle watches and mirrors. What those cost at rest is
+// reported, too.
 func BenchmarkPutBesideIdleMirrors(b *testing.B) {
 	const (
 		idle = 10_000          // half are watches, and half are mirrors
@@ -82,6 +91,8 @@ func BenchmarkPutBesideIdleMirrors(b *testing.B) {
 		beside.turn(b, turn, "busy/key", func(uint64) {})
 	}
 
+	b.ReportMetric(beside.coresAtRest(10*time.Second), "cores-at-rest")
+	b.ReportMetric(beside.nodeTime.Seconds()/(float64(b.N)*turn.Seconds()), "cores-with-puts")
 	if open := beside.cluster.API.Metric(beside.cluster.Nodes[0], "fencepost_watchers"); open != idle {
 		b.Fatalf("%d watches and mirrors are still open, want %d", open, idle)
 	}
