@@ -10,9 +10,10 @@
 //	make fleet FLEETFLAGS='-holders 300 -ttl 5s -quota 0.25 -events pause-leader'
 //
 // With -mirrors, further clients mirror a prefix of 1 MiB, all at the first leader. After each event, all must be
-// current again, and it prints how long that took.
+// current again, and it prints how long that took. If they saturate the machine, handshakes time out and are
+// repeated, so lift the limit on connections.
 //
-//	make fleet FLEETFLAGS='-holders 500 -mirrors 1000 -events kill-leader'
+//	make fleet FLEETFLAGS='-holders 500 -mirrors 1000 -events kill-leader -max-connections 0'
 package main
 
 import (
