@@ -92,9 +92,9 @@ func serveWatches(ctx context.Context, events *feed.Feed, checkLag func() error)
 		case <-events.Due(): // there are new events
 			began := time.Now()
 			events.Announce() // wakes the watchers
-			// Pause for at least as long as the announcement took, so that watchers take at most half of the
-			// time.
-			if !await.Sleep(ctx, max(announcePace, time.Since(began))) {
+			// Pause for at least twice as long as the announcement took, so that watchers take at most a third of
+			// the time. The writes of that pause then reach each watcher in one message.
+			if !await.Sleep(ctx, max(announcePace, 2*time.Since(began))) {
 				return
 			}
 		case <-lagTicks:
