@@ -62,6 +62,7 @@ func (ws watches) mirror(x *exchange) error {
 	}
 	s := &mirrorStream{x: x, mirror: m, events: mirrorEvents{x: x, lastWrite: time.Now()}}
 	err = s.run(x.r.Context())
+	x.ticket.Control.Watches.Pass() // thousands of mirrors can end at once
 	refusal := tooLargeToMirror(err)
 	switch {
 	case errors.Is(err, errWatchRevoked) && !s.begun:
@@ -115,14 +116,13 @@ func (s *mirrorStream) run(ctx context.Context) error {
 		}
 		piece, err := s.mirror.Next()
 		if err != nil {
-			s.x.ticket.Control.Watches.Pass() // a node ends all of its mirrors at once
 			return err
 		}
 		if err := s.send(&piece); err != nil {
 			return err
 		}
 		if !piece.Last {
-			s.x.w.low.Yield()
+			s.x.ticket.Control.Mirrors.Yield()
 			continue
 		}
 		if err := s.mirror.Wait(ctx, mirrorHeartbeat-time.Since(s.events.lastWrite)); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"fencepost/cluster/mirror"
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
@@ -22,6 +23,7 @@ type mirrorEvents struct {
 	buf       []byte    // output that has not been written yet
 	err       error     // of the first write that has failed; later ones are skipped
 	lastWrite time.Time // when output was last written to the client
+	unyielded int       // how many bytes of the current event were written since the processor was last yielded
 }
 
 // sendPiece sends a piece as one event. The last piece of a step has its index as the event's id.
@@ -97,7 +99,9 @@ func writeArray[T any](e *mirrorEvents, elements []T, write func(T)) {
 		e.text(separator)
 		separator = ","
 		write(element)
-		e.writeIfFull()
+		if !e.writeIfFull() {
+			return
+		}
 	}
 	e.text("]")
 }
@@ -114,7 +118,9 @@ func (e *mirrorEvents) key(k *fsm.Key) {
 	const partBytes = watchChunkBytes / 4 * 3 // a multiple of three, so that only the last part is padded
 	for part := range slices.Chunk(k.Value, partBytes) {
 		e.buf = base64.StdEncoding.AppendEncode(e.buf, part)
-		e.writeIfFull()
+		if !e.writeIfFull() {
+			return
+		}
 	}
 	e.text(`"}`)
 }
@@ -134,10 +140,18 @@ func (e *mirrorEvents) quoted(text string) {
 	e.buf, _ = jsontext.AppendQuote(e.buf, text) // it fails only for invalid UTF-8, which it has replaced
 }
 
-func (e *mirrorEvents) writeIfFull() {
+// writeIfFull writes the buffered output if that is a whole chunk. It returns false once a write has failed. The caller
+// must then stop encoding: thousands of clients can leave at once, each in the middle of a large value.
+func (e *mirrorEvents) writeIfFull() (ok bool) {
 	if len(e.buf) >= watchChunkBytes {
+		e.unyielded += len(e.buf)
 		e.write()
 	}
+	if e.unyielded >= admission.StepBytes {
+		e.unyielded = 0
+		e.x.ticket.Control.Mirrors.Yield()
+	}
+	return e.err == nil
 }
 
 func (e *mirrorEvents) write() {
@@ -150,6 +164,7 @@ func (e *mirrorEvents) write() {
 // flush writes the buffered output, and flushes it to the network.
 func (e *mirrorEvents) flush() error {
 	e.write()
+	e.unyielded = 0
 	if cap(e.buf) > watchIdleBytes {
 		e.buf = nil
 	}

@@ -81,6 +81,7 @@ func (c Class) renewsOrEndsLeases() bool { return c == Renewal || c == Batch || 
 type Control struct {
 	Low           LowTurn   // runs long work at low priority
 	RefusedBodies LowTurn   // for discarding them; separate from Low, so as not to delay batches of renewals
+	Mirrors       LowTurn   // for sending their long steps; separate for the same reason
 	Watches       Turnstile // paces watches that wake together, because a timer fires or they are closed
 
 	slots             map[Class]*slotPool
@@ -107,6 +108,7 @@ func New() *Control {
 	divisor := concurrencyDivisor()
 	return &Control{
 		Low:           make(LowTurn, 1),
+		Mirrors:       make(LowTurn, 1),
 		RefusedBodies: make(LowTurn, 1),
 		Watches:       NewTurnstile(StepItems),
 		slots: map[Class]*slotPool{
