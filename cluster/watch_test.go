@@ -286,7 +286,7 @@ func TestP13_ResumedAtAnyNode(t *testing.T) {
 			}
 		}
 		next, last := l.Status().Index+1, uint64(0)
-		far, err := l.Watch(1<<62, false)
+		far, err := l.Watch(1<<62, feed.Selection{Kinds: feed.AllButRenewals})
 		if err != nil {
 			t.Fatal(err)
 		}
