@@ -197,6 +197,7 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	// Read calls Line for each line, Message for each complete message, and Event for each event that is new.
 	err := w.cursor.Read(stream, events.Handler{
 		Line: func() {
+			stream.RestartSilence() // one read can have many events, and the application may take long for each
 			if _, canResume := w.cursor.Position(); canResume {
 				stream.DisconnectIfTLSChanged()
 			}

@@ -63,13 +63,14 @@ func (c *Caller) Subscribe(ctx context.Context, node *endpoints.Endpoint, path s
 func (s *Subscription) Read(p []byte) (int, error) {
 	n, err := s.body.Read(p)
 	if n > 0 {
-		s.restartSilence()
+		s.RestartSilence()
 		s.caller.Discovery.Refresh() // looks up DNS names and polls the members, if that is due
 	}
 	return n, err
 }
 
-func (s *Subscription) restartSilence() {
+// RestartSilence records a sign of life. Read calls it. So must a reader that is slow to handle what it has buffered.
+func (s *Subscription) RestartSilence() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastHeard = time.Now()
