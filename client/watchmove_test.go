@@ -67,6 +67,33 @@ func TestAWatchFollowsARenewalOffASilentNode(t *testing.T) {
 	}
 }
 
+func TestAWatchStaysAtANodeThatWasAskedAfterTheOneThatAnswered(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, network := connect(t, nodes)
+		network.set(only("/watch", says(thenSilent("id: 1\n\n"))))
+		<-watchInBackground(t, c)
+		var refused atomic.Bool
+		network.set(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+			if !refused.Swap(true) {
+				noLeader(w, r) // so the call goes to n2 first
+				return
+			}
+			blackHole(w, r, node)
+		}, "n1")
+		network.set(only("/kv/k", slow(7*time.Second)), "n2")
+		network.set(blackHole, "n3")
+
+		if _, err := c.Get(t.Context(), "k"); !errors.Is(err, ErrNotFound) || len(network.requests("/kv/k", "n1")) < 2 {
+			t.Fatalf("the call has not come back to n1: %v", err)
+		}
+		time.Sleep(2 * time.Second)
+		if got := len(network.requests("/watch")); got != 1 {
+			t.Errorf("got %d watches, want 1", got)
+		}
+	})
+}
+
 func TestAWatchFollowsACallOffASilentStream(t *testing.T) {
 	rig := newStreamRig(t, (*httptest.Server).Start)
 	defer close(rig.proceed)
@@ -100,4 +127,26 @@ func TestAWatchFollowsACallOffASilentStream(t *testing.T) {
 	case <-ctx.Done():
 		t.Error("the watch has stayed at the silent node")
 	}
+}
+
+func TestASlowLoopIsNoSilenceOfTheNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, _ := connect(t, nodes, WithoutRetry())
+		lease := must(c.Grant(t.Context(), "job", TTL(time.Hour)))
+		const events = 60
+		for range events {
+			must(c.Put(t.Context(), "k", nil, Write{Token: lease.Token}))
+		}
+		got := 0
+		for _, err := range c.Watch(t.Context(), Watch{Prefix: "k", From: 1}) {
+			if err != nil {
+				t.Fatalf("after %d events: %v", got, err)
+			}
+			if got++; got == events {
+				break
+			}
+			time.Sleep(maxWatchSilence / 10)
+		}
+	})
 }

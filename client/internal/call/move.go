@@ -48,7 +48,10 @@ func (u *Unanswered) take() map[*endpoints.Endpoint]time.Time {
 // other nodes that have left the call unanswered. Their watches and mirrors then reconnect.
 func (c *Caller) leaveSilentNodes(answered *attempt) {
 	sentAt := answered.unanswered.take()
-	delete(sentAt, answered.node) // it was only slow
+	maps.DeleteFunc(sentAt, func(node *endpoints.Endpoint, sent time.Time) bool {
+		// The answering node was only slow. A node that was asked after it has had less time, so it may be just as fast.
+		return node == answered.node || !sent.Before(answered.began)
+	})
 	if len(sentAt) == 0 {
 		return
 	}

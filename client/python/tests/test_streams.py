@@ -39,6 +39,12 @@ class Silence(unittest.TestCase):
             run(Renewal(self.nodes, [grant], True).run(None))
         self.assertTrue(self.first_is_silent())
 
+    def test_a_node_that_was_asked_after_the_one_that_answered_is_not_silent(self):
+        self.connect(Hung(self).url, Node(self).url)
+        first, second = self.nodes.all()
+        self.nodes.moved_on({first: 2.0}, second, asked=1.0)
+        self.assertFalse(self.first_is_silent())
+
     @SHORT
     def test_a_poll_finds_a_node_silent(self):
         def poll() -> bool:

@@ -197,7 +197,7 @@ class Call:
             if not stays_open:
                 self._close_previous()
                 connection.close()
-        self._note_answer(address, response, monotonic() - sent[0])
+        self._note_answer(address, response, sent[0])
         # Record whether the auth token was accepted. This suspends only after a 401.
         await credentials.note(self._token, response.status)
         if self._succeeded(response):
@@ -209,16 +209,16 @@ class Call:
         self._judge(address, response)
         return None
 
-    def _note_answer(self, address: Address, response: Response, took: float) -> None:
-        """Tells Nodes if this answer, which took `took` seconds, shows that the nodes of earlier attempts are silent."""
+    def _note_answer(self, address: Address, response: Response, sent: float) -> None:
+        """Tells Nodes if this answer, to the attempt sent at `sent`, shows that the nodes of earlier attempts are silent."""
         self._unanswered.pop(address, None)
         if not self._unanswered:
             return
         # Without hedging, an overdue attempt is closed, and the next one gets more time. If that one needed the extra
         # time, the whole cluster may be slow, and the first node might have answered just as soon (C25).
-        fair = self._hedged or took < self._seconds
+        fair = self._hedged or monotonic() - sent < self._seconds
         if fair and (self._succeeded(response) or _is_decisive(*refusal(address, response, self._token))):
-            self._nodes.moved_on(self._unanswered, address)
+            self._nodes.moved_on(self._unanswered, address, sent)
 
     async def _lacks_descriptor(self, address: Address, error: NoDescriptor) -> None:
         """Handles an attempt that got no file descriptor.

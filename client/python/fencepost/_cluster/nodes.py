@@ -226,17 +226,18 @@ class Nodes:
         elif not isinstance(error, NoDescriptor):  # running out of file descriptors is not the node's fault
             self.failed(address, math.inf if isinstance(error, TimedOut) else 0.0)  # avoid it for a while only after a timeout
 
-    def moved_on(self, unanswered: Mapping[Address, float], to: Address) -> None:
+    def moved_on(self, unanswered: Mapping[Address, float], to: Address, asked: float) -> None:
         """Records that the address `to` has answered a call that other nodes have left unanswered. The watches and
         mirrors on those nodes then move, too.
 
-        unanswered has the monotonic time at which the call was sent to each address that has timed out."""
+        unanswered has the monotonic time at which the call was sent to each address that has timed out, and asked
+        that for `to`. A node that was asked later has had less time, so it may be just as fast (C25)."""
         if not unanswered:
             return
         known = {address.target for address in self.all()}
         silent = {target: sent for target, sent in self._silent_since.copy().items() if target in known}
         for address, sent in unanswered.items():
-            if address.target != to.target:
+            if address.target != to.target and sent < asked:
                 silent[address.target] = max(sent, self.silent_since(address))
         self._silent_since = silent
 
@@ -323,7 +324,7 @@ class Nodes:
             cluster = response.document
             if response.status == 200 and cluster.get("cluster_id") and cluster.get("leader") and not cluster.get("removed"):
                 self.answered(address, response, background=True)
-                self.moved_on(unanswered, address)
+                self.moved_on(unanswered, address, tried)
                 self._listing = _Listing(cluster, response.headers.get("fencepost-members"))
                 await self._learn(address.endpoint.scheme, cluster)
                 return

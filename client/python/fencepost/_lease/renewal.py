@@ -148,7 +148,7 @@ class Renewal:
         for grant in self.grants:
             unanswered.update(grant.unanswered)
             grant.unanswered = {}
-        self._nodes.moved_on(unanswered, address)
+        self._nodes.moved_on(unanswered, address, self._began)
 
     def _is_overtaken(self, sent: clock.Instant) -> bool:
         """Reports whether this attempt, sent at `sent`, is overtaken. Its result then says nothing current about the
