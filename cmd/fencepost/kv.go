@@ -66,7 +66,7 @@ func (w *writeFlags) register(c *cobra.Command, env *environment) {
 // parse validates the flags, and returns them as the options of a guarded write.
 func (w *writeFlags) parse() (client.Write, error) {
 	if err := needToken(w.token); err != nil {
-		return client.Write{}, fmt.Errorf("%w. Or let 'lock' get one for you: fencepost lock NAME -- fencepost kv put KEY VALUE", err)
+		return client.Write{}, fmt.Errorf("%w. Or let 'lock' get one, as in: fencepost lock NAME -- fencepost kv put KEY VALUE", err)
 	}
 	if w.guard != string(client.Latest) && w.guard != string(client.Held) {
 		return client.Write{}, exit.UsageError(fmt.Errorf("--guard %q is neither latest nor held", w.guard))
