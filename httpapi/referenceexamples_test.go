@@ -40,6 +40,9 @@ func TestReferenceExamplesSucceed(t *testing.T) {
 				if e.Body == apidocs.ExampleFile {
 					e.Body = string(a.do(http.MethodGet, "/v1/snapshot", "").raw)
 				}
+				if id == "mirror" {
+					e.Method = http.MethodHead // the answer to a GET never ends
+				}
 				if got := a.do(e.Method, e.Target, e.Body, e.Headers...); got.status >= http.StatusBadRequest {
 					t.Fatalf("%s %s: got %d %s", e.Method, e.Target, got.status, got.raw)
 				}

@@ -56,6 +56,9 @@ func (c Call) Example() Example {
 	case "watch":
 		e.Target += "?prefix=jobs/&from=41&follow=false"
 		e.curlFlags = " -N" // print each event as it arrives
+	case "mirror":
+		e.Target += "?prefix=jobs/"
+		e.curlFlags = " -N"
 	case "stream":
 		e.Headers = []string{"Connection", "Upgrade", "Upgrade", wire.StreamProtocol}
 	case "backup":
