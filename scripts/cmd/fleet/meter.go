@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"fencepost/scripts/testkit/cputime"
 	"fencepost/scripts/testkit/nodes"
 )
 
@@ -15,7 +16,7 @@ func meterCores(all []*nodes.Node) (stop func() float64) {
 	sample := func() (total time.Duration) {
 		for _, n := range all {
 			pid := n.PID()
-			latest[pid] = max(latest[pid], nodes.ProcessorTime(pid))
+			latest[pid] = max(latest[pid], cputime.Of(pid))
 		}
 		for _, used := range latest {
 			total += used

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"fencepost/scripts/testkit/cputime"
 	"fencepost/scripts/testkit/nodes"
 )
 
@@ -46,15 +47,15 @@ func startThrottle(all []*nodes.Node, part float64, byClock bool) *throttle {
 }
 
 func (t *throttle) limitByUse(ctx context.Context, n *nodes.Node, quota time.Duration) {
-	allowed := nodes.ProcessorTime(n.PID())
+	allowed := cputime.Of(n.PID())
 	for ctx.Err() == nil {
 		end := time.Now().Add(quotaPeriod)
-		used := nodes.ProcessorTime(n.PID())
+		used := cputime.Of(n.PID())
 		allowed = min(allowed, used) + quota // an overrun is paid back, and nothing is saved up
 		if used < allowed {
 			t.signal(n, syscall.SIGCONT)
 		}
-		for time.Now().Before(end) && nodes.ProcessorTime(n.PID()) < allowed {
+		for time.Now().Before(end) && cputime.Of(n.PID()) < allowed {
 			time.Sleep(quotaTick)
 		}
 		if left := time.Until(end); left > 0 {

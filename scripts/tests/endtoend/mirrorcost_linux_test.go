@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/cputime"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -38,8 +39,8 @@ func startMeteredNode(b *testing.B, flags ...string) *meteredNode {
 // turn repeats a put of the key, and calls afterPut with each new version.
 func (n *meteredNode) turn(b *testing.B, duration time.Duration, key string, afterPut func(version uint64)) {
 	pid := n.cluster.Nodes[0].PID()
-	nodeBefore := nodes.ProcessorTime(pid)
-	clientBefore := nodes.ProcessorTime(os.Getpid())
+	nodeBefore := cputime.Of(pid)
+	clientBefore := cputime.Of(os.Getpid())
 	value := make([]byte, 256)
 	for began := time.Now(); time.Since(began) < duration; n.puts++ {
 		written, err := n.api.Put(b.Context(), key, value, client.Write{Token: n.token})
@@ -48,8 +49,8 @@ func (n *meteredNode) turn(b *testing.B, duration time.Duration, key string, aft
 		}
 		afterPut(written.Version)
 	}
-	n.nodeTime += nodes.ProcessorTime(pid) - nodeBefore
-	n.clientTime += nodes.ProcessorTime(os.Getpid()) - clientBefore
+	n.nodeTime += cputime.Of(pid) - nodeBefore
+	n.clientTime += cputime.Of(os.Getpid()) - clientBefore
 }
 
 func (n *meteredNode) microsPerPut(used time.Duration) float64 {
@@ -59,9 +60,9 @@ func (n *meteredNode) microsPerPut(used time.Duration) float64 {
 // coresAtRest returns the part of a core that the node uses without any puts.
 func (n *meteredNode) coresAtRest(duration time.Duration) float64 {
 	pid := n.cluster.Nodes[0].PID()
-	before := nodes.ProcessorTime(pid)
+	before := cputime.Of(pid)
 	time.Sleep(duration)
-	return float64(nodes.ProcessorTime(pid)-before) / float64(duration)
+	return float64(cputime.Of(pid)-before) / float64(duration)
 }
 
 // The node's time includes the heartbeats that it sends to the idle watches and mirrors. What those cost at rest is

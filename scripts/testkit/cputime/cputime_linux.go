@@ -1,4 +1,4 @@
-package nodes
+package cputime
 
 import (
 	"time"
@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ProcessorTime is that of all threads of a process, or 0 if it has ended.
-func ProcessorTime(pid int) time.Duration {
+// Of returns the processor time of all threads of a process, or 0 if it has ended.
+func Of(pid int) time.Duration {
 	clock := ^int32(pid)<<3 | 2 // as clock_getcpuclockid(3) makes it
 	var used unix.Timespec
 	if pid == 0 || unix.ClockGettime(clock, &used) != nil {
