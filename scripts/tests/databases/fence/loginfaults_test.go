@@ -88,8 +88,9 @@ func slowToEnd(d database) {
 	d.open("jobs", asLock+" -c role=none").fails("SELECT fencepost_login.evict(token, '1 ms') FROM fencepost_login.tokens", "does not end")
 	l := d.start("--fence-login", "echo started")
 	d.await("SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = '@@'")
-	d.open("jobs", asLock).do("SELECT fencepost_login.raise(1000000)")
-	newer := d.open("jobs", withToken(1000000))
+	const newest = 1 << 52 // above all tokens that the cluster has issued
+	d.open("jobs", asLock).do(fmt.Sprintf("SELECT fencepost_login.raise(%d)", newest))
+	newer := d.open("jobs", withToken(newest))
 	d.equal(fmt.Sprint(l.Written()), "[]")
 
 	resume(syscall.SIGCONT)
