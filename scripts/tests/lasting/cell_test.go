@@ -212,19 +212,7 @@ func (c *cell) probe() (goesOn func() bool) {
 func (c *cell) probeObserver() (goesOn func() bool) {
 	c.take("after")
 	line := c.subject.shows("after", c.rival)
-	if !c.want.silent {
-		return func() bool { return c.said(line) }
-	}
-	// A watch that has stayed open for so long is at the new cluster, and has had time for the event.
-	since := time.Now()
-	return func() bool {
-		if c.said(line) {
-			c.Fatal("the watch has seen the new cluster's event: the manual states a limit that is gone")
-		}
-		return c.awaitsAnswer(func(x *faultproxy.Exchange) bool {
-			return x.URL.Path == "/v1/watch" && min(time.Since(x.Arrived), time.Since(since)) > shortTTL
-		})
-	}
+	return func() bool { return c.said(line) }
 }
 
 func (c *cell) leaseName() string { return c.name + c.subject.suffix }

@@ -31,7 +31,7 @@ func goSubjects() []subject {
 				"stops/502":      mayEnd("Bad Gateway|lost"),
 				"stops/released": ends("stale_token|lost"),
 				"stops/restored": ends("stale_token|lost"),
-				"stops/emptied":  ends("token_not_issued|lost|unknown"),
+				"stops/emptied":  ends("stale_token|lost|unknown"),
 			},
 		},
 		{name: "Campaign", moments: []moment{waits, leads}, start: inGo(campaign), endsOnLoss: lost, departures: holderDepartures()},

@@ -70,8 +70,7 @@ func endlessWait(l language) subject {
 func resumingWatch(l language) subject {
 	return subject{
 		name: l.name + " watch", moments: []moment{observes},
-		departures: map[string]outcome{"observes/emptied": {silent: true}},
-		shows:      func(_ string, token uint64) string { return fmt.Sprintln("seen granted", token) },
+		shows: func(_ string, token uint64) string { return fmt.Sprintln("seen granted", token) },
 		start: func(c *cell) {
 			c.callAdapter(l, map[string]any{"op": "watch", "prefix": c.name, "from": c.rival})
 		},

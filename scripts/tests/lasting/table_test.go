@@ -41,9 +41,8 @@ type subject struct {
 
 // An outcome is the released behaviour of a cell. The zero outcome is that the subject goes on.
 type outcome struct {
-	cause  string // a regular expression for the error with which it ends
-	maybe  bool   // the order of requests decides whether it ends
-	silent bool   // it misses events and says nothing, as the manual warns
+	cause string // a regular expression for the error with which it ends
+	maybe bool   // the order of requests decides whether it ends
 }
 
 func ends(cause string) outcome   { return outcome{cause: cause} }
