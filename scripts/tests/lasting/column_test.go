@@ -51,9 +51,6 @@ func newColumn(t *testing.T, d disturbance) *column {
 	others := slices.DeleteFunc(slices.Clone(col.cluster.Nodes), func(n *nodes.Node) bool { return n == leader })
 	col.nodes = append([]*nodes.Node{leader}, others...)
 	col.connect()
-	if d.prepare != nil {
-		d.prepare(col)
-	}
 	return col
 }
 

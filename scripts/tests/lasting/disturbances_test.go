@@ -26,7 +26,7 @@ type disturbance struct {
 	oneNode bool
 	lasts   time.Duration // at least
 
-	prepare, begin, end func(*column)
+	begin, end func(*column)
 	// These concern one cell: before its subject starts, after begin, and after end.
 	prepareCell, beginCell, endCell func(*cell)
 	// landed reports whether the subject has met the fault.
@@ -117,13 +117,11 @@ func isBackground(x *faultproxy.Exchange) bool {
 	return slices.Contains([]string{"/v1/cluster", "/livez", "/readyz"}, x.URL.Path)
 }
 
-// emptied is a node without a volume. A restore first raises its tokens and indexes, so that the new cluster
-// repeats none of them by chance.
+// emptied is a node without a volume.
 func emptied() disturbance {
 	return disturbance{
 		name:    "emptied",
 		oneNode: true,
-		prepare: (*column).restore,
 		begin: func(col *column) {
 			col.cluster.Kill(col.nodes...)
 			check(col, os.RemoveAll(col.nodes[0].Dir))
