@@ -87,6 +87,12 @@ func (pr *proposer) mayPropose(c *fsmpb.Command) error {
 // propose waits for a slot at the gate, passes the command to Raft, and waits for the outcome. It modifies the
 // command, which the caller must not use again.
 func (pr *proposer) propose(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+	return pr.proposeInOrder(ctx, received, c, nil)
+}
+
+// proposeInOrder is propose for a caller that holds later commands back, so that they don't overtake this one. It calls
+// placed, unless that is nil, as AcquireOptions.Placed describes.
+func (pr *proposer) proposeInOrder(ctx context.Context, received time.Time, c *fsmpb.Command, placed func()) (Reply[*fsmpb.Outcome], error) {
 	var none Reply[*fsmpb.Outcome]
 	if err := pr.mayPropose(c); err != nil {
 		return none, err
@@ -94,6 +100,9 @@ func (pr *proposer) propose(ctx context.Context, received time.Time, c *fsmpb.Co
 	size, err := pr.reserve(c)
 	if err != nil {
 		return none, err
+	}
+	if placed != nil && pr.gate.Full() { // the later commands should queue at the gate, too, or they would lose their turns
+		placed()
 	}
 	if err := pr.gate.Enter(ctx, gate.ClassOf(c), gate.Bound); err != nil {
 		pr.inFlightBytes.Add(-size)
@@ -104,6 +113,9 @@ func (pr *proposer) propose(ctx context.Context, received time.Time, c *fsmpb.Co
 		pr.inFlightBytes.Add(-size)
 		done <- v
 	})
+	if placed != nil {
+		placed()
+	}
 	return pr.await(ctx, received, done)
 }
 

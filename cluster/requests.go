@@ -25,6 +25,9 @@ import (
 
 // AcquireOptions connect an acquisition to the client that waits for it. All fields are optional.
 type AcquireOptions struct {
+	// Placed is called when Raft has the request, so that no later request can overtake it. If the request has to queue
+	// for Raft, Placed is also called before that.
+	Placed func()
 	// Queued is called if the request starts to wait in a lease's queue. It then costs no more work, so the
 	// caller can free its admission slot.
 	Queued func()
@@ -44,10 +47,10 @@ type AcquireOptions struct {
 func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire, o AcquireOptions) (Reply[*fsmpb.Outcome], error) {
 	command := &fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: c}}
 	if c.Request == nil { // without an idempotency key, the request can't be retried or cancelled
-		return n.proposeWithinQuota(ctx, received, command)
+		return n.proposeWithinQuota(ctx, received, command, o.Placed)
 	}
 	wait, leadershipEnded := n.waits.Attach(c)
-	reply, err := n.proposeWithinQuota(ctx, received, command)
+	reply, err := n.proposeWithinQuota(ctx, received, command, o.Placed)
 	var attempt uint64 // the number that the state has given this attempt
 	if err == nil {
 		attempt = reply.Outcome.Attempt
@@ -132,7 +135,7 @@ func (n *Node) awaitGrant(ctx context.Context, leadershipEnded <-chan struct{}, 
 
 // Cancel proposes to cancel an acquire: it removes the waiter from the queue, or releases the acquire's grant.
 func (n *Node) Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) (Reply[*fsmpb.Outcome], error) {
-	return n.proposeWithinQuota(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
+	return n.proposeWithinQuota(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}}, nil)
 }
 
 // Withdraw cancels an acquire although its client has not asked for that, for example because its access was revoked.
@@ -196,11 +199,11 @@ func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release
 	return n.proposer.proposeShared(ctx, received, n.releases, batch.Urgency{}, command)
 }
 
-func (n *Node) proposeWithinQuota(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+func (n *Node) proposeWithinQuota(ctx context.Context, received time.Time, c *fsmpb.Command, placed func()) (Reply[*fsmpb.Outcome], error) {
 	if err := n.quotas.checkQuota(c); err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
-	return n.proposer.propose(ctx, received, c)
+	return n.proposer.proposeInOrder(ctx, received, c, placed)
 }
 
 // renewCall holds those renewals of one call of Renew that need a log entry.

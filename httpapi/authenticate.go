@@ -115,6 +115,7 @@ type permission func(c *service.Caller, name string) error
 //	admin      admins
 //	backingUp  admins, and principals that may take backups
 //	nodes      admins, and other nodes that ask on their own behalf
+//	onlyNodes  only such nodes
 //	releasing  admins, and principals that may acquire the named lease
 
 func everybody(*service.Caller, string) error        { return nil }
@@ -122,6 +123,7 @@ func known(c *service.Caller, _ string) error        { return c.RequireAuthentic
 func admin(c *service.Caller, _ string) error        { return c.RequireAdmin() }
 func backingUp(c *service.Caller, _ string) error    { return c.MayBackUp() }
 func nodes(c *service.Caller, _ string) error        { return c.RequireNodeOrAdmin() }
+func onlyNodes(c *service.Caller, _ string) error    { return c.RequireNode() }
 func releasing(c *service.Caller, name string) error { return c.MayRelease(name) }
 
 // lookingBack is the permission for reading the history of leases and refused writes. The caller must be allowed to

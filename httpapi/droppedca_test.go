@@ -41,7 +41,7 @@ func TestAnOpenConnectionIsRefusedOnceItsCAIsDropped(t *testing.T) {
 		if h.ServeHTTP(w, r); w.Code != want {
 			t.Errorf("got %d %s, want %d", w.Code, w.Body, want)
 		}
-		_, err = (&operationStream{h: h, r: r}).Accept([]byte(`{"id":1,"op":"get","name":"k"}`))
+		_, err = (&operationStream{h: h, r: r}).Accept(t.Context(), []byte(`{"id":1,"op":"get","name":"k"}`))
 		if (err == nil) != (ca == trusted) {
 			t.Errorf("on a stream, where a request gets %d: %v", want, err)
 		}

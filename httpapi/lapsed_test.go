@@ -93,7 +93,7 @@ func TestWhatIsOpenEndsWithItsClientCertificate(t *testing.T) {
 				if _, reads := c.open(t, h, "GET", "/v1/leases", ""); (<-reads).Code != http.StatusServiceUnavailable {
 					t.Error("another request is answered")
 				}
-				if _, err := (&operationStream{h: h, r: r}).Accept([]byte(getLine)); err == nil || !strings.Contains(err.Error(), "certificate") {
+				if _, err := (&operationStream{h: h, r: r}).Accept(t.Context(), []byte(getLine)); err == nil || !strings.Contains(err.Error(), "certificate") {
 					t.Errorf("an operation of a stream got %v", err)
 				}
 			})

@@ -44,7 +44,7 @@ func (l leases) acquire(x *exchange) error {
 		}
 	}
 	// Queued is called when the acquire joins the lease's queue.
-	request.Options = cluster.AcquireOptions{Queued: x.ticket.FreeSlot, Disconnected: disconnectCheck(x.r), Forwarded: x.forwarded()}
+	request.Options = cluster.AcquireOptions{Placed: x.placed, Queued: x.ticket.FreeSlot, Disconnected: disconnectCheck(x.r), Forwarded: x.forwarded()}
 	r, err := l.service.Acquire(x.r.Context(), &x.caller, request)
 	return respond(x, r, err)
 }

@@ -6,6 +6,7 @@ import (
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/internal/past"
+	"fencepost/httpapi/internal/trunk"
 	"fencepost/httpapi/wire"
 )
 
@@ -46,6 +47,7 @@ type handlers struct {
 	health     health
 	pages      pages // the built-in web page
 	openStream func(*exchange) error
+	openTrunk  func(*exchange) error
 }
 
 // operations returns the table of all operations of the API. The generator in internal/apidocs reads its source.
@@ -61,6 +63,7 @@ type handlers struct {
 //	admin        an admin
 //	backingUp    an admin, or a principal that may take backups
 //	nodes        an admin, or another node
+//	onlyNodes    another node
 //	everybody    anyone, even without credentials
 //
 // The values of class select the admission slots:
@@ -117,6 +120,7 @@ func operations(h handlers) []operation {
 		{method: http.MethodDelete, path: "/v1/cluster/members/{name}", query: " force ", need: admin, class: admission.Unqueued, body: noBody, changesLeader: true, run: h.members.remove},
 		{method: http.MethodPost, path: "/v1/cluster/transfer", need: admin, class: admission.Unqueued, body: jsonBody, changesLeader: true, run: h.members.transfer},
 		{method: http.MethodGet, path: "/v1/cluster/formation", need: nodes, class: admission.Unqueued, run: h.members.formation},
+		{method: http.MethodGet, path: trunk.Path + "{traffic}", need: onlyNodes, class: admission.Unqueued, run: h.openTrunk},
 		{method: http.MethodGet, path: "/v1/snapshot", query: readQuery, need: backingUp, class: admission.Unqueued, run: h.backups.take},
 		{method: http.MethodPost, path: "/v1/snapshot/restore", query: " force above confirm_jump ", need: admin, class: admission.Unqueued, body: backupBody, streamsBody: true, run: h.backups.restore},
 		{method: http.MethodPost, path: "/v1/snapshot/saved", need: backingUp, class: admission.Common, body: jsonBody, run: h.backups.saved},

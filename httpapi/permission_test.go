@@ -133,6 +133,7 @@ func TestEveryRouteHasItsPermission(t *testing.T) {
 		{"POST /v1/cluster/members", `{}`, " ops all a node "},
 		{"DELETE /v1/cluster/members/n9", "", " ops all a node "},
 		{"GET /v1/cluster/formation", "", " ops all a node "},
+		{"GET /v1/cluster/trunks/waits", "", " a node "},
 		{"HEAD /v1/snapshot", "", " ops archive all a node "},
 		{"POST /v1/snapshot/restore", "x", " ops all a node "},
 	}

@@ -21,8 +21,8 @@ func TestReferenceExamplesSucceed(t *testing.T) {
 	spec := loadSpec(t)
 	setup := []string{"acquire", "putKey", "lockState", "putState"}
 	for _, o := range apidocs.Calls() {
-		if o.ID == "stream" {
-			continue // it needs a connection: see stream_test.go
+		if o.Upgrade != "" {
+			continue // it needs a connection: see stream_test.go and trunk_test.go
 		}
 		t.Run(o.ID, func(t *testing.T) {
 			a := newAPIOf(t, spec)

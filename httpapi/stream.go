@@ -1,14 +1,12 @@
 package httpapi
 
 import (
-	"bytes"
+	"bufio"
 	"context"
 	"encoding/json/v2"
 	"errors"
-	"io"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -36,11 +34,10 @@ type streams struct {
 
 // openStream upgrades the request's connection to a stream, and serves the stream until it is closed.
 func (h *Handler) openStream(x *exchange) error {
+	if err := checkUpgrade(x.r, wire.StreamProtocol); err != nil {
+		return err
+	}
 	switch {
-	case !strings.EqualFold(x.r.Header.Get("Upgrade"), wire.StreamProtocol) || x.r.Method != http.MethodGet || !x.r.ProtoAtLeast(1, 1):
-		return problem.Invalid("Upgrade", "must be "+wire.StreamProtocol+", in a GET; a proxy may have dropped it")
-	case x.r.ContentLength != 0:
-		return problem.Invalid("body", "must be empty")
 	case x.caller.Node || x.forwarded():
 		return x.caller.Deny("a stream is not forwarded")
 	case !x.status.IsLeader:
@@ -54,27 +51,14 @@ func (h *Handler) openStream(x *exchange) error {
 	}
 	defer streamTicket.End()
 	s := &operationStream{h: h, r: x.r, id: x.id, caller: x.caller, client: x.ticket.Client}
-	socket, buffered, err := http.NewResponseController(&x.w).Hijack()
-	if err != nil {
-		return problem.Invalid("Upgrade", "needs HTTP/1.1")
-	}
-	x.ticket.FreeSlot() // the stream needs no admission slot: each of its operations gets one
-	// The answer is written by hand below, so record its status and time for the metrics here.
-	x.w.code, x.w.began = http.StatusSwitchingProtocols, time.Now()
-	header := x.w.Header()
-	header["Connection"], header["Upgrade"] = []string{"Upgrade"}, []string{wire.StreamProtocol}
 	// The client needs the cluster clock to generate idempotency keys that expire.
-	header[wire.HeaderClock] = []string{strconv.FormatUint(x.status.ClockMS, 10)}
-	// Write errors are ignored: the first read then fails, too.
-	_ = socket.SetWriteDeadline(time.Now().Add(multiplex.WriteBound))
-	_, _ = buffered.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
-	_ = header.Write(buffered)
-	_, _ = buffered.WriteString("\r\n")
-	_ = buffered.Flush()
-	// net/http may already have buffered the client's first lines.
-	firstBytes, _ := buffered.Peek(buffered.Reader.Buffered())
+	x.w.Header()[wire.HeaderClock] = []string{strconv.FormatUint(x.status.ClockMS, 10)}
+	socket, input, err := x.upgrade(wire.StreamProtocol)
+	if err != nil {
+		return err
+	}
 	// Serve blocks until the stream is closed, and returns the reason.
-	why := h.streams.Serve(socket, io.MultiReader(bytes.NewReader(firstBytes), socket), wire.MaxStreamLine, s)
+	why := h.streams.Serve(socket, input, wire.MaxStreamLine, s)
 	level := hclog.Debug
 	if errors.Is(why, multiplex.ErrPanic) {
 		level = hclog.Error
@@ -97,6 +81,9 @@ type operationStream struct {
 	pause  admission.ReadPause // stops reading while refusals on this stream are being delayed
 }
 
+// Read returns the next line.
+func (s *operationStream) Read(r *bufio.Reader) ([]byte, error) { return r.ReadSlice('\n') }
+
 // Ready blocks while a refusal on this stream is being delayed, so that no further line is accepted. A node delays
 // the refusals of a client that gets very many, so that the client can't keep it busy.
 func (s *operationStream) Ready(ctx context.Context) { s.pause.Wait(ctx) }
@@ -104,7 +91,7 @@ func (s *operationStream) Ready(ctx context.Context) { s.pause.Wait(ctx) }
 // Accept decodes a line, and returns the function that runs its operation. It returns an error, which closes the
 // stream, if the line is malformed, the caller's credentials are no longer valid, or this node is no longer the
 // leader.
-func (s *operationStream) Accept(line []byte) (multiplex.Operation, error) {
+func (s *operationStream) Accept(_ context.Context, line []byte) (multiplex.Operation, error) {
 	o := &streamedOperation{stream: s, caller: s.caller, received: time.Now()}
 	if err := document.DecodeLine(line, &o.StreamRequest); err != nil {
 		return nil, err

@@ -260,7 +260,7 @@ func FuzzStreamLine(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line []byte) {
 		var got, want wire.StreamRequest
 		var answer []byte
-		if run, err := s.Accept(line); err != nil {
+		if run, err := s.Accept(t.Context(), line); err != nil {
 			ended, end := context.WithCancel(t.Context())
 			end() // so that it is not paced
 			answer = s.Farewell(ended, err)

@@ -87,6 +87,13 @@ type waiter struct {
 // New returns an open Gate with the given number of slots.
 func New(slots int) *Gate { return &Gate{free: slots, lastLowerClass: noClass} }
 
+// Full reports whether all slots are taken.
+func (g *Gate) Full() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.free == 0
+}
+
 // Enter waits for a slot, which the caller must free with Leave. After an error the caller has no slot, and the proposal
 // has definitely not reached Raft (P10). The error wraps ErrOverloaded if ctx is done or the timeout passes first.
 // Otherwise it is the error given to FailWaiters or Close, which must also mean "not applied".

@@ -44,6 +44,8 @@ const (
 	// forwardedSlotTime replaces maxSlotTime for a forwarded acquire that may wait in a lease's queue. Such a wait
 	// costs no work, and should occupy no slot. But a follower can't see when the wait begins at the leader.
 	forwardedSlotTime = 100 * time.Millisecond
+	// fewQueued is a length of the queue that is no sign of overload: each follower's next wait may be in it.
+	fewQueued = 8
 	// queueBudgetBytes is the memory budget of the requests that are queued for the slots of one class.
 	queueBudgetBytes = 64 << 20
 	// queuedOverheadBytes is the memory that a queued request is charged in addition to its body.
@@ -71,8 +73,8 @@ const (
 	History        // queries of the history of leases
 )
 
-// renewsOrEndsLeases reports whether the class is for renewals, releases or cancels, which get priority.
-func (c Class) renewsOrEndsLeases() bool { return c == Renewal || c == Batch || c == Ending }
+// RenewsOrEndsLeases reports whether the class is for renewals, releases or cancels, which get priority.
+func (c Class) RenewsOrEndsLeases() bool { return c == Renewal || c == Batch || c == Ending }
 
 // Control is the admission control of a node. It is safe for concurrent use.
 //
@@ -142,7 +144,7 @@ func (c *Control) slotsFor(class Class, bytes int) *slotPool {
 		}
 	case bytes >= HeavyBytes:
 		class = Heavy
-	case class.renewsOrEndsLeases() && bytes > SmallBytes: // too large to get priority
+	case class.RenewsOrEndsLeases() && bytes > SmallBytes: // too large to get priority
 		class = Common
 	}
 	return c.slots[class]
@@ -151,7 +153,7 @@ func (c *Control) slotsFor(class Class, bytes int) *slotPool {
 // turnstileFor returns the Turnstile that a request passes before it is refused for lack of a slot. A lease's holder
 // needs that refusal promptly in order to retry, so it doesn't wait behind the refusals of other work.
 func (c *Control) turnstileFor(class Class) Turnstile {
-	if class.renewsOrEndsLeases() {
+	if class.RenewsOrEndsLeases() {
 		return c.dueHolderRefusals
 	}
 	return c.dueRefusals

@@ -43,7 +43,7 @@ func (t *Ticket) CheckRate(class Class, perSecond int) error {
 	}
 	c := &t.Control.clients
 	limiter := c.rate(t.Client, perSecond)
-	mayTakeToken := class.renewsOrEndsLeases() || limiter.Tokens() > float64(perSecond)
+	mayTakeToken := class.RenewsOrEndsLeases() || limiter.Tokens() > float64(perSecond)
 	if mayTakeToken && limiter.Allow() {
 		return nil
 	}

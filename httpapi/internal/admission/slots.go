@@ -111,11 +111,11 @@ func (p *slotPool) release() {
 	p.passSlotOn()
 }
 
-// crowded reports whether any request is queued.
-func (p *slotPool) crowded() bool {
+// queued returns how many requests are queued.
+func (p *slotPool) queued() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.waiting) > 0
+	return len(p.waiting)
 }
 
 // passSlotOn gives a freed slot to the first queued request, or counts it as free. The caller holds the lock.

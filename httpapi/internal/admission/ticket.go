@@ -19,6 +19,7 @@ type Ticket struct {
 	Control *Control // the node's limits
 	Client  string   // the principal or, if the request is not authenticated, its address
 	Conn    net.Conn // is closed to abort a stalled transfer (transfers.go); nil if there is no connection to close
+	InCrowd func()   // is called if the request has to queue for a slot with more than a few others; may be nil
 
 	pool        *slotPool
 	slotTimer   *time.Timer // frees the slot when it fires; nil if the request has no slot
@@ -44,6 +45,9 @@ func (t *Ticket) AwaitSlot(ctx context.Context, class Class, bytes int, urgency 
 			rank = urgency()
 		}
 		if a := p.takeOrQueue(t.Client, rank, bytes+queuedOverheadBytes); a != nil {
+			if t.InCrowd != nil && p.queued() > fewQueued {
+				t.InCrowd()
+			}
 			if err := p.await(ctx, a, t.Control.turnstileFor(class), dropBody); err != nil {
 				return err
 			}
@@ -73,7 +77,7 @@ func (t *Ticket) FreeSlotSoon() {
 // DelayIfCrowded briefly delays a refusal, if the request has a slot and others are queued for one. Without a leader,
 // thousands of clients would otherwise be refused and retry immediately, while the election needs the processor.
 func (t *Ticket) DelayIfCrowded(ctx context.Context) {
-	if t.slotTimer == nil || !t.pool.crowded() {
+	if t.slotTimer == nil || t.pool.queued() == 0 {
 		return
 	}
 	select {

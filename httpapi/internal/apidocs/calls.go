@@ -31,6 +31,7 @@ type Call struct {
 	// a string. Nil means that there is no body.
 	Request, Answer any
 	Problems        []wire.Code // the error codes that the call can return in addition to those of all calls
+	Upgrade         string      // the protocol to which the call switches its connection, if any
 }
 
 // Calls describes every call of the API, in the order of httpapi/operations.go.

@@ -3,6 +3,7 @@ package apidocs
 import (
 	"net/http"
 
+	"fencepost/httpapi/internal/trunk"
 	"fencepost/httpapi/wire"
 )
 
@@ -63,6 +64,15 @@ func clusterCalls() []Call {
 			Summary:     "What nodes tell each other",
 			Description: "Not for clients.",
 			Answer:      ContentTypeJSON,
+		},
+		{
+			Method:      http.MethodGet,
+			Path:        trunk.Path + "{traffic}",
+			ID:          "trunk",
+			Tag:         "Cluster",
+			Upgrade:     trunk.Protocol,
+			Summary:     "Open a connection for forwarded requests",
+			Description: "Not for clients.",
 		},
 	}
 }

@@ -32,7 +32,7 @@ func (c Call) Example() Example {
 		Method:   c.Method,
 		Body:     exampleJSON(c.Request),
 		response: exampleJSON(c.Answer),
-		Target:   strings.NewReplacer("{name}", name, "{key}", "reports/today", "{file}", "style.css").Replace(c.Path),
+		Target:   strings.NewReplacer("{name}", name, "{key}", "reports/today", "{file}", "style.css", "{traffic}", "waits").Replace(c.Path),
 	}
 	switch c.ID {
 	case "acquire", "lockState":
@@ -59,8 +59,8 @@ func (c Call) Example() Example {
 	case "mirror":
 		e.Target += "?prefix=jobs/"
 		e.curlFlags = " -N"
-	case "stream":
-		e.Headers = []string{"Connection", "Upgrade", "Upgrade", wire.StreamProtocol}
+	case "stream", "trunk":
+		e.Headers = []string{"Connection", "Upgrade", "Upgrade", c.Upgrade}
 	case "backup":
 		e.curlFlags = " -fo " + ExampleFile[1:] // write the answer to the file, whose name follows the @
 	case "restore":

@@ -28,6 +28,7 @@ func Parameters() []Parameter {
 		{"name", "path", "", aName, "The name of the lease, the node or the state."},
 		{"key", "path", "", aName, ""},
 		{"file", "path", "", aName, ""},
+		{"traffic", "path", "", `{"type":"string","enum":["ordinary","urgent","waits"]}`, "The kind of requests that the connection is for."},
 		{"consistency", "query", "", `{"type":"string","enum":["linearizable","stale"],"default":"linearizable"}`, "stale: answered by the node asked. Fencepost-Lag-Ms then says how old it may be."},
 		{"prefix", "query", "", `{"type":"string","maxLength":512}`, "Only leases and keys whose name begins so."},
 		{"after", "query", "", `{"type":"string","maxLength":514}`, "Only names after this one."},

@@ -17,11 +17,28 @@ type contextKey struct{}
 type state struct {
 	conn   net.Conn
 	opened time.Time
+	placed func() // see Placed; nil unless the connection is shared
 }
 
 // With returns a context that carries the connection. Use it as the ConnContext of an http.Server.
 func With(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, contextKey{}, &state{conn: c, opened: time.Now()})
+}
+
+// WithShared is like With, for one of the requests that use a connection at the same time. Placed calls placed.
+func WithShared(ctx context.Context, c net.Conn, placed func()) context.Context {
+	return context.WithValue(ctx, contextKey{}, &state{conn: c, placed: placed})
+}
+
+// IsShared reports whether other requests use a request's connection at the same time.
+func IsShared(ctx context.Context) bool { return stateOf(ctx).placed != nil }
+
+// Placed says that later requests can no longer overtake this one, or that it no longer matters. On a connection that
+// keeps its requests in order, the next one may then begin. Placed may be called repeatedly.
+func Placed(ctx context.Context) {
+	if placed := stateOf(ctx).placed; placed != nil {
+		placed()
+	}
 }
 
 // stateOf returns the state that With has stored in ctx, or an empty state if there is none.
@@ -38,8 +55,14 @@ func Opened(ctx context.Context) time.Time { return stateOf(ctx).opened }
 // Of returns a request's connection, or nil in tests that have none.
 func Of(ctx context.Context) net.Conn { return stateOf(ctx).conn }
 
-// TCP is like Of, but returns the connection underneath TLS and other wrappers.
-func TCP(ctx context.Context) net.Conn { return unwrap(Of(ctx)) }
+// Own returns the connection that may be closed to abort a request: the one underneath TLS and other wrappers. It
+// returns nil if the connection is shared.
+func Own(ctx context.Context) net.Conn {
+	if IsShared(ctx) {
+		return nil
+	}
+	return unwrap(Of(ctx))
+}
 
 func unwrap(c net.Conn) net.Conn {
 	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
@@ -50,4 +73,4 @@ func unwrap(c net.Conn) net.Conn {
 
 // Gone reports whether the client of a request has disconnected.
 // net/http takes milliseconds to cancel the context on a busy node, so Gone also asks the kernel (hangup.Closed).
-func Gone(ctx context.Context) bool { return ctx.Err() != nil || hangup.Closed(TCP(ctx)) }
+func Gone(ctx context.Context) bool { return ctx.Err() != nil || hangup.Closed(unwrap(Of(ctx))) }

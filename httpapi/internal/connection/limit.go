@@ -93,8 +93,9 @@ func (c *Pool) forget(conn net.Conn) {
 }
 
 // victim chooses the connection to close, from a host with the most connections: the one that has been idle longest,
-// or any one if none is idle. The caller holds the lock, and the Pool is not empty.
-func (c *Pool) victim() net.Conn {
+// or any one if none is idle. A hijacked connection carries many requests, so it goes last. The caller holds the lock,
+// and the Pool is not empty.
+func (c *Pool) victim() (victim net.Conn) {
 	most := slices.Max(slices.Collect(maps.Values(c.perHost)))
 	for e := c.idle.Front(); e != nil; e = e.Next() {
 		if conn := e.Value.(net.Conn); c.perHost[certs.HostOf(conn.RemoteAddr().String())] == most {
@@ -102,11 +103,15 @@ func (c *Pool) victim() net.Conn {
 		}
 	}
 	for conn := range c.elements { // all connections of those hosts are serving requests
-		if c.perHost[certs.HostOf(conn.RemoteAddr().String())] == most {
-			return conn
+		if c.perHost[certs.HostOf(conn.RemoteAddr().String())] != most {
+			continue
+		}
+		victim = conn
+		if !c.hijacked[conn] {
+			break
 		}
 	}
-	return nil // not reached: every host in perHost has a connection in elements
+	return victim
 }
 
 // markBusy takes a connection off the idle list, if it is on it. The caller holds the lock.

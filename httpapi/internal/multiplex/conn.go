@@ -23,9 +23,6 @@ import (
 // That last line is the farewell. It tells the client why the connection is closed, and that all operations without an
 // answer were not applied.
 
-// idleBytes is the most buffer space for answers that a connection keeps while it has nothing in flight.
-const idleBytes = 16 << 10
-
 // A conn is one connection of a Server. One goroutine reads its lines, and starts a worker for each operation. There
 // is no writing goroutine: a worker writes its own answer, or, if another worker is writing, queues it for that
 // worker.
@@ -35,13 +32,11 @@ type conn struct {
 	ctx    context.Context // the context of the connection's operations
 	cancel context.CancelCauseFunc
 
-	mu       sync.Mutex // guards what follows
-	freed    sync.Cond  // is signalled when units has decreased
-	units    int64      // the units in flight on this connection
-	out      []byte     // the answers that are queued for writing
-	outUnits int64      // the units of the operations whose answers are in out
-	spare    []byte     // the buffer of the previous write, which becomes the next out
-	writing  bool       // a worker is writing
+	outbox Outbox // the answers that are queued for writing
+
+	mu    sync.Mutex // guards what follows
+	freed sync.Cond  // is signalled when units has decreased
+	units int64      // the units in flight on this connection
 
 	writeDeadline time.Time // the socket's write deadline; only the goroutine that is writing uses it
 }
@@ -101,7 +96,7 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, disconnected bo
 		// to interrupt the read.
 		err := context.Cause(c.ctx)
 		if err == nil {
-			line, err = lines.ReadSlice('\n')
+			line, err = p.Read(lines)
 		}
 		switch {
 		case err == nil:
@@ -114,12 +109,15 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, disconnected bo
 		default:
 			return err, true
 		}
-		units := int64(1 + len(line)/UnitBytes)
+		units := Units(line)
 		c.awaitRoom(units)
 		p.Ready(c.ctx) // the protocol may also delay this line
 		run, err := c.accept(p, line)
 		if err != nil {
 			return err, false
+		}
+		if run == nil { // the line needs no answer
+			continue
 		}
 		c.mu.Lock()
 		c.count(units)
@@ -133,11 +131,11 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, disconnected bo
 func (c *conn) accept(p Protocol, line []byte) (run Operation, err error) {
 	c.server.starting <- struct{}{}
 	defer func() {
-		if run == nil { // Accept has failed or panicked; net/http recovers from a panic, so the Server lives on
+		if run == nil { // also if Accept has panicked: net/http recovers from that, so the Server lives on
 			<-c.server.starting
 		}
 	}()
-	return p.Accept(line)
+	return p.Accept(c.ctx, line)
 }
 
 // awaitRoom waits until the connection may put this many more units in flight. A connection with nothing in flight
@@ -147,7 +145,7 @@ func (c *conn) awaitRoom(units int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for s := c.server; c.units > 0; c.freed.Wait() {
-		if connUnits := c.units + units; connUnits <= ConnUnits && (s.units.Load()+units <= NodeUnits || connUnits <= NodeUnits/s.open.Load()) {
+		if connUnits := c.units + units; connUnits <= s.limits.ConnUnits && (s.units.Load()+units <= s.limits.NodeUnits || connUnits <= s.limits.NodeUnits/s.open.Load()) {
 			return
 		}
 	}
@@ -175,28 +173,20 @@ func (c *conn) count(units int64) {
 // answer queues the answer of an operation. Unless another worker is already writing, it then writes until the queue
 // is empty, including the answers that other workers add meanwhile.
 func (c *conn) answer(line []byte, units int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.out, c.outUnits = append(c.out, line...), c.outUnits+units
-	if c.writing {
+	if !c.outbox.Add(line, units) {
 		return
 	}
-	c.writing = true
-	for c.outUnits > 0 {
-		// Take the queued answers, and swap in the spare buffer, so that other workers can queue theirs during the
-		// write.
-		b, units := c.out, c.outUnits
-		c.out, c.outUnits, c.spare = c.spare[:0], 0, nil
-		c.mu.Unlock()
-		c.write(b)
+	idle := false
+	c.outbox.Flush(func(answers []byte, units int64) {
+		c.write(answers)
 		c.mu.Lock()
-		c.spare = b
+		defer c.mu.Unlock()
 		c.count(-units)
 		c.freed.Signal()
-	}
-	c.writing = false
-	if c.units == 0 && cap(c.out)+cap(c.spare) > idleBytes {
-		c.out, c.spare = nil, nil
+		idle = c.units == 0
+	})
+	if idle {
+		c.outbox.Trim()
 	}
 }
 

@@ -21,7 +21,7 @@ type echo struct {
 	panics   bool
 }
 
-func (e *echo) Accept(line []byte) (Operation, error) {
+func (e *echo) Accept(_ context.Context, line []byte) (Operation, error) {
 	e.accepted.Add(1)
 	line = bytes.Clone(line)
 	return func(ctx context.Context, b []byte) []byte {
@@ -35,6 +35,8 @@ func (e *echo) Accept(line []byte) (Operation, error) {
 		return append(b, line...)
 	}, nil
 }
+
+func (*echo) Read(r *bufio.Reader) ([]byte, error) { return r.ReadSlice('\n') }
 
 func (*echo) Ready(context.Context) {}
 
@@ -59,7 +61,7 @@ func connect(s *Server, e *echo, lines, size int) (peer net.Conn, ended <-chan e
 func TestP15_OperationsAndBytesInFlightAreBounded(t *testing.T) {
 	for size, want := range map[int]int64{10: ConnUnits, 3 * UnitBytes: ConnUnits / 4} {
 		synctest.Test(t, func(t *testing.T) {
-			s, e := NewServer(), &echo{proceed: make(chan struct{})}
+			s, e := NewServer(Limits{ConnUnits, NodeUnits}), &echo{proceed: make(chan struct{})}
 			defer s.Close()
 			peer, _ := connect(s, e, 2*ConnUnits, size)
 			defer peer.Close()
@@ -80,7 +82,7 @@ func TestP15_OperationsAndBytesInFlightAreBounded(t *testing.T) {
 
 func TestP15_GreedyConnectionsKeepNobodyOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, greedy, honest := NewServer(), &echo{}, &echo{}
+		s, greedy, honest := NewServer(Limits{ConnUnits, NodeUnits}), &echo{}, &echo{}
 		defer s.Close()
 		const count = NodeUnits/ConnUnits + 4
 		for range count {
@@ -100,7 +102,7 @@ func TestP15_GreedyConnectionsKeepNobodyOut(t *testing.T) {
 
 func TestP15_APeerThatDoesNotReadIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, e := NewServer(), &echo{proceed: make(chan struct{})}
+		s, e := NewServer(Limits{ConnUnits, NodeUnits}), &echo{proceed: make(chan struct{})}
 		defer s.Close()
 		close(e.proceed)
 		began := time.Now()
@@ -113,7 +115,7 @@ func TestP15_APeerThatDoesNotReadIsCutOff(t *testing.T) {
 
 func TestCloseAnswersWhatWasAcceptedAndWaitsForNoPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewServer()
+		s := NewServer(Limits{ConnUnits, NodeUnits})
 		reads, _ := connect(s, &echo{}, 1, 2)
 		connect(s, &echo{}, 1, 2)
 		got := make(chan []byte, 1)
@@ -128,7 +130,7 @@ func TestCloseAnswersWhatWasAcceptedAndWaitsForNoPeer(t *testing.T) {
 
 func TestP10_APanicBreaksItsConnectionWithoutAFarewell(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewServer()
+		s := NewServer(Limits{ConnUnits, NodeUnits})
 		defer s.Close()
 		peer, ended := connect(s, &echo{panics: true}, 1, 2)
 		if got, _ := io.ReadAll(peer); len(got) > 0 || !errors.Is(<-ended, ErrPanic) {

@@ -1,6 +1,7 @@
-// Package multiplex serves many operations on one connection; it is the transport of the API's streams. It reads one
-// line for each operation, runs the operations concurrently in worker goroutines, and writes their answers as they
-// finish, several in one write where it can. A Protocol gives the lines their meaning.
+// Package multiplex serves many operations on one connection; it is the transport of the API's streams, and of the
+// trunks between nodes. It reads one line for each operation, runs the operations concurrently in worker goroutines, and
+// writes their answers as they finish, several in one write where it can. A Protocol says where a line ends, and what it
+// means. On a trunk, a line is a binary frame.
 //
 // The package bounds the work in flight, which it measures in units: see UnitBytes.
 package multiplex
@@ -23,10 +24,7 @@ const (
 	// UnitBytes defines the unit of work in flight: an operation counts as one unit, plus one for every UnitBytes of
 	// its line. It is in flight until its answer has been written.
 	UnitBytes = wire.StreamUnitBytes
-	// ConnUnits is how many units may be in flight on one connection, and NodeUnits how many on all connections
-	// together. At either limit, the server stops reading the connection. Two exceptions keep a busy connection from
-	// starving the others: NodeUnits doesn't stop a connection that is within its even share of NodeUnits, and every
-	// connection may always run one operation.
+	// ConnUnits and NodeUnits are the Limits of streams.
 	//
 	// NodeUnits is a compromise. Each operation has a goroutine, whose stack the garbage collector scans, so a higher
 	// value slows a flooded node. With a lower value, the requests of distant clients would stay unread in their
@@ -50,6 +48,15 @@ const (
 	idleWorkers = 1024
 )
 
+// Units returns how many units the operation of a line counts as.
+func Units(line []byte) int64 { return int64(1 + len(line)/UnitBytes) }
+
+// Limits bound the work in flight. ConnUnits is how many units may be in flight on one connection, and NodeUnits how
+// many on all connections together. At either limit, the server stops reading the connection. Two exceptions keep a busy
+// connection from starving the others: NodeUnits doesn't stop a connection that is within its even share of NodeUnits,
+// and every connection may always run one operation.
+type Limits struct{ ConnUnits, NodeUnits int64 }
+
 // Serve returns these errors as the reason for closing a connection. It may also return an I/O error, or an error of
 // Protocol.Accept.
 var (
@@ -66,10 +73,14 @@ type Operation func(ctx context.Context, b []byte) []byte
 
 // A Protocol gives meaning to the lines of one connection. Only the connection's reading goroutine calls it.
 type Protocol interface {
+	// Read returns the next line, which is valid until the next call. It returns bufio.ErrBufferFull if the line is too
+	// long.
+	Read(r *bufio.Reader) ([]byte, error)
 	// Ready waits until the next line may be accepted, or ctx is done.
 	Ready(ctx context.Context)
-	// Accept parses a line, which is valid only during the call. An error closes the connection.
-	Accept(line []byte) (Operation, error)
+	// Accept parses a line, which is valid only during the call. An error closes the connection. The
+	// Operation is nil if the line needs no answer. ctx is the context that the Operation will get.
+	Accept(ctx context.Context, line []byte) (Operation, error)
 	// Farewell returns the connection's last line, which tells the client why the connection is being closed. It is
 	// sent after the answers of all accepted operations. ctx is cancelled when the Server is closed.
 	Farewell(ctx context.Context, why error) []byte
@@ -77,6 +88,8 @@ type Protocol interface {
 
 // A Server serves any number of connections. The caller must Close it.
 type Server struct {
+	limits Limits
+
 	units atomic.Int64 // the units in flight on all connections
 	open  atomic.Int64 // the number of open connections
 	idle  atomic.Int64 // the number of idle workers
@@ -99,8 +112,8 @@ type job struct {
 }
 
 // NewServer returns a new Server without connections.
-func NewServer() *Server {
-	s := &Server{work: make(chan job), starting: make(chan struct{}, MaxStarting), low: make(admission.LowTurn, 1)}
+func NewServer(limits Limits) *Server {
+	s := &Server{limits: limits, work: make(chan job), starting: make(chan struct{}, MaxStarting), low: make(admission.LowTurn, 1)}
 	s.life, s.end = context.WithCancel(context.Background())
 	return s
 }

@@ -21,7 +21,7 @@ type backlog struct {
 	now, most, begun int
 }
 
-func (l *backlog) Accept([]byte) (Operation, error) {
+func (l *backlog) Accept(context.Context, []byte) (Operation, error) {
 	l.mu.Lock()
 	l.now++
 	l.most = max(l.most, l.now)
@@ -40,7 +40,7 @@ func TestP15_FewOperationsWaitForTheProcessor(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
 		const connections, lines = 2 * MaxStarting, 200
-		s, l := NewServer(), &backlog{accept: make(chan struct{})}
+		s, l := NewServer(Limits{ConnUnits, NodeUnits}), &backlog{accept: make(chan struct{})}
 		defer s.Close()
 		for range connections {
 			peer, socket := net.Pipe()

@@ -129,6 +129,14 @@ func (c *Caller) RequireNodeOrAdmin() error {
 	return c.RequireAdmin()
 }
 
+// RequireNode checks that the caller is a node that asks for itself, if the cluster has permissions.
+func (c *Caller) RequireNode() error {
+	if c.unrestricted() {
+		return nil
+	}
+	return c.Deny("only a node of this cluster may do this")
+}
+
 // MayRelease checks that the caller may acquire the lease, or is an admin. Admins may release any lease, so that a
 // lease is not stuck when its principal is gone.
 func (c *Caller) MayRelease(name string) error {

@@ -31,6 +31,9 @@ func (n *Node) Status() cluster.Status {
 
 func (n *Node) Acquire(ctx context.Context, received time.Time, a *fsmpb.Acquire, options cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
 	r := n.Apply(&fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: a}})
+	if options.Placed != nil {
+		options.Placed()
+	}
 	if r.Outcome.Code != fsmpb.Code_CODE_QUEUED {
 		return r, nil
 	}

@@ -21,7 +21,7 @@ import (
 const workVariable = "FENCEPOST_TEST_SCHEMATHESIS"
 
 // leftOut are the calls that schemathesis.toml disables.
-var leftOut = []string{"join", "removeMember", "transfer", "restore", "watch", "mirror", "stream"}
+var leftOut = []string{"join", "removeMember", "transfer", "restore", "watch", "mirror", "stream", "trunk"}
 
 // Schemathesis makes up requests from the document, valid and invalid ones, and checks each answer against it.
 // It runs in a network namespace, so that nothing it makes up can reach another machine.

@@ -41,10 +41,11 @@ var layers = map[string][]string{
 	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm", "internal/yamlindent"},
 	"httpapi/internal/connection": {"cluster/certs", "cluster/datadir", "internal/hangup"},
 	"httpapi/internal/multiplex":  {"httpapi/internal/admission", "httpapi/wire"},
+	"httpapi/internal/trunk":      {"httpapi/internal/connection", "httpapi/internal/multiplex", "httpapi/internal/problem", "httpapi/wire"},
 	"httpapi/internal/problem":    {"httpapi/wire", "cluster"},
 	"httpapi/internal/admission":  {"httpapi/internal/problem", "httpapi/wire", "cluster"},
 	"httpapi/internal/document":   {"httpapi/internal/admission", "httpapi/internal/problem", "httpapi/wire"},
-	"httpapi/internal/forward":    {"internal/peers", "httpapi/internal/connection", "httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
+	"httpapi/internal/forward":    {"internal/peers", "httpapi/internal/trunk", "httpapi/internal/connection", "httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
 	"httpapi/internal/service":    {"httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
 	"httpapi/internal/terraform":  {"httpapi/internal/service", "httpapi/internal/document", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "fsm"}, // the cluster only through service
 	"httpapi/internal/past":       {"httpapi/internal/service", "httpapi/internal/problem", "httpapi/wire", "cluster", "fsm"},

@@ -114,7 +114,7 @@ func (d *description) operation(o call) object {
 		optional := o.ID == "transfer" || o.ID == "cancel" || o.ID == "putState"
 		made["requestBody"] = object{"required": !optional, "content": d.requestContent(o.Request)}
 	}
-	if o.Answer == nil && o.ID != "stream" { // the calls that only redirect to the web page
+	if o.Answer == nil && o.Upgrade == "" { // the calls that only redirect to the web page
 		made["responses"] = object{"307": object{"description": "To /ui/.", "headers": headersOf("307")}}
 		return made
 	}
@@ -131,9 +131,9 @@ func (d *description) operation(o call) object {
 	if o.Tag == "Terraform" && (o.Method == http.MethodGet || o.Method == http.MethodDelete) {
 		codes = append(codes, wire.CodeMethod)
 	}
-	if o.ID == "stream" {
+	if o.Upgrade != "" {
 		delete(responses, "200")
-		responses["101"] = object{"description": "The stream is open.", "headers": headersOf("101")}
+		responses["101"] = object{"description": "The " + o.ID + " is open.", "headers": headersOf("101")}
 	}
 	if o.ID == "getKey" {
 		responses["304"] = object{"description": "The key has a version that If-None-Match lists.", "headers": headersOf("304")}

@@ -64,7 +64,7 @@ func apiReference(src *source) (string, error) {
 func (p apiPage) index() {
 	// o.permission is the name of an action, such as Read, or of a function of httpapi that decides who may make the
 	// call. words translates the lower-cased names of those functions for the reader.
-	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "backingup", "backup, or admin", "lookingback", "read, or watch", "mirroring", "read and watch", "releasing", "acquire, or admin", "nodes", "a node, or admin")
+	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "backingup", "backup, or admin", "lookingback", "read, or watch", "mirroring", "read and watch", "releasing", "acquire, or admin", "onlynodes", "a node", "nodes", "a node, or admin")
 	punctuation := regexp.MustCompile(`[^a-z0-9-]`)
 	seen := map[string]int{}
 	p.Table("call", "purpose", "[permission](permissions.md#what-a-principal-may-do)")
