@@ -30,8 +30,10 @@ func isBaseline(contender string) bool { return strings.HasPrefix(contender, bas
 
 // These callers reach fencepost with a light HTTP client, and ZooKeeper with its usual one.
 const (
-	lightAtLeader = "light HTTP, 256 clients at the leader"
-	lightSpread   = "light HTTP, 256 clients over all nodes"
+	light           = "light HTTP"
+	lightAtLeader   = light + ", 256 clients at the leader"
+	lightSpread     = light + ", 256 clients over all nodes"
+	lightAtFollower = light + ", one client at a follower"
 )
 
 const (
@@ -101,12 +103,18 @@ func mirrorScenarios(duration time.Duration) []scenario {
 	return scenarios
 }
 
-func lightScenarios(callers string, duration time.Duration) []scenario {
+func lightScenarios(duration time.Duration) []scenario {
 	var scenarios []scenario
-	for _, work := range []load.Work{load.Write, load.AcquireRelease} {
-		turn := load.Turn{Work: work, Callers: 256, Clients: 256, Duration: duration}
-		scenarios = append(scenarios, scenario{golang, callers, turn, []string{ours, zooKeeper, baseline}, fewerRounds})
+	add := func(callers string, clients, rounds int, variants ...string) {
+		contenders := slices.Concat([]string{ours, zooKeeper, baseline}, variants)
+		for _, work := range []load.Work{load.Write, load.AcquireRelease} {
+			turn := load.Turn{Work: work, Callers: clients, Clients: clients, Duration: duration}
+			scenarios = append(scenarios, scenario{golang, callers, turn, contenders, rounds})
+		}
 	}
+	add(lightAtLeader, 256, fewerRounds)
+	add(lightSpread, 256, fewerRounds, oursTLS, baselineTLS)
+	add(lightAtFollower, 1, fullRounds)
 	return scenarios
 }
 
@@ -163,8 +171,7 @@ func chooseScenarios(o options) ([]scenario, error) {
 		goScenarios(o.turn),
 		holdingScenarios(o.turn),
 		mirrorScenarios(o.turn),
-		lightScenarios(lightAtLeader, o.turn),
-		lightScenarios(lightSpread, o.turn),
+		lightScenarios(o.turn),
 		programScenarios(python, "thread", kazoo, o.turn),
 		programScenarios(typeScript, "task", etcd3, o.turn),
 		programScenarios(java, "thread", curator, o.turn),

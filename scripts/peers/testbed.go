@@ -62,8 +62,11 @@ func (b *testbed) runner(ctx context.Context, s scenario, contender string) (run
 		return nil, err
 	}
 	service := withClient(c, s, contender)
-	if s.callers == lightSpread {
+	switch s.callers {
+	case lightSpread:
 		service = &systems.Spread{Service: service, Addresses: c.Addresses()}
+	case lightAtFollower:
+		service = systems.AtFollower{Service: service, Addresses: c.Addresses()}
 	}
 	return goRunner(service), nil
 }
@@ -74,7 +77,7 @@ func withClient(c cluster, s scenario, contender string) load.Service {
 	switch {
 	case contender == oursHTTP || contender == baselineHTTP:
 		return systems.PlainHTTP{Fencepost: fencepost}
-	case isFencepost && (s.callers == lightAtLeader || s.callers == lightSpread):
+	case isFencepost && strings.HasPrefix(s.callers, light):
 		return systems.LightHTTP{Fencepost: fencepost}
 	}
 	return c

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,19 +24,29 @@ import (
 type LightHTTP struct{ *Fencepost }
 
 // Connect returns a client that stays at this node, and never retries. Its calls end with this context.
-func (LightHTTP) Connect(ctx context.Context, url string) (load.Client, error) {
-	host := strings.TrimPrefix(url, "http://")
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", host)
+func (l LightHTTP) Connect(ctx context.Context, url string) (load.Client, error) {
+	_, host, _ := strings.Cut(url, "://")
+	conn, err := l.dial(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
-	return &lightClient{Closer: conn, host: host, in: bufio.NewReader(conn), out: bufio.NewWriter(conn)}, nil
+	return &lightClient{Closer: conn, host: host, bearerToken: l.token, in: bufio.NewReader(conn), out: bufio.NewWriter(conn)}, nil
+}
+
+// dial also completes the TLS handshake, so that no measured call includes it.
+func (l LightHTTP) dial(ctx context.Context, host string) (net.Conn, error) {
+	if l.cluster.TLS == nil {
+		return new(net.Dialer).DialContext(ctx, "tcp", host)
+	}
+	dialer := tls.Dialer{Config: l.cluster.TLS}
+	return dialer.DialContext(ctx, "tcp", host)
 }
 
 type lightClient struct {
 	io.Closer
-	host string
+	host        string
+	bearerToken string // empty without permissions
 
 	mu   sync.Mutex // guards the fields below for a whole call, because the connection carries one at a time
 	in   *bufio.Reader
@@ -43,11 +54,14 @@ type lightClient struct {
 	lane wire.Lane
 }
 
-// call returns the body of a successful answer. A token of 0 is not sent.
+// call returns the body of a successful answer. A fencing token of 0 is not sent.
 func (c *lightClient) call(method, path string, token uint64, body []byte) ([]byte, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fmt.Fprintf(c.out, "%s %s HTTP/1.1\r\nHost: %s\r\n", method, path, c.host)
+	if c.bearerToken != "" {
+		fmt.Fprintf(c.out, "Authorization: Bearer %s\r\n", c.bearerToken)
+	}
 	if token != 0 {
 		fmt.Fprintf(c.out, "Fencing-Token: %d\r\n", token)
 	}
