@@ -33,7 +33,7 @@ func withBurstFollower(t *testing.T, run func(t *testing.T, f *burstFollower)) {
 	bubble.Test(t, func(t *testing.T) {
 		f := new(burstFollower)
 		listener := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
-		leader := NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		handler, _ := asLeader(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, "/renew") {
 				answersAfter(2*time.Millisecond).ServeHTTP(w, r)
 				return
@@ -42,6 +42,7 @@ func withBurstFollower(t *testing.T, run func(t *testing.T, f *burstFollower)) {
 			io.Copy(io.Discard, r.Body)
 			<-r.Context().Done()
 		}))
+		leader := NewServer(handler)
 		go leader.Serve(listener)
 		defer leader.Close()
 
@@ -61,6 +62,8 @@ func withBurstFollower(t *testing.T, run func(t *testing.T, f *burstFollower)) {
 		node.status.LeaderURL = "http://n1.test"
 		f.Handler = New(node, Options{Peers: f})
 		defer f.Close()
+		openTrunks(t, f)
+		f.dials.Store(0)
 		run(t, f)
 	})
 }
@@ -81,6 +84,7 @@ func (f *burstFollower) renew(t *testing.T) time.Duration {
 }
 
 func TestP7_ABurstOfForwardedRenewalsNeedsFewConnections(t *testing.T) {
+	alsoOnTrunks(t, TestP7_ABurstOfForwardedRenewalsNeedsFewConnections)
 	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
 		var burst sync.WaitGroup
 		for range 100 {
@@ -95,6 +99,7 @@ func TestP7_ABurstOfForwardedRenewalsNeedsFewConnections(t *testing.T) {
 }
 
 func TestP7_AForwardedRenewalDoesNotWaitBehindWaiters(t *testing.T) {
+	alsoOnTrunks(t, TestP7_AForwardedRenewalDoesNotWaitBehindWaiters)
 	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
 		const waiters = 30
 		f.renew(t)
@@ -108,9 +113,11 @@ func TestP7_AForwardedRenewalDoesNotWaitBehindWaiters(t *testing.T) {
 		if got := f.renew(t); got != 2*time.Millisecond {
 			t.Errorf("the renewal took %s, want the leader's 2ms", got)
 		}
-		time.Sleep(5 * time.Millisecond) // a wait that was held up would lose its place to later ones (P12)
+		// A wait that was held up would lose its place to later ones (P12). Two dials have time: the refused trunk's,
+		// and then those of all waits at once.
+		time.Sleep(10 * time.Millisecond)
 		if got := f.waits.Load(); got != waiters {
-			t.Errorf("%d waits have reached the leader after one dial's time, want %d", got, waiters)
+			t.Errorf("%d waits have reached the leader after two dials' time, want %d", got, waiters)
 		}
 		leave()
 		waiting.Wait()
@@ -119,10 +126,10 @@ func TestP7_AForwardedRenewalDoesNotWaitBehindWaiters(t *testing.T) {
 
 func TestP7_AForwardedRenewalDoesNotWaitBehindDeadDials(t *testing.T) {
 	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
-		const dead = 6
+		const dead = 7 // one is that of the trunk
 		f.deadDials.Store(dead)
 		var stuck sync.WaitGroup
-		for range dead {
+		for range dead - 1 {
 			stuck.Go(func() { f.renew(t) }) // they get the connection that the next one makes
 		}
 		time.Sleep(110 * time.Millisecond)
@@ -134,6 +141,7 @@ func TestP7_AForwardedRenewalDoesNotWaitBehindDeadDials(t *testing.T) {
 			t.Errorf("the renewal took %s, want at most 100ms", got)
 		}
 		stuck.Wait()
+		time.Sleep(time.Minute) // the trunk's dial is given up
 	})
 }
 
@@ -149,8 +157,8 @@ func TestALeaderThatHangsGetsFewDials(t *testing.T) {
 		}
 		burst.Wait()
 		time.Sleep(time.Minute)
-		if got := f.dials.Load(); got > 20 {
-			t.Errorf("the follower has dialled %d times in half a second, want at most 20", got)
+		if got := f.dials.Load(); got > 21 { // one is the trunk's
+			t.Errorf("the follower has dialled %d times in half a second, want at most 21", got)
 		}
 	})
 }

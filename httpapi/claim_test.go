@@ -24,6 +24,7 @@ func grantsToClaim(p *pair) (acquired *fsmpb.Acquire) {
 // A follower claims a grant before it tells its client, if the leader wants it to; and tells
 // nothing of a lease that the leader may cancel.
 func TestP12_AForwardedGrantIsClaimedFirst(t *testing.T) {
+	alsoOnTrunks(t, TestP12_AForwardedGrantIsClaimedFirst)
 	for _, kept := range []bool{true, false} {
 		p := newPair(t)
 		acquired := grantsToClaim(p)
@@ -52,18 +53,17 @@ func TestP12_AForwardedGrantIsClaimedFirst(t *testing.T) {
 // A client that leaves while its lease is being claimed is told nothing, so the claim is
 // taken back.
 func TestP12_AClaimForAClientThatLeftIsTakenBack(t *testing.T) {
+	alsoOnTrunks(t, TestP12_AClaimForAClientThatLeftIsTakenBack)
 	p := newPair(t)
 	grantsToClaim(p)
 	ctx, leave := context.WithCancel(t.Context())
 	var taken []uint64
 	p.leader.onClaim = func(*fsmpb.Acquire, uint64) bool { leave(); return true }
 	p.leader.onUnclaim = func(_ *fsmpb.Acquire, attempt uint64) { taken = append(taken, attempt) }
-	h := New(p.follower, Options{})
-	defer h.Close()
 	r := httptest.NewRequestWithContext(ctx, "POST", "/v1/leases/l/acquire", strings.NewReader(acquireBody))
 	r.Header.Set("Content-Type", "application/json")
 	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
+	p.atFollower.ServeHTTP(w, r)
 	if w.Code != 504 || len(taken) != 1 || taken[0] != 3 {
 		t.Errorf("answered %d, taken back: %v", w.Code, taken)
 	}

@@ -5,6 +5,7 @@ import "testing"
 // A Connection header tells who forwards a request to drop the headers that it names.
 // What decides the request is never dropped: such a request is refused, by every node.
 func TestP10_AConnectionHeaderDropsNoCondition(t *testing.T) {
+	alsoOnTrunks(t, TestP10_AConnectionHeaderDropsNoCondition)
 	p := newPair(t)
 	token := token10(p.do("POST", "/v1/leases/l/acquire", acquireBody).is(200, "").number("token"))
 	p.do("PUT", "/v1/kv/k", "old", "Fencing-Token", token).is(200, "")

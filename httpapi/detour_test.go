@@ -23,6 +23,7 @@ import (
 // detourNode is a node with a listener, which counts the acquires that it gets.
 type detourNode struct {
 	*memory
+	handler  *Handler
 	url      string
 	acquires atomic.Int32
 	before   func(*http.Request) // sees each request first
@@ -88,7 +89,8 @@ func newDetourCluster(t *testing.T) *detourCluster {
 		n := &detourNode{memory: newMemory(name), before: func(*http.Request) {}}
 		h := New(n, Options{Nodes: nodes, Peers: runMonitor(t, n, nodes, c.peerURLs)})
 		t.Cleanup(h.Close)
-		n.url, _ = serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n.handler = h
+		n.url, _ = serveLeader(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, "/acquire") {
 				n.acquires.Add(1)
 			}
@@ -107,6 +109,7 @@ func newDetourCluster(t *testing.T) *detourCluster {
 	c.head.follows(c.head.url)
 	c.peer.follows(c.head.url)
 	c.cutOff.follows("")
+	openTrunks(t, c.peer.handler) // as a relay, it passes requests on by them
 	c.pair = &pair{t: t, leader: c.head.memory, followerURL: c.cutOff.url, spec: loadSpec(t)}
 	return c
 }
@@ -125,14 +128,18 @@ func (c *detourCluster) acquire(headers ...string) *answer {
 
 // Its own reading of the cluster clock is too old for a key.
 func TestANodeWithoutALeaderForwardsLongAfterItLostIt(t *testing.T) {
+	alsoOnTrunks(t, TestANodeWithoutALeaderForwardsLongAfterItLostIt)
 	c := newDetourCluster(t)
 	c.head.pass(3_600_000)
+	c.called.Store(true)
+	openTrunks(t, c.cutOff.handler)
 	if got := c.acquire().is(200, "").header.Get(wire.HeaderNode); got != "n1" {
 		t.Errorf("answered by %s, want the leader", got)
 	}
 }
 
 func TestANodeThatCannotReachItsLeaderUsesARelay(t *testing.T) {
+	alsoOnTrunks(t, TestANodeThatCannotReachItsLeaderUsesARelay)
 	c := newDetourCluster(t)
 	c.cutOff.follows(c.head.url)
 	c.leaderRefuses.Store(true)
@@ -144,6 +151,7 @@ func TestANodeThatCannotReachItsLeaderUsesARelay(t *testing.T) {
 
 // Only the node that sees the client claims. A released relay knows no relaying, and claims for it.
 func TestP12_AGrantIsClaimedThroughARelay(t *testing.T) {
+	alsoOnTrunks(t, TestP12_AGrantIsClaimedThroughARelay)
 	for name, tt := range map[string]struct {
 		released, kept bool
 		status         int

@@ -27,7 +27,11 @@ func followerOf(leaderURL string) *memory {
 func TestAFailureNamesTheLeaderThatWasElectedMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		follower := followerOf("http://n1")
-		h := New(follower, Options{Nodes: leaderFunc(func(*http.Request) { follower.status.LeaderURL = "http://n3" })})
+		h := New(follower, Options{Nodes: leaderFunc(func(r *http.Request) {
+			if r.Method == http.MethodPost { // and not the request for a trunk
+				follower.status.LeaderURL = "http://n3"
+			}
+		})})
 		defer h.Close()
 		w := serveOn(t.Context(), h, "POST", "http://n2/v1/renew", batchOfOne)
 		if got := w.Header().Get(wire.HeaderLeader); w.Code != http.StatusServiceUnavailable || got != "http://n3" {

@@ -23,6 +23,7 @@ import (
 func withFormerLeader(t *testing.T, successorURL string, successor http.Handler, run func(t *testing.T, h *Handler)) {
 	bubble.Test(t, func(t *testing.T) {
 		listener := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+		successor, _ := asLeader(t, successor)
 		server := NewServer(successor)
 		go server.Serve(listener)
 		defer server.Close()
@@ -61,6 +62,7 @@ func serveOn(ctx context.Context, h *Handler, method, url, body string, header .
 const batchOfOne = `{"leases":[{"name":"l","token":1}]}`
 
 func TestP7_AFormerLeaderServesABurstOfRenewals(t *testing.T) {
+	alsoOnTrunks(t, TestP7_AFormerLeaderServesABurstOfRenewals)
 	for name, tt := range map[string]struct{ url, body, canWait string }{
 		"plain holders":         {url: "http://n2/v1/leases/l/renew", body: `{"token":1}`},
 		"plain batches":         {url: "http://n2/v1/renew", body: batchOfOne},

@@ -28,6 +28,7 @@ type pair struct {
 	followerURL      string
 	spec             *spec
 	stopLeader       func()
+	atFollower       *Handler
 
 	mu   sync.Mutex // guards seen
 	seen []*http.Request
@@ -42,7 +43,7 @@ func newPairOf(t *testing.T, s *spec) *pair {
 	t.Helper()
 	p := &pair{t: t, leader: newMemory("n1"), follower: newMemory("n2"), spec: s}
 	handler := New(p.leader, Options{})
-	p.leaderURL, p.stopLeader = serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	p.leaderURL, p.stopLeader = serveLeader(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.mu.Lock()
 		p.seen = append(p.seen, r)
 		p.mu.Unlock()
@@ -53,7 +54,27 @@ func newPairOf(t *testing.T, s *spec) *pair {
 	h := New(p.follower, Options{})
 	p.followerURL, _ = serve(t, h)
 	t.Cleanup(h.Close)
+	p.atFollower = h
+	openTrunks(t, h)
 	return p
+}
+
+// serveLeader is serve for a leader. Its stop also closes the trunks, which net/http leaves open.
+func serveLeader(t *testing.T, h http.Handler) (url string, stop func()) {
+	t.Helper()
+	leader, closeTrunks := asLeader(t, h)
+	url, stopServer := serve(t, leader)
+	return url, func() {
+		stopServer()
+		closeTrunks()
+	}
+}
+
+// replaceLeader makes the follower take a new server with this handler for the leader.
+func (p *pair) replaceLeader(h http.Handler) {
+	url, _ := serveLeader(p.t, h)
+	p.leadTo(url)
+	openTrunks(p.t, p.atFollower)
 }
 
 // leadTo makes the follower take that URL for the leader's.
@@ -113,6 +134,7 @@ func (p *pair) last() *http.Request {
 const acquireBody = `{"holder":"h"}`
 
 func TestAFollowerForwards(t *testing.T) {
+	alsoOnTrunks(t, TestAFollowerForwards)
 	p := newPair(t)
 	got := p.do("POST", "/v1/leases/a%2fb/c|d/acquire", acquireBody, "X-Request-Id", "rid", "X-Other", "1").is(200, "").has("name", "a/b/c|d")
 	if node := got.header.Get("Fencepost-Node"); node != "n1" {
@@ -167,6 +189,7 @@ func TestAFollowerForwards(t *testing.T) {
 
 // The leader learns from the key itself how long it has to be remembered.
 func TestWhoMadeTheKeyIsPassedOn(t *testing.T) {
+	alsoOnTrunks(t, TestWhoMadeTheKeyIsPassedOn)
 	p := newPair(t)
 	var got *fsmpb.Request
 	p.leader.onAcquire = func(c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
@@ -200,6 +223,7 @@ func TestP11_AKeyOfOnesOwnDoesNotExpire(t *testing.T) {
 // A PUT without a key loses its answer, somebody writes a newer value, and the client
 // follows the advice of the 504: whenever it does, the newer value stays.
 func TestP11_RepetitionWithTheKeyOfA504(t *testing.T) {
+	alsoOnTrunks(t, TestP11_RepetitionWithTheKeyOfA504)
 	p := newPair(t)
 	token := token10(p.do("POST", "/v1/leases/l/acquire", `{"holder":"h","ttl_ms":3600000}`).number("token"))
 	put := func(value string, headers ...string) *answer {
@@ -232,6 +256,7 @@ func TestP11_RepetitionWithTheKeyOfA504(t *testing.T) {
 // P10: a request without a key that takes too long to get to the log, or whose node is far
 // behind, was surely not applied. Its client has sent no key that could have expired.
 func TestP10_AKeyThatExpiredBeforeTheFirstAttempt(t *testing.T) {
+	alsoOnTrunks(t, TestP10_AKeyThatExpiredBeforeTheFirstAttempt)
 	p := newPair(t)
 	p.leader.pass(60_000) // of which the follower has not heard
 	p.do("POST", "/v1/leases/l/acquire", acquireBody).is(503, "overloaded")
@@ -241,6 +266,7 @@ func TestP10_AKeyThatExpiredBeforeTheFirstAttempt(t *testing.T) {
 }
 
 func TestARequestIsForwardedOnce(t *testing.T) {
+	alsoOnTrunks(t, TestARequestIsForwardedOnce)
 	p := newPair(t)
 	p.leader.status.IsLeader = false
 	p.leader.status.LeaderURL = p.followerURL // each takes the other for the leader
@@ -286,6 +312,7 @@ func TestRedirectsKeepPathAndQuery(t *testing.T) {
 }
 
 func TestALeaderThatCannotBeReachedIs503(t *testing.T) {
+	alsoOnTrunks(t, TestALeaderThatCannotBeReachedIs503)
 	p := newPair(t)
 	p.do("GET", "/v1/leases/l", "").is(404, "not_found") // leaves an idle connection
 	p.stopLeader()
@@ -309,40 +336,28 @@ func TestALeaderThatCannotBeReachedIs503(t *testing.T) {
 
 // cutter takes connections, reads requests, and answers the first so many; the
 // next one is read whole and then cut, and the listener closed first, so that a
-// second try would be refused.
+// second try would be refused. It refuses trunks, whose cuts package trunk tests.
 func cutter(t *testing.T, answered int, partial string) (url string) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		conn, err := l.Accept()
+	var requests atomic.Int32
+	var stop func()
+	url, stop = serveLeader(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		if int(requests.Add(1)) <= answered {
+			w.Header().Set(wire.HeaderNode, "n1")
+			w.WriteHeader(http.StatusNotFound)
+			return
+		}
+		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
+			t.Error(err)
 			return
 		}
 		defer conn.Close()
-		defer l.Close()
-		r := bufio.NewReader(conn)
-		for i := 0; ; i++ {
-			req, err := http.ReadRequest(r)
-			if err != nil {
-				return
-			}
-			io.Copy(io.Discard, req.Body)
-			if i == answered {
-				l.Close()
-				io.WriteString(conn, partial)
-				return
-			}
-			body := `{"type":"about:blank","title":"t","status":404,"code":"not_found"}`
-			fmt.Fprintf(conn, "HTTP/1.1 404 Not Found\r\nContent-Type: application/problem+json\r\nFencepost-Node: n1\r\nFencepost-Index: 1\r\nX-Request-Id: x\r\nCache-Control: no-store\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
-		}
-	}()
-	t.Cleanup(func() { l.Close(); <-done })
-	return "http://" + l.Addr().String()
+		stop()
+		io.WriteString(conn, partial)
+	}))
+	return url
 }
 
 // P10: from the moment that a request may have been sent, its outcome is
@@ -394,15 +409,16 @@ func (p *pair) raw404(path string) {
 
 // Somebody else listens at the leader's address.
 func TestAStrangerAtTheLeadersAddress(t *testing.T) {
+	alsoOnTrunks(t, TestAStrangerAtTheLeadersAddress)
 	p := newPair(t)
-	url, _ := serve(t, http.NotFoundHandler())
-	p.leadTo(url)
+	p.replaceLeader(http.NotFoundHandler())
 	p.do("POST", "/v1/leases/l/acquire", acquireBody).is(504, "outcome_unknown")
 	p.do("GET", "/v1/leases/l", "").is(503, "no_leader")
 }
 
 // The leader has moved, and the leader of another cluster has its address.
 func TestP10_AnotherClusterAtTheLeadersAddress(t *testing.T) {
+	alsoOnTrunks(t, TestP10_AnotherClusterAtTheLeadersAddress)
 	p := newPair(t)
 	p.leader.status.ClusterID = "another"
 	p.do("POST", "/v1/leases/l/acquire", acquireBody).is(503, "no_leader")
@@ -414,15 +430,15 @@ func TestP10_AnotherClusterAtTheLeadersAddress(t *testing.T) {
 
 // A client that leaves ends the work at the leader too.
 func TestAClientThatLeavesIsNotWaitedFor(t *testing.T) {
+	alsoOnTrunks(t, TestAClientThatLeavesIsNotWaitedFor)
 	p := newPair(t)
 	entered, left := make(chan struct{}), make(chan struct{})
-	url, _ := serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	p.replaceLeader(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		close(entered)
 		<-r.Context().Done()
 		close(left)
 	}))
-	p.leadTo(url)
 	ctx, cancel := context.WithCancel(context.Background())
 	req, err := http.NewRequestWithContext(ctx, "POST", p.followerURL+"/v1/leases/l/acquire", strings.NewReader(acquireBody))
 	if err != nil {
@@ -445,11 +461,12 @@ func TestAClientThatLeavesIsNotWaitedFor(t *testing.T) {
 // The transport repeats what it sent on a connection that broke; that the leader
 // did not accept the repetition does not speak of what it got before (P10).
 func TestP10_ARepeatedForwardIsUnknown(t *testing.T) {
+	alsoOnTrunks(t, TestP10_ARepeatedForwardIsUnknown)
 	p := newPair(t)
 	handler := New(p.leader, Options{})
 	t.Cleanup(handler.Close)
 	var deletes atomic.Int32
-	url, _ := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	p.replaceLeader(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Method != http.MethodDelete:
 			handler.ServeHTTP(w, r)
@@ -460,11 +477,14 @@ func TestP10_ARepeatedForwardIsUnknown(t *testing.T) {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}))
-	p.leadTo(url)
 	token := p.do("POST", "/v1/leases/a/acquire", `{"holder":"h"}`).is(200, "").number("token") // which leaves a connection
 	p.do("DELETE", "/v1/kv/k", "", "Fencing-Token", fmt.Sprint(token)).is(504, "outcome_unknown")
-	if deletes.Load() != 2 { // without a body, which the transport could not repeat
-		t.Errorf("the leader got the request %d times, want twice", deletes.Load())
+	want := int32(2) // without a body, which the transport could not repeat
+	if onTrunks(t) { // a trunk repeats no change
+		want = 1
+	}
+	if deletes.Load() != want {
+		t.Errorf("the leader got the request %d times, want %d", deletes.Load(), want)
 	}
 }
 

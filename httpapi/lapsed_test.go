@@ -102,6 +102,7 @@ func TestWhatIsOpenEndsWithItsClientCertificate(t *testing.T) {
 }
 
 func TestAForwardedWaitEndsWithItsClientCertificate(t *testing.T) {
+	alsoOnTrunks(t, TestAForwardedWaitEndsWithItsClientCertificate)
 	for _, how := range []string{"dropped", "expired"} {
 		inFakeTime(t, answersAfter(0), func(t *testing.T, f *follower) {
 			c := newCertified(t)

@@ -4,6 +4,7 @@ import "testing"
 
 // A script that forgets to check the status must find no token with which it could write.
 func TestTheLoserOfAnAcquireGetsNoToken(t *testing.T) {
+	alsoOnTrunks(t, TestTheLoserOfAnAcquireGetsNoToken)
 	const loser = `{"holder":"loser"}`
 	check := func(how string, got *answer, holderToken uint64) {
 		t.Helper()

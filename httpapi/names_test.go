@@ -28,6 +28,7 @@ func TestP15_NamesThatAHeaderCannotCarry(t *testing.T) {
 
 // All other names come back from a header byte for byte: non-ASCII as UTF-8.
 func TestP15_NamesSurviveAHeader(t *testing.T) {
+	alsoOnTrunks(t, TestP15_NamesSurviveAHeader)
 	p := newPair(t)
 	for _, name := range []string{"a b", "job /a", "a,b", `"a"`, "a;b=c", "a: b", "é", "日本", "\u00a0a\u00a0", "\u2003", "\ufeffa", "%20a%20", "=?utf-8?q?a?="} {
 		token := p.do("POST", "/v1/leases/"+escapeAll(name)+"/acquire", acquireBody).is(200, "").has("name", name).number("token")

@@ -36,6 +36,7 @@ func TestConditionalReads(t *testing.T) {
 }
 
 func TestAFollowerPassesOnNotModified(t *testing.T) {
+	alsoOnTrunks(t, TestAFollowerPassesOnNotModified)
 	t.Parallel()
 	p := newPair(t)
 	token := token10(p.do("POST", "/v1/leases/l/acquire", `{"holder":"h"}`).is(200, "").number("token"))

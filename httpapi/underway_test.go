@@ -65,6 +65,7 @@ func inFakeTime(t *testing.T, leader http.Handler, run func(t *testing.T, f *fol
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		p := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+		leader, _ := asLeader(t, leader)
 		server := NewServer(leader)
 		served := make(chan error, 1)
 		go func() { served <- server.Serve(p) }()
@@ -74,6 +75,7 @@ func inFakeTime(t *testing.T, leader http.Handler, run func(t *testing.T, f *fol
 		nodes := peers.NewTransport(nil, time.Second)
 		nodes.DialContext = p.dial
 		f.Handler = New(f.node, Options{Nodes: nodes})
+		openTrunks(t, f)
 		run(t, f)
 		f.Close()
 		server.Close()
@@ -118,6 +120,7 @@ func answersAfter(d time.Duration) http.Handler {
 // A leader has 30 s to answer, and as much longer as the request asks to be kept
 // waiting. What was sent and not answered is unknown (P10).
 func TestP10_ALeaderHasTimeToAnswer(t *testing.T) {
+	alsoOnTrunks(t, TestP10_ALeaderHasTimeToAnswer)
 	const long = 5 * time.Minute
 	for _, tt := range []struct {
 		takes, patience time.Duration
@@ -161,6 +164,7 @@ func TestALongAnswerIsNotCut(t *testing.T) {
 // Requests that wait at a leader which is none any more, or through a node that
 // is closed, end at once, and as unknown.
 func TestP10_WaitingRequestsEndWithTheirLeader(t *testing.T) {
+	alsoOnTrunks(t, TestP10_WaitingRequestsEndWithTheirLeader)
 	for name, end := range map[string]func(f *follower){
 		"another leads": func(f *follower) { f.leadTo("http://n3.test") },
 		"none is known": func(f *follower) { f.leadTo("") },
@@ -199,6 +203,7 @@ func (p patient) Acquire(ctx context.Context, _ time.Time, _ *fsmpb.Acquire, _ c
 // When clients leave, the leader hears of each at once, in no time by the clock
 // of the test, and nothing is left at the node between.
 func TestTheLeaderHearsThatClientsLeave(t *testing.T) {
+	alsoOnTrunks(t, TestTheLeaderHearsThatClientsLeave)
 	const clients = 16 // admitted at once, also on one processor
 	for _, patience := range []time.Duration{0, 5 * time.Minute} {
 		leader := &patient{memory: newMemory("n1")}
@@ -230,17 +235,19 @@ func TestTheLeaderHearsThatClientsLeave(t *testing.T) {
 
 // The same over sockets, with real clients that hang up; no goroutine is left.
 func TestClientsThatHangUpLeaveNothingBehind(t *testing.T) {
+	alsoOnTrunks(t, TestClientsThatHangUpLeaveNothingBehind)
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	const clients = 50
 	leader := patient{newMemory("n1"), make(chan struct{}), make(chan struct{}, clients)}
 	leaderHandler := New(leader, Options{})
 	defer leaderHandler.Close()
-	leaderURL, stopLeader := serve(t, leaderHandler)
+	leaderURL, stopLeader := serveLeader(t, leaderHandler)
 	defer stopLeader()
 	node := newMemory("n2")
 	node.status.IsLeader, node.status.LeaderURL = false, leaderURL
 	h := New(node, Options{})
 	defer h.Close()
+	openTrunks(t, h)
 	url, stop := serve(t, h)
 	defer stop()
 

@@ -110,6 +110,29 @@ func TestOverloadMakesNoLeaderUnreachable(t *testing.T) {
 	}
 }
 
+func TestDerivedConnectionsAreDroppedWithTheOthers(t *testing.T) {
+	answers := "n1"
+	describe := func(string) *Status { return statusOf(answers) }
+	c := NewClient(&fakeNetwork{describe: describe}, nil, nil, time.Minute)
+	var built []*fakeNetwork
+	derived := c.Derive(func(http.RoundTripper) http.RoundTripper {
+		built = append(built, &fakeNetwork{describe: describe})
+		return built[len(built)-1]
+	})
+	for _, answers = range []string{"n1", "n1", "n2", "n2"} {
+		r := httptest.NewRequest(http.MethodGet, "http://n1/v1/kv/k", nil)
+		r.Header.Set(wire.HeaderForwarded, "n3")
+		resp, err := derived.RoundTrip(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+	}
+	if len(built) != 2 || built[0].redials.Load() != 1 || built[1].redials.Load() != 0 {
+		t.Errorf("%d transports were built, and the first was closed %d times", len(built), built[0].redials.Load())
+	}
+}
+
 func TestConnectionsThatLeadToTheWrongNodeAreDropped(t *testing.T) {
 	answers := "n1"
 	network := &fakeNetwork{describe: func(string) *Status { return statusOf(answers) }}

@@ -52,3 +52,26 @@ func (c *hostConn) Close() error {
 	*c.all = append(*c.all, c)
 	return nil
 }
+
+// A trunk carries many requests, so those with a connection of their own go first.
+func TestAHijackedConnectionIsClosedLast(t *testing.T) {
+	const size = 50
+	all := NewPool(size)
+	var closed []*hostConn
+	var own *hostConn
+	for i := range size {
+		c := open(all, "192.0.2.7", &closed)
+		all.Serving(c)
+		if i == 0 {
+			own = c
+		} else {
+			all.Changed(c, http.StateHijacked)
+		}
+	}
+	open(all, "10.0.0.1", &closed)
+	all.Changed(own, http.StateClosed)
+	open(all, "10.0.0.2", &closed)
+	if len(closed) != 2 || closed[0] != own || closed[1].host != own.host {
+		t.Errorf("closed: %v", closed)
+	}
+}
