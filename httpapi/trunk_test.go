@@ -345,13 +345,19 @@ func TestARotationLeadsToNewTrunksAndFailsNoRequest(t *testing.T) {
 	})
 }
 
+// onPlaced stands in for a trunk.
+type onPlaced func()
+
+func (f onPlaced) Placed() { f() }
+func (onPlaced) CatchUp()  {}
+
 // placedAfter serves a wait as a trunk does, and returns when it has let the next one begin, and when it has ended.
 func placedAfter(t *testing.T, h *Handler, headers ...string) (placed, ended time.Duration) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	placed = time.Hour
-	ctx = connection.WithShared(ctx, nil, func() { placed = min(placed, time.Since(began)) })
+	ctx = connection.WithShared(ctx, onPlaced(func() { placed = min(placed, time.Since(began)) }))
 	serveOn(ctx, h, "POST", "/v1/leases/l/acquire", `{"holder":"w","wait_ms":60000}`, append(headers, wire.HeaderForwarded, "n2")...)
 	return placed, time.Since(began)
 }
@@ -388,17 +394,5 @@ func TestP12_AWaitHoldsUpTheNextOnlyBriefly(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 		})
-	}
-}
-
-// Admission control aborts a transfer by closing its ticket's connection.
-func TestAnAbortedTransferCannotCloseATrunk(t *testing.T) {
-	a := newAPI(t)
-	conn, _ := net.Pipe()
-	for ctx, want := range map[context.Context]net.Conn{connection.With(t.Context(), conn): conn, connection.WithShared(t.Context(), conn, func() {}): nil} {
-		x := a.handler.begin(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/v1/kv/k", nil))
-		if x.ticket.Conn != want {
-			t.Errorf("shared %t: the ticket has the connection %v", connection.IsShared(ctx), x.ticket.Conn)
-		}
 	}
 }

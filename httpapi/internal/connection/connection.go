@@ -17,7 +17,15 @@ type contextKey struct{}
 type state struct {
 	conn   net.Conn
 	opened time.Time
-	placed func() // see Placed; nil unless the connection is shared
+	shared Shared // nil unless several requests use the connection at the same time
+}
+
+// Shared is what one request needs of a connection that it shares with others.
+type Shared interface {
+	// Placed implements the function Placed.
+	Placed()
+	// CatchUp returns when the messages that have arrived have taken effect. One of them may cancel the request.
+	CatchUp()
 }
 
 // With returns a context that carries the connection. Use it as the ConnContext of an http.Server.
@@ -25,19 +33,20 @@ func With(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, contextKey{}, &state{conn: c, opened: time.Now()})
 }
 
-// WithShared is like With, for one of the requests that use a connection at the same time. Placed calls placed.
-func WithShared(ctx context.Context, c net.Conn, placed func()) context.Context {
-	return context.WithValue(ctx, contextKey{}, &state{conn: c, placed: placed})
+// WithShared is like With, for a request on a shared connection. The request doesn't get the connection itself, so it
+// can't close it.
+func WithShared(ctx context.Context, s Shared) context.Context {
+	return context.WithValue(ctx, contextKey{}, &state{shared: s})
 }
 
 // IsShared reports whether other requests use a request's connection at the same time.
-func IsShared(ctx context.Context) bool { return stateOf(ctx).placed != nil }
+func IsShared(ctx context.Context) bool { return stateOf(ctx).shared != nil }
 
 // Placed says that later requests can no longer overtake this one, or that it no longer matters. On a connection that
 // keeps its requests in order, the next one may then begin. Placed may be called repeatedly.
 func Placed(ctx context.Context) {
-	if placed := stateOf(ctx).placed; placed != nil {
-		placed()
+	if shared := stateOf(ctx).shared; shared != nil {
+		shared.Placed()
 	}
 }
 
@@ -52,17 +61,11 @@ func stateOf(ctx context.Context) *state {
 // Opened returns when a request's connection was accepted.
 func Opened(ctx context.Context) time.Time { return stateOf(ctx).opened }
 
-// Of returns a request's connection, or nil in tests that have none.
+// Of returns a request's connection, or nil if that is shared, and in tests that have none.
 func Of(ctx context.Context) net.Conn { return stateOf(ctx).conn }
 
-// Own returns the connection that may be closed to abort a request: the one underneath TLS and other wrappers. It
-// returns nil if the connection is shared.
-func Own(ctx context.Context) net.Conn {
-	if IsShared(ctx) {
-		return nil
-	}
-	return unwrap(Of(ctx))
-}
+// TCP is like Of, but returns the connection underneath TLS and other wrappers.
+func TCP(ctx context.Context) net.Conn { return unwrap(Of(ctx)) }
 
 func unwrap(c net.Conn) net.Conn {
 	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
@@ -73,4 +76,12 @@ func unwrap(c net.Conn) net.Conn {
 
 // Gone reports whether the client of a request has disconnected.
 // net/http takes milliseconds to cancel the context on a busy node, so Gone also asks the kernel (hangup.Closed).
-func Gone(ctx context.Context) bool { return ctx.Err() != nil || hangup.Closed(unwrap(Of(ctx))) }
+func Gone(ctx context.Context) bool {
+	if shared := stateOf(ctx).shared; shared != nil {
+		shared.CatchUp()
+	}
+	return ctx.Err() != nil || hangup.Closed(TCP(ctx))
+}
+
+// HasInput reports whether the kernel has input for c that has not been read.
+func HasInput(c net.Conn) bool { return hangup.Unread(unwrap(c)) }

@@ -117,6 +117,9 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r.served = append(r.served, req.URL.RequestURI())
 	r.mu.Unlock()
 	connection.Placed(req.Context())
+	if connection.TCP(req.Context()) != nil {
+		r.t.Error("a request has the connection, which admission control closes to abort a transfer")
+	}
 	if text, ok := strings.CutPrefix(req.URL.Path, "/wait/"); ok {
 		d, _ := time.ParseDuration(text)
 		select {

@@ -1,15 +1,12 @@
 package trunk
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"io"
 	"net"
 	"net/http"
 	"sync"
 
-	"fencepost/httpapi/internal/connection"
 	"fencepost/httpapi/internal/multiplex"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
@@ -74,99 +71,6 @@ func (s *Server) Serve(o Opening) (why, refusal error) {
 	if err != nil {
 		return nil, err
 	}
-	trunk := &served{opening: o, handler: s.handler, socket: socket, running: map[uint64]context.CancelFunc{}}
+	trunk := &served{opening: o, handler: s.handler, socket: socket, running: map[uint64]context.CancelFunc{}, nextIdle: make(chan struct{})}
 	return t.Serve(socket, input, MaxRequestBytes, trunk), nil
-}
-
-// served is the leader's side of one trunk. It implements multiplex.Protocol.
-type served struct {
-	opening Opening
-	handler http.Handler
-	socket  net.Conn
-
-	// Only the goroutine that reads the trunk uses these two.
-	lastID     uint64
-	lastPlaced chan struct{} // is closed once the latest wait has its place in the order; nil before the first
-
-	mu      sync.Mutex                    // guards running
-	running map[uint64]context.CancelFunc // by the request's id
-}
-
-func (s *served) Read(r *bufio.Reader) ([]byte, error) {
-	f, err := readFrame(r)
-	return f, s.endWaitsAfter(err)
-}
-
-func (s *served) Ready(context.Context) {}
-
-func (s *served) Accept(ctx context.Context, message []byte) (multiplex.Operation, error) {
-	if err := s.opening.Recheck(); err != nil {
-		return nil, s.endWaitsAfter(err)
-	}
-	switch f := frame(message); {
-	case f.kind() == kindPing:
-		return func(_ context.Context, b []byte) []byte { return newFrame(b, kindPong, 0) }, nil
-	case f.kind() == kindCancel:
-		s.cancel(f.id())
-		return nil, nil
-	case f.kind() == kindRequest && f.id() > s.lastID:
-		s.lastID = f.id()
-		return s.acceptRequest(ctx, f.id(), bytes.Clone(f.payload())), nil
-	}
-	return nil, s.endWaitsAfter(errMalformed)
-}
-
-func (s *served) Farewell(context.Context, error) []byte { return newFrame(nil, kindFarewell, 0) }
-
-// endWaitsAfter returns err. After an error, the trunk is no longer read, and ends once its requests are answered.
-// Waits could take minutes, and their cancels would go unheard. So they end now, as if their clients had disconnected.
-func (s *served) endWaitsAfter(err error) error {
-	if err != nil && s.opening.Traffic == Waits {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for _, cancel := range s.running {
-			cancel()
-		}
-	}
-	return err
-}
-
-// cancel cancels the context of a request, if that is still running, and forgets it.
-func (s *served) cancel(id uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if cancel := s.running[id]; cancel != nil {
-		cancel()
-		delete(s.running, id)
-	}
-}
-
-// acceptRequest returns the operation that runs a request. It registers the request before the next frame is read, so
-// a cancel always finds it.
-func (s *served) acceptRequest(ctx context.Context, id uint64, text []byte) multiplex.Operation {
-	ctx, cancel := context.WithCancel(ctx)
-	s.mu.Lock()
-	s.running[id] = cancel
-	s.mu.Unlock()
-	// Requests that are read together run concurrently, in any order. So a wait begins only when the wait before it has
-	// its place.
-	previousPlaced, markPlaced := s.lastPlaced, func() {}
-	if s.opening.Traffic == Waits {
-		placed := make(chan struct{})
-		s.lastPlaced = placed
-		markPlaced = sync.OnceFunc(func() { close(placed) })
-	}
-	return func(_ context.Context, b []byte) []byte {
-		defer s.cancel(id)
-		defer markPlaced()
-		if previousPlaced != nil {
-			<-previousPlaced
-		}
-		r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(text), len(text)))
-		if err != nil {
-			return newFrame(b, kindDeclined, id)
-		}
-		r.RemoteAddr, r.TLS = s.opening.RemoteAddr, s.opening.TLS
-		return answer(s.handler, r.WithContext(connection.WithShared(ctx, s.socket, markPlaced)), id, b)
-	}
 }

@@ -162,7 +162,7 @@ func TestP15_ALeaderServesFewTrunks(t *testing.T) {
 		}
 		r.wantRunning(MaxTrunks)
 		r.wantError("one more", r.post("/"), ErrSendPlainly)
-		time.Sleep(time.Minute)
+		time.Sleep(2 * time.Minute)
 		r.open(MaxTrunks + 2)
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"runtime"
 	"time"
 )
 
@@ -94,7 +93,6 @@ func (l *link) write(conn io.Writer) {
 		case <-l.life.Done():
 			return
 		}
-		runtime.Gosched() // lets the requests that are about to be queued share this write
 		l.outbox.Flush(func(frames []byte, _ int64) { _, _ = conn.Write(frames) })
 	}
 }
