@@ -4,6 +4,7 @@
 // Nodes, HTTP API and Go client are the real ones. Disk, network and clocks are simulated: a
 // disk can be slow, hang, and lose what was being written. Links can be cut in one
 // direction and delayed. A request between nodes can arrive long after its sender gave up (late.go).
+// A trunk, the connection that forwarded requests share, can break or hang by itself (trunkfaults.go).
 // Clocks can run fast or slow, and a goroutine can stall between two reads of the log (logreads.go).
 //
 // A world ([Run]) is one cluster with its clients. It starts with empty disks. Clients work while

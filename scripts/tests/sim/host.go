@@ -103,6 +103,7 @@ func (h *host) start() error {
 	}
 	p.handler = httpapi.New(p.node, httpapi.Options{Peers: p.node, Version: "sim"})
 	p.server = httpapi.NewServer(p.handler)
+	p.server.Handler = w.serveTrunks(p.server.Handler)
 	l := w.net.listen(h.name)
 	go func() {
 		defer close(p.served)
@@ -162,7 +163,10 @@ func (h *host) stop() bool {
 	_ = p.node.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_ = p.server.Shutdown(ctx)
+	if p.server.Shutdown(ctx) != nil {
+		_ = p.server.Close()
+	}
+	p.handler.Close() // while the network works: trunks and streams answer what they have read, and say farewell
 	h.w.net.drop(h.name)
 	h.finish(p)
 	return true

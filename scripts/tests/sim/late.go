@@ -43,7 +43,7 @@ func lateKinds() (names []string) {
 	for _, kind := range []httpKind{joins, moves, claims, forwards, questions} {
 		names = append(names, lateName("late", kind.name))
 	}
-	return names
+	return append(names, lateName("late", onTrunk(claims)), lateName("late", onTrunk(forwards)))
 }
 
 // stop loses the requests that are still on their way, and returns how many have arrived.

@@ -44,7 +44,7 @@ func kindOfHTTP(request []byte) httpKind {
 		return joins
 	case has(wire.HeaderClaim+":") || has(wire.HeaderUnclaim+":"):
 		return claims
-	case has(wire.HeaderForwarded + ":"):
+	case has(wire.HeaderForwarded+":") && !has(trunkPath):
 		return forwards
 	}
 	return questions
@@ -62,7 +62,8 @@ func (l *lateMessages) dialer(from string) func(context.Context, string, string)
 	}
 }
 
-// A lateConn sometimes accepts a request, and delivers it only after the connection has ended, once.
+// A lateConn sometimes accepts a request, and delivers it only after the connection has ended, once. It leaves
+// the frames of a trunk to latetrunk.go, because they mean nothing on a new connection.
 type lateConn struct {
 	net.Conn
 	late     *lateMessages
@@ -88,7 +89,7 @@ func (c *lateConn) withhold(p []byte) bool {
 	}
 	if c.withheld == nil {
 		firstLine, _, _ := bytes.Cut(p, []byte("\r\n"))
-		if !bytes.HasSuffix(firstLine, []byte(" HTTP/1.1")) || !c.late.happens(c.chance(p)) {
+		if isFrame(p) || !bytes.HasSuffix(firstLine, []byte(" HTTP/1.1")) || !c.late.happens(c.chance(p)) {
 			return false
 		}
 		time.AfterFunc(c.late.upTo(stuckBound), func() { c.Close() })

@@ -44,6 +44,9 @@ func TestWorlds(t *testing.T) {
 	if len(sum.landed) < len(faults)/2 {
 		t.Errorf("only these faults have landed: %v", sum.landed)
 	}
+	if sum.landed[trunkCarried] == 0 {
+		t.Errorf("no request has travelled on a trunk in %d worlds", sum.worlds)
+	}
 	for _, f := range slices.Concat(faultsFor(nodes), loneFaults, commands) {
 		if sum.worlds >= manyWorlds && sum.landed[f.name] == 0 {
 			t.Errorf("%s has never landed in %d worlds", f.name, sum.worlds)
@@ -54,7 +57,7 @@ func TestWorlds(t *testing.T) {
 			t.Errorf("no %s has arrived in %d worlds", name, sum.worlds)
 		}
 	}
-	for _, name := range []string{readerOutlastsTerm, snapshotMeetsDivergent, appendOvertaken, commitStallTrial, snapshotReplaced, noClocksAtFirst, crashDuringFirstJump} {
+	for _, name := range []string{readerOutlastsTerm, snapshotMeetsDivergent, appendOvertaken, commitStallTrial, snapshotReplaced, noClocksAtFirst, crashDuringFirstJump, trunkRefused} {
 		if sum.worlds >= manyWorlds && sum.landed[name] == 0 {
 			t.Errorf("not seen in %d worlds: %s", sum.worlds, name)
 		}

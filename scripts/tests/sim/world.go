@@ -86,6 +86,7 @@ type world struct {
 	late atomic.Bool // see lateRegistration
 
 	lateMessages *lateMessages
+	trunks       trunks
 	invariants   invariants
 	effects      effects
 	shortLogs    bool // nodes take a snapshot every few seconds, and keep few entries
