@@ -59,7 +59,7 @@ func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 		time.AfterFunc(lingerBound, func() { c.socket.Close() }) // also interrupts a blocked write
 	})()
 	why, disconnected := c.read(lines, p)
-	if disconnected {
+	if disconnected || c.server.limits.MayWait {
 		c.cancel(why)
 	}
 	c.mu.Lock()

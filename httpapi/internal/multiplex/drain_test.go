@@ -23,7 +23,7 @@ func (s floodedSocket) CloseWrite() error           { return nil }
 func TestP15_InputAfterTheFarewellIsDrainedInSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size, maxLine = 1 << 20, 100
-		s := NewServer(Limits{ConnUnits, NodeUnits})
+		s := NewServer(Limits{ConnUnits: ConnUnits, NodeUnits: NodeUnits})
 		defer s.Close()
 		_, pipe := net.Pipe()
 		socket := floodedSocket{Conn: pipe, input: bytes.NewReader(make([]byte, size))}

@@ -61,7 +61,7 @@ func connect(s *Server, e *echo, lines, size int) (peer net.Conn, ended <-chan e
 func TestP15_OperationsAndBytesInFlightAreBounded(t *testing.T) {
 	for size, want := range map[int]int64{10: ConnUnits, 3 * UnitBytes: ConnUnits / 4} {
 		synctest.Test(t, func(t *testing.T) {
-			s, e := NewServer(Limits{ConnUnits, NodeUnits}), &echo{proceed: make(chan struct{})}
+			s, e := NewServer(Limits{ConnUnits: ConnUnits, NodeUnits: NodeUnits}), &echo{proceed: make(chan struct{})}
 			defer s.Close()
 			peer, _ := connect(s, e, 2*ConnUnits, size)
 			defer peer.Close()
@@ -82,7 +82,7 @@ func TestP15_OperationsAndBytesInFlightAreBounded(t *testing.T) {
 
 func TestP15_GreedyConnectionsKeepNobodyOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, greedy, honest := NewServer(Limits{ConnUnits, NodeUnits}), &echo{}, &echo{}
+		s, greedy, honest := NewServer(Limits{ConnUnits: ConnUnits, NodeUnits: NodeUnits}), &echo{}, &echo{}
 		defer s.Close()
 		const count = NodeUnits/ConnUnits + 4
 		for range count {
@@ -102,7 +102,7 @@ func TestP15_GreedyConnectionsKeepNobodyOut(t *testing.T) {
 
 func TestP15_APeerThatDoesNotReadIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, e := NewServer(Limits{ConnUnits, NodeUnits}), &echo{proceed: make(chan struct{})}
+		s, e := NewServer(Limits{ConnUnits: ConnUnits, NodeUnits: NodeUnits}), &echo{proceed: make(chan struct{})}
 		defer s.Close()
 		close(e.proceed)
 		began := time.Now()
@@ -115,7 +115,7 @@ func TestP15_APeerThatDoesNotReadIsCutOff(t *testing.T) {
 
 func TestCloseAnswersWhatWasAcceptedAndWaitsForNoPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewServer(Limits{ConnUnits, NodeUnits})
+		s := NewServer(Limits{ConnUnits: ConnUnits, NodeUnits: NodeUnits})
 		reads, _ := connect(s, &echo{}, 1, 2)
 		connect(s, &echo{}, 1, 2)
 		got := make(chan []byte, 1)
@@ -130,7 +130,7 @@ func TestCloseAnswersWhatWasAcceptedAndWaitsForNoPeer(t *testing.T) {
 
 func TestP10_APanicBreaksItsConnectionWithoutAFarewell(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewServer(Limits{ConnUnits, NodeUnits})
+		s := NewServer(Limits{ConnUnits: ConnUnits, NodeUnits: NodeUnits})
 		defer s.Close()
 		peer, ended := connect(s, &echo{panics: true}, 1, 2)
 		if got, _ := io.ReadAll(peer); len(got) > 0 || !errors.Is(<-ended, ErrPanic) {

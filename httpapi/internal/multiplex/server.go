@@ -51,11 +51,17 @@ const (
 // Units returns how many units the operation of a line counts as.
 func Units(line []byte) int64 { return int64(1 + len(line)/UnitBytes) }
 
-// Limits bound the work in flight. ConnUnits is how many units may be in flight on one connection, and NodeUnits how
-// many on all connections together. At either limit, the server stops reading the connection. Two exceptions keep a busy
-// connection from starving the others: NodeUnits doesn't stop a connection that is within its even share of NodeUnits,
-// and every connection may always run one operation.
-type Limits struct{ ConnUnits, NodeUnits int64 }
+// Limits bound the work in flight.
+type Limits struct {
+	// ConnUnits is how many units may be in flight on one connection, and NodeUnits how many on all connections
+	// together. At either limit, the server stops reading the connection. Two exceptions keep a busy connection from
+	// starving the others: NodeUnits doesn't stop a connection that is within its even share of NodeUnits, and every
+	// connection may always run one operation.
+	ConnUnits, NodeUnits int64
+	// MayWait is true if operations can take minutes. A connection that is no longer read then cancels them, instead of
+	// letting them finish: it could not learn that their clients have left.
+	MayWait bool
+}
 
 // Serve returns these errors as the reason for closing a connection. It may also return an I/O error, or an error of
 // Protocol.Accept.

@@ -40,7 +40,7 @@ func TestP15_FewOperationsWaitForTheProcessor(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
 		const connections, lines = 2 * MaxStarting, 200
-		s, l := NewServer(Limits{ConnUnits, NodeUnits}), &backlog{accept: make(chan struct{})}
+		s, l := NewServer(Limits{ConnUnits: ConnUnits, NodeUnits: NodeUnits}), &backlog{accept: make(chan struct{})}
 		defer s.Close()
 		for range connections {
 			peer, socket := net.Pipe()

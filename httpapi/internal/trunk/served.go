@@ -34,8 +34,7 @@ func (s *served) Read(r *bufio.Reader) ([]byte, error) {
 		s.setIdle(true)
 		defer s.setIdle(false)
 	}
-	f, err := readFrame(r)
-	return f, s.endWaitsAfter(err)
+	return readFrame(r)
 }
 
 func (s *served) setIdle(idle bool) {
@@ -72,7 +71,7 @@ func (s *served) Ready(context.Context) {}
 
 func (s *served) Accept(ctx context.Context, message []byte) (multiplex.Operation, error) {
 	if err := s.opening.Recheck(); err != nil {
-		return nil, s.endWaitsAfter(err)
+		return nil, err
 	}
 	switch f := frame(message); {
 	case f.kind() == kindPing:
@@ -84,23 +83,10 @@ func (s *served) Accept(ctx context.Context, message []byte) (multiplex.Operatio
 		s.lastID = f.id()
 		return s.acceptRequest(ctx, f.id(), bytes.Clone(f.payload())), nil
 	}
-	return nil, s.endWaitsAfter(errMalformed)
+	return nil, errMalformed
 }
 
 func (s *served) Farewell(context.Context, error) []byte { return newFrame(nil, kindFarewell, 0) }
-
-// endWaitsAfter returns err. After an error, the trunk is no longer read, and ends once its requests are answered.
-// Waits could take minutes, and their cancels would go unheard. So they end now, as if their clients had disconnected.
-func (s *served) endWaitsAfter(err error) error {
-	if err != nil && s.opening.Traffic == Waits {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for _, cancel := range s.running {
-			cancel()
-		}
-	}
-	return err
-}
 
 // cancel cancels the context of a request, if that is still running, and forgets it.
 func (s *served) cancel(id uint64) {

@@ -15,23 +15,17 @@ import (
 // A Server is the leader's side of all trunks. The caller must Close it.
 type Server struct {
 	handler   http.Handler
-	byTraffic map[Traffic]*trunks
-}
-
-// trunks serves the trunks of one Traffic.
-type trunks struct {
-	*multiplex.Server
-	places chan struct{} // a semaphore with one element for each open trunk
+	byTraffic map[Traffic]*multiplex.Server
 }
 
 // NewServer returns a Server that gives each request to handler. For a request of Waits, the handler must call
 // connection.Placed.
 func NewServer(handler http.Handler) *Server {
-	s := &Server{handler: handler, byTraffic: map[Traffic]*trunks{}}
+	s := &Server{handler: handler, byTraffic: map[Traffic]*multiplex.Server{}}
 	for traffic, units := range MaxUnits {
 		// At these limits, package multiplex stops reading. A follower that keeps to MaxUnits never reaches them.
-		limits := multiplex.Limits{ConnUnits: 2 * units, NodeUnits: 2 * units * MaxTrunks}
-		s.byTraffic[traffic] = &trunks{multiplex.NewServer(limits), make(chan struct{}, MaxTrunks)}
+		limits := multiplex.Limits{ConnUnits: 2 * units, NodeUnits: 2 * units * MaxTrunks, MayWait: traffic == Waits}
+		s.byTraffic[traffic] = multiplex.NewServer(limits)
 	}
 	return s
 }
@@ -61,10 +55,7 @@ func (s *Server) Serve(o Opening) (why, refusal error) {
 	if t == nil {
 		return nil, problem.Invalid("traffic", "must be ordinary, urgent or waits")
 	}
-	select {
-	case t.places <- struct{}{}:
-		defer func() { <-t.places }()
-	default:
+	if t.Connections() >= MaxTrunks {
 		return nil, problem.New(wire.CodeTooManyRequests, "this node serves as many trunks as it may")
 	}
 	socket, input, err := o.Upgrade()
