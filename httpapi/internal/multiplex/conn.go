@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -175,6 +176,9 @@ func (c *conn) count(units int64) {
 func (c *conn) answer(line []byte, units int64) {
 	if !c.outbox.Add(line, units) {
 		return
+	}
+	if c.server.units.Load() > units {
+		runtime.Gosched() // lets the operations that are about to finish share this write
 	}
 	idle := false
 	c.outbox.Flush(func(answers []byte, units int64) {

@@ -95,7 +95,7 @@ func FuzzTheFollowersSide(f *testing.F) {
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, input []byte) {
 		l := newLink(Options{Traffic: Ordinary}, nil)
-		l.markOpen(time.Time{})
+		l.markOpen(io.Discard, time.Time{})
 		c := l.start(newFrame(nil, kindRequest, 0))
 		l.end(l.read(bufio.NewReaderSize(bytes.NewReader(input), MaxAnswerBytes)))
 		<-c.done

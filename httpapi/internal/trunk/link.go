@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -23,7 +24,7 @@ type link struct {
 	mustFlush   chan struct{} // wakes the writing goroutine; has a buffer of one
 
 	mu        sync.Mutex // guards what follows
-	open      bool       // frames can be sent, or could until the link ended
+	conn      io.Writer  // nil until the link is open; never changes afterwards
 	retired   bool       // the Transport has replaced the link, which ends as soon as nobody waits for an answer
 	replaceAt time.Time  // when the Transport should open another trunk; zero if no time is set
 	lastID    uint64
@@ -63,7 +64,7 @@ func (l *link) isDue() bool {
 func (l *link) takesRequests() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.life.Err() == nil && (l.open || l.options.Traffic == Waits)
+	return l.life.Err() == nil && (l.conn != nil || l.options.Traffic == Waits)
 }
 
 // send sends a request, and returns the payload of its answer.
@@ -93,7 +94,7 @@ func (l *link) start(request frame) *call {
 	l.calls[l.lastID] = c
 	l.units += c.units
 	l.awaited++
-	if l.open {
+	if l.conn != nil {
 		l.queue(request)
 	} else {
 		c.unsent = request
@@ -105,15 +106,18 @@ func (l *link) start(request frame) *call {
 func (l *link) queue(f frame) {
 	l.sentAt = time.Now()
 	if l.outbox.Add(f, 1) {
-		l.mustFlush <- struct{}{} // never blocks: Add returns true again only after the flush has begun
+		select {
+		case l.mustFlush <- struct{}{}:
+		default: // the writing goroutine is about to wake anyway
+		}
 	}
 }
 
 // markOpen sends the requests that have waited for the opening. expires is when the leader's certificate does, or zero.
-func (l *link) markOpen(expires time.Time) {
+func (l *link) markOpen(conn io.Writer, expires time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.open, l.sentAt, l.replaceAt = true, time.Now(), expires
+	l.conn, l.sentAt, l.replaceAt = conn, time.Now(), expires
 	for _, id := range slices.Sorted(maps.Keys(l.calls)) {
 		l.queue(l.calls[id].unsent)
 		l.calls[id].unsent = nil
@@ -127,8 +131,9 @@ func (l *link) abandon(id uint64, cause error) {
 	defer l.mu.Unlock()
 	switch c := l.calls[id]; {
 	case c == nil:
-	case l.open:
+	case l.conn != nil:
 		l.queue(newFrame(nil, kindCancel, id))
+		go l.flush() // without the pause of the writing goroutine: the leader may be about to grant a lease
 		l.tell(c, nil, errors.Join(ErrUnanswered, cause))
 		c.abandoned = true
 	default:
@@ -199,7 +204,7 @@ func (l *link) end(err error) {
 	defer l.mu.Unlock()
 	l.close()
 	l.replaceAt = time.Now()
-	if !l.open {
+	if l.conn == nil {
 		l.replaceAt = l.replaceAt.Add(RetryAfter)
 	}
 	for id := range l.calls {

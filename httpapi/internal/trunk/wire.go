@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"runtime"
 	"time"
 )
 
@@ -40,8 +41,8 @@ func (l *link) run(base string) {
 		l.end(ErrSendPlainly)
 		return
 	}
-	l.markOpen(expires)
-	go l.write(conn)
+	l.markOpen(conn, expires)
+	go l.write()
 	go l.monitor()
 	l.end(l.read(frames))
 }
@@ -84,17 +85,22 @@ func (l *link) read(frames *bufio.Reader) error {
 	}
 }
 
-// write writes the queued frames until the link ends. It ignores errors: the answers that have arrived should still be
-// read, and then either read or monitor notices the failure.
-func (l *link) write(conn io.Writer) {
+// write writes the queued frames until the link ends.
+func (l *link) write() {
 	for {
 		select {
 		case <-l.mustFlush:
 		case <-l.life.Done():
 			return
 		}
-		l.outbox.Flush(func(frames []byte, _ int64) { _, _ = conn.Write(frames) })
+		runtime.Gosched() // lets the requests that are about to be queued share this write
+		l.flush()
 	}
+}
+
+// flush ignores errors: the answers that have arrived should still be read, and then read or monitor notices the failure.
+func (l *link) flush() {
+	l.outbox.Flush(func(frames []byte, _ int64) { _, _ = l.conn.Write(frames) })
 }
 
 // monitor ends the link if it hangs, or is unused for long.
