@@ -40,7 +40,7 @@
 // # Words
 //
 // A "document" is a JSON body, and a "problem" is the document of an error (wire.Problem). A "plain request" is an
-// ordinary HTTP request, as opposed to an operation on a stream.
+// ordinary HTTP request, as opposed to one on a stream or a trunk.
 //
 // Admission control bounds how many requests run at once. Each running request has an "admission slot", and a large
 // body or answer also needs a share of a "memory budget". A request's admission.Ticket (x.ticket) tracks both. It has
@@ -54,7 +54,8 @@
 //	past        queries of the history of leases and of refused writes
 //	admission   admission control: slots, memory budgets and rate limits
 //	forward     forwarding a request to the leader
-//	multiplex   many operations on one connection, for stream.go
+//	trunk       the connections that forwarded requests share
+//	multiplex   many operations on one connection, for streams and trunks
 //	document    reading and writing JSON
 //	problem     problems as Go errors
 //	connection  a request's connection, and the limit on open connections
