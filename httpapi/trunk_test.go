@@ -124,13 +124,14 @@ func (c *trunked) ways(requestID string) (ways []string) {
 	synctest.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	mark := "X-Request-Id: " + requestID + "\r\n"
+	plainMark := "X-Request-Id: " + requestID + "\r\n"
+	frameMark := fmt.Sprintf("X-Request-Id\x00%c%s", len(requestID), requestID)
 	for _, written := range c.written {
 		plain, onTrunk, _ := strings.Cut(written.String(), "Upgrade: "+trunk.Protocol)
-		ways = append(ways, slices.Repeat([]string{"plain"}, strings.Count(plain, mark))...)
+		ways = append(ways, slices.Repeat([]string{"plain"}, strings.Count(plain, plainMark))...)
 		_, traffic, _ := strings.CutLast(plain, trunk.Path)
 		traffic, _, _ = strings.Cut(traffic, " ")
-		ways = append(ways, slices.Repeat([]string{traffic}, strings.Count(onTrunk, mark))...)
+		ways = append(ways, slices.Repeat([]string{traffic}, strings.Count(onTrunk, frameMark))...)
 	}
 	slices.Sort(ways)
 	return ways
@@ -345,19 +346,13 @@ func TestARotationLeadsToNewTrunksAndFailsNoRequest(t *testing.T) {
 	})
 }
 
-// onPlaced stands in for a trunk.
-type onPlaced func()
-
-func (f onPlaced) Placed() { f() }
-func (onPlaced) CatchUp()  {}
-
 // placedAfter serves a wait as a trunk does, and returns when it has let the next one begin, and when it has ended.
 func placedAfter(t *testing.T, h *Handler, headers ...string) (placed, ended time.Duration) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	placed = time.Hour
-	ctx = connection.WithShared(ctx, onPlaced(func() { placed = min(placed, time.Since(began)) }))
+	ctx = connection.WithShared(ctx, connection.Shared{Placed: func() { placed = min(placed, time.Since(began)) }})
 	serveOn(ctx, h, "POST", "/v1/leases/l/acquire", `{"holder":"w","wait_ms":60000}`, append(headers, wire.HeaderForwarded, "n2")...)
 	return placed, time.Since(began)
 }

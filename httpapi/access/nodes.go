@@ -60,10 +60,13 @@ func (p *Policy) Prove(r Request, client string, body []byte) Proof {
 // mac returns the HMAC of r's fields and of more. Each part is prefixed with its length, so that different lists of
 // parts never yield the same input.
 func (r Request) mac(secret string, more ...string) string {
-	mac := hmac.New(sha256.New, []byte(secret))
+	input := make([]byte, 0, 256)
 	for _, part := range append([]string{r.Method, r.Host, r.Target, r.Principal}, more...) {
-		fmt.Fprintf(mac, "%d:%s", len(part), part)
+		input = strconv.AppendInt(input, int64(len(part)), 10)
+		input = append(append(input, ':'), part...)
 	}
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write(input)
 	return hex.EncodeToString(mac.Sum(nil))
 }
 

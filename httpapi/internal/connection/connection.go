@@ -17,15 +17,13 @@ type contextKey struct{}
 type state struct {
 	conn   net.Conn
 	opened time.Time
-	shared Shared // nil unless several requests use the connection at the same time
+	shared Shared // zero unless several requests use the connection at the same time
 }
 
 // Shared is what one request needs of a connection that it shares with others.
-type Shared interface {
-	// Placed implements the function Placed.
-	Placed()
-	// CatchUp returns when the messages that have arrived have taken effect. One of them may cancel the request.
-	CatchUp()
+type Shared struct {
+	Placed  func() // implements the function Placed
+	CatchUp func() // returns when the messages that have arrived have taken effect; one may cancel the request
 }
 
 // With returns a context that carries the connection. Use it as the ConnContext of an http.Server.
@@ -40,13 +38,13 @@ func WithShared(ctx context.Context, s Shared) context.Context {
 }
 
 // IsShared reports whether other requests use a request's connection at the same time.
-func IsShared(ctx context.Context) bool { return stateOf(ctx).shared != nil }
+func IsShared(ctx context.Context) bool { return stateOf(ctx).shared.Placed != nil }
 
 // Placed says that later requests can no longer overtake this one, or that it no longer matters. On a connection that
 // keeps its requests in order, the next one may then begin. Placed may be called repeatedly.
 func Placed(ctx context.Context) {
-	if shared := stateOf(ctx).shared; shared != nil {
-		shared.Placed()
+	if placed := stateOf(ctx).shared.Placed; placed != nil {
+		placed()
 	}
 }
 
@@ -77,8 +75,8 @@ func unwrap(c net.Conn) net.Conn {
 // Gone reports whether the client of a request has disconnected.
 // net/http takes milliseconds to cancel the context on a busy node, so Gone also asks the kernel (hangup.Closed).
 func Gone(ctx context.Context) bool {
-	if shared := stateOf(ctx).shared; shared != nil {
-		shared.CatchUp()
+	if catchUp := stateOf(ctx).shared.CatchUp; catchUp != nil {
+		catchUp()
 	}
 	return ctx.Err() != nil || hangup.Closed(TCP(ctx))
 }

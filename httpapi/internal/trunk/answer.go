@@ -1,7 +1,6 @@
 package trunk
 
 import (
-	"bytes"
 	"errors"
 	"net/http"
 	"strconv"
@@ -17,43 +16,37 @@ func answer(handler http.Handler, r *http.Request, id uint64, buffer []byte) (f 
 			f = newFrame(buffer, kindAborted, id)
 		}
 	}()
-	w := &answerWriter{header: http.Header{}, text: *bytes.NewBuffer(newFrame(buffer, kindAnswer, id)), room: MaxAnswerBytes}
+	w := &answerWriter{header: http.Header{}, frame: newFrame(buffer, kindAnswer, id), room: MaxAnswerBytes}
 	if isRead(r) {
 		w.room = MaxReadBytes
 	}
 	handler.ServeHTTP(w, r)
 	w.WriteHeader(http.StatusOK) // in case the handler has written nothing
-	f = w.text.Bytes()
 	switch {
-	case w.room >= 0 && len(f) <= MaxAnswerBytes:
-		f.seal()
-		return f
+	case w.room >= 0 && len(w.frame) <= MaxAnswerBytes:
+		w.frame.seal()
+		return w.frame
 	case isRead(r):
-		return newFrame(f, kindDeclined, id)
+		return newFrame(buffer, kindDeclined, id)
 	}
-	return newFrame(f, kindAborted, id)
+	return newFrame(buffer, kindAborted, id)
 }
 
 func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
 
 // An answerWriter is the http.ResponseWriter of a request on a trunk.
 type answerWriter struct {
-	header      http.Header
-	text        bytes.Buffer // the head of the frame, and then the answer
-	room        int          // how many more bytes the body may have; negative if it has too many
-	wroteHeader bool
+	header http.Header
+	frame  frame
+	room   int // how many more bytes the body may have; negative if it has too many
 }
 
 func (w *answerWriter) Header() http.Header { return w.header }
 
 func (w *answerWriter) WriteHeader(status int) {
-	if w.wroteHeader {
-		return
+	if len(w.frame.payload()) == 0 { // only the first call counts
+		w.frame = w.frame.withTexts(strconv.Itoa(status)).withHeader(w.header)
 	}
-	w.wroteHeader = true
-	w.text.WriteString("HTTP/1.1 " + strconv.Itoa(status) + "\r\n")
-	_ = w.header.Write(&w.text) // writing to a buffer never fails
-	w.text.WriteString("\r\n")
 }
 
 func (w *answerWriter) Write(b []byte) (int, error) {
@@ -62,5 +55,6 @@ func (w *answerWriter) Write(b []byte) (int, error) {
 	if w.room < 0 {
 		return 0, errTooLarge
 	}
-	return w.text.Write(b)
+	w.frame = append(w.frame, b...)
+	return len(b), nil
 }

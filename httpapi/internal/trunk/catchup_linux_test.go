@@ -61,7 +61,7 @@ func TestP12_ACancelThatHasArrivedCountsBeforeItIsRead(t *testing.T) {
 			}
 		}))
 		defer s.Close()
-		send(framed(kindRequest, 1, "POST / HTTP/1.1\r\nHost: n1\r\n\r\n"))
+		send(framed(kindRequest, 1, texts("POST", "/", "n1", "")))
 		upgrade := func() (net.Conn, io.Reader, error) { return socket, input, nil }
 		s.Serve(Opening{Request: httptest.NewRequest("GET", "/", nil), Traffic: Ordinary, Upgrade: upgrade, Recheck: func() error { return nil }})
 	})

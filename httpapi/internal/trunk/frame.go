@@ -16,7 +16,7 @@ const (
 	headBytes = 13
 )
 
-// A kind says what a frame means. Only requests and answers have a payload, which is an HTTP/1.1 message.
+// A kind says what a frame means. Only requests and answers have a payload (message.go).
 type kind byte
 
 // The follower sends these.

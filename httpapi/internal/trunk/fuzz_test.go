@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -19,9 +20,11 @@ func framed(k kind, id uint64, payload string) []byte {
 	return f
 }
 
+func texts(all ...string) string { return string(frame(nil).withTexts(all...)) }
+
 func addSeeds(f *testing.F) {
-	request := framed(kindRequest, 1, "PUT /v1/kv/k HTTP/1.1\r\nHost: n1\r\nContent-Length: 1\r\n\r\nv")
-	answer := framed(kindAnswer, 1, "HTTP/1.1 200\r\nA: b\r\n\r\n{}")
+	request := framed(kindRequest, 1, texts("PUT", "/v1/kv/k", "n1", "Fencing-Token", "1", "")+"v")
+	answer := framed(kindAnswer, 1, texts("200", "Content-Length", "2", "")+"{}")
 	for _, seed := range [][]byte{
 		request, answer, request[:20], slices.Concat(request, request), slices.Concat(answer, answer), {0xff, 0xff, 0xff, 0xff, 'Q', 0, 0, 0, 0, 0, 0, 0, 1},
 		slices.Concat(request, framed(kindCancel, 1, ""), framed(kindPing, 0, ""), framed(kindRequest, 2, "")),
@@ -54,6 +57,25 @@ func FuzzFrames(f *testing.F) {
 		}
 		if !bytes.HasPrefix(input, again) {
 			t.Errorf("%q was read as %q", input, again)
+		}
+	})
+}
+
+// A payload that can be parsed means the same when it is encoded again.
+func FuzzPayloads(f *testing.F) {
+	f.Add(texts("PUT", "/v1/kv/k?a", "n1", "A", "1", "A", "", "") + "body")
+	f.Add(texts("200", "Content-Length", "2", "") + "{}")
+	f.Fuzz(func(t *testing.T, payload string) {
+		parseAnswer(payload)
+		r, ok := parseRequest(payload)
+		if !ok {
+			return
+		}
+		body, _ := io.ReadAll(r.Body)
+		encoded := string(frame(nil).withTexts(r.Method, r.RequestURI, r.Host).withHeader(r.Header)) + string(body)
+		again, ok := parseRequest(encoded)
+		if !ok || len(encoded) != len(payload) || !maps.EqualFunc(r.Header, again.Header, slices.Equal) || again.ContentLength != int64(len(body)) {
+			t.Errorf("%q was encoded as %q", payload, encoded)
 		}
 	})
 }

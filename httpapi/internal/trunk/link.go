@@ -1,7 +1,6 @@
 package trunk
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -31,7 +30,6 @@ type link struct {
 	calls     map[uint64]*call // the unanswered requests, by id
 	units     int64            // the sum of their units
 	awaited   int              // how many of them a caller still waits for
-	sentAt    time.Time        // when the last frame was queued
 
 	silentChecks int // how often check has run since the leader last showed that it reads the trunk
 }
@@ -42,7 +40,7 @@ type call struct {
 	units     int64
 	abandoned bool          // its caller has left
 	done      chan struct{} // is closed when answer or err is set
-	answer    []byte
+	answer    string
 	err       error
 }
 
@@ -68,10 +66,10 @@ func (l *link) takesRequests() bool {
 }
 
 // send sends a request, and returns the payload of its answer.
-func (l *link) send(ctx context.Context, request frame) ([]byte, error) {
+func (l *link) send(ctx context.Context, request frame) (string, error) {
 	c := l.start(request)
 	if c == nil {
-		return nil, ErrSendPlainly
+		return "", ErrSendPlainly
 	}
 	select {
 	case <-c.done:
@@ -104,7 +102,6 @@ func (l *link) start(request frame) *call {
 
 // queue has a frame written. The caller holds the lock, so that frames are written in the order of their causes.
 func (l *link) queue(f frame) {
-	l.sentAt = time.Now()
 	if l.outbox.Add(f, 1) {
 		select {
 		case l.mustFlush <- struct{}{}:
@@ -117,7 +114,7 @@ func (l *link) queue(f frame) {
 func (l *link) markOpen(conn io.Writer, expires time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.conn, l.sentAt, l.replaceAt = conn, time.Now(), expires
+	l.conn, l.replaceAt = conn, expires
 	for _, id := range slices.Sorted(maps.Keys(l.calls)) {
 		l.queue(l.calls[id].unsent)
 		l.calls[id].unsent = nil
@@ -134,10 +131,10 @@ func (l *link) abandon(id uint64, cause error) {
 	case l.conn != nil:
 		l.queue(newFrame(nil, kindCancel, id))
 		go l.flush() // without the pause of the writing goroutine: the leader may be about to grant a lease
-		l.tell(c, nil, errors.Join(ErrUnanswered, cause))
+		l.tell(c, "", errors.Join(ErrUnanswered, cause))
 		c.abandoned = true
 	default:
-		l.finish(id, nil, cause)
+		l.finish(id, "", cause)
 	}
 }
 
@@ -147,11 +144,11 @@ func (l *link) receive(f frame) error {
 	defer l.mu.Unlock()
 	switch f.kind() {
 	case kindAnswer:
-		l.finish(f.id(), bytes.Clone(f.payload()), nil)
+		l.finish(f.id(), string(f.payload()), nil)
 	case kindDeclined:
-		l.finish(f.id(), nil, ErrSendPlainly)
+		l.finish(f.id(), "", ErrSendPlainly)
 	case kindAborted:
-		l.finish(f.id(), nil, ErrUnanswered)
+		l.finish(f.id(), "", ErrUnanswered)
 	case kindPong:
 	case kindFarewell:
 		return ErrSendPlainly
@@ -166,7 +163,7 @@ func (l *link) receive(f frame) error {
 }
 
 // finish forgets a call, if there is one with this id, and gives it its result. The caller holds the lock.
-func (l *link) finish(id uint64, answer []byte, err error) {
+func (l *link) finish(id uint64, answer string, err error) {
 	c := l.calls[id]
 	if c == nil {
 		return
@@ -179,7 +176,7 @@ func (l *link) finish(id uint64, answer []byte, err error) {
 }
 
 // tell gives a call its result. The caller holds the lock.
-func (l *link) tell(c *call, answer []byte, err error) {
+func (l *link) tell(c *call, answer string, err error) {
 	c.answer, c.err = answer, err
 	close(c.done)
 	l.awaited--
@@ -208,6 +205,6 @@ func (l *link) end(err error) {
 		l.replaceAt = l.replaceAt.Add(RetryAfter)
 	}
 	for id := range l.calls {
-		l.finish(id, nil, err)
+		l.finish(id, "", err)
 	}
 }

@@ -2,7 +2,6 @@ package trunk
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"net"
 	"net/http"
@@ -47,12 +46,12 @@ func (s *served) setIdle(idle bool) {
 	}
 }
 
-// catchUpBound limits each of the two waits of CatchUp, because input may keep coming.
+// catchUpBound limits each of the two waits of catchUp, because input may keep coming.
 const catchUpBound = 20 * time.Millisecond
 
-// CatchUp waits until the frames that have arrived have taken effect. On a busy node, a cancel could otherwise lie
+// catchUp waits until the frames that have arrived have taken effect. On a busy node, a cancel could otherwise lie
 // unread while its request is answered with a lease.
-func (s *served) CatchUp() {
+func (s *served) catchUp() {
 	for range 2 { // for the input that has been read, and then for that in the kernel
 		s.mu.Lock()
 		idle, nextIdle := s.idle, s.nextIdle
@@ -81,7 +80,7 @@ func (s *served) Accept(ctx context.Context, message []byte) (multiplex.Operatio
 		return nil, nil
 	case f.kind() == kindRequest && f.id() > s.lastID:
 		s.lastID = f.id()
-		return s.acceptRequest(ctx, f.id(), bytes.Clone(f.payload())), nil
+		return s.acceptRequest(ctx, f.id(), string(f.payload())), nil
 	}
 	return nil, errMalformed
 }
@@ -100,7 +99,7 @@ func (s *served) cancel(id uint64) {
 
 // acceptRequest returns the operation that runs a request. It registers the request before the next frame is read, so
 // a cancel always finds it.
-func (s *served) acceptRequest(ctx context.Context, id uint64, text []byte) multiplex.Operation {
+func (s *served) acceptRequest(ctx context.Context, id uint64, payload string) multiplex.Operation {
 	ctx, cancel := context.WithCancel(ctx)
 	s.mu.Lock()
 	s.running[id] = cancel
@@ -119,19 +118,11 @@ func (s *served) acceptRequest(ctx context.Context, id uint64, text []byte) mult
 		if previousPlaced != nil {
 			<-previousPlaced
 		}
-		r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(text), len(text)))
-		if err != nil {
+		r, ok := parseRequest(payload)
+		if !ok {
 			return newFrame(b, kindDeclined, id)
 		}
 		r.RemoteAddr, r.TLS = s.opening.RemoteAddr, s.opening.TLS
-		return answer(s.handler, r.WithContext(connection.WithShared(ctx, share{s, markPlaced})), id, b)
+		return answer(s.handler, r.WithContext(connection.WithShared(ctx, connection.Shared{Placed: markPlaced, CatchUp: s.catchUp})), id, b)
 	}
 }
-
-// share implements connection.Shared for one request.
-type share struct {
-	*served
-	markPlaced func()
-}
-
-func (s share) Placed() { s.markPlaced() }

@@ -1,8 +1,6 @@
 package trunk
 
 import (
-	"bufio"
-	"bytes"
 	"errors"
 	"net/http"
 	"net/url"
@@ -53,12 +51,10 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if l == nil {
 		return nil, ErrSendPlainly
 	}
-	text := bytes.NewBuffer(newFrame(make([]byte, 0, usualHeaderBytes+r.ContentLength), kindRequest, 0))
-	if err := r.Write(text); err != nil || text.Len() > MaxRequestBytes {
+	request, err := requestFrame(r)
+	if err != nil || len(request) > MaxRequestBytes {
 		return nil, ErrSendPlainly
 	}
-	request := frame(text.Bytes())
-	request.seal()
 	answer, err := l.send(r.Context(), request)
 	if errors.Is(err, ErrUnanswered) && isRead(r) && r.Context().Err() == nil {
 		return nil, ErrSendPlainly // a read changes nothing, and only the trunk may be at fault
@@ -66,15 +62,12 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := http.ReadResponse(bufio.NewReaderSize(bytes.NewReader(answer), len(answer)), r)
-	if err != nil {
-		return nil, errors.Join(ErrUnanswered, err)
+	resp, ok := parseAnswer(answer)
+	if !ok {
+		return nil, errors.Join(ErrUnanswered, errMalformed)
 	}
 	return resp, nil
 }
-
-// usualHeaderBytes estimates the size of a request's frame without its body.
-const usualHeaderBytes = 768
 
 // link returns the trunk for a new request to the node at u, or nil if the request should be sent plainly.
 func (t *Transport) link(u *url.URL) *link {

@@ -176,7 +176,7 @@ func TestNoRequestEndsTheTrunk(t *testing.T) {
 		r.wantStatus("a change with the same answer", r.post("/rather-large"), 200)
 		r.wantError("a change whose answer fits no frame", r.post("/large"), ErrUnanswered)
 		r.wantError("an aborted change", r.post("/abort"), ErrUnanswered)
-		garbage := append(newFrame(nil, kindRequest, 0), "POST / HTTP/1.1\r\nX: \x00\r\n\r\n"...)
+		garbage := newFrame(nil, kindRequest, 0).withTexts("POST", "/\n", "n1", "")
 		garbage.seal()
 		if _, err := r.current.send(t.Context(), garbage); !errors.Is(err, ErrSendPlainly) {
 			t.Errorf("a request that net/http refuses: got %v", err)
@@ -243,11 +243,11 @@ func TestAnUnusedTrunkIsSilentAndThenClosed(t *testing.T) {
 	withRig(t, Waits, func(t *testing.T, r *rig) {
 		r.wantStatus("a long wait", r.post("/wait/10m"), 200)
 		writes := r.toLeader.writes.Load()
-		time.Sleep(idleTimeout - time.Second)
+		time.Sleep(multiplex.IdleBound - time.Second)
 		if more := r.toLeader.writes.Load() - writes; more > 1 || r.openTrunks() != 1 {
 			t.Errorf("%d writes, and %d trunks", more, r.openTrunks())
 		}
-		time.Sleep(2 * time.Second)
+		time.Sleep(3 * time.Second)
 		if got := r.openTrunks(); got != 0 {
 			t.Errorf("%d trunks are open", got)
 		}

@@ -13,14 +13,9 @@ import (
 // This file has the three goroutines of a link: one opens the connection and reads it, one writes it, and one checks
 // that it still works.
 
-const (
-	// pingChecks is for how many checks a ping may stay unanswered. Checks are counted, and not seconds, so that a
-	// follower that was paused doesn't blame the leader.
-	pingChecks = 5
-	// idleTimeout is how long an unused trunk stays open. It is less than multiplex.IdleBound, so that the follower
-	// closes the trunk, and not the leader, which might do so under a new request.
-	idleTimeout = 90 * time.Second
-)
+// pingChecks is for how many checks a ping may stay unanswered. Checks are counted, and not seconds, so that a follower
+// that was paused doesn't blame the leader.
+const pingChecks = 5
 
 var errHangs = errors.New("the trunk hangs")
 
@@ -103,7 +98,7 @@ func (l *link) flush() {
 	l.outbox.Flush(func(frames []byte, _ int64) { _, _ = l.conn.Write(frames) })
 }
 
-// monitor ends the link if it hangs, or is unused for long.
+// monitor ends the link if it hangs. One that is unused for multiplex.IdleBound is ended by the leader.
 func (l *link) monitor() {
 	checks := time.NewTicker(l.options.Timeout / 2 / pingChecks)
 	defer checks.Stop()
@@ -129,9 +124,6 @@ func (l *link) check() (hangs bool) {
 	case len(l.calls) == 0:
 		l.silentChecks = 0
 		l.outbox.Trim()
-		if time.Since(l.sentAt) >= idleTimeout {
-			l.close()
-		}
 	case l.silentChecks == 1: // the leader was heard since the last check
 	case l.silentChecks == 2:
 		l.queue(newFrame(nil, kindPing, 0))
