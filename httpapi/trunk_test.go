@@ -151,10 +151,10 @@ func (c *trunked) openings() (n int) {
 // ownTrunk opens a trunk with the follower's credentials, on which a test can send anything.
 func (c *trunked) ownTrunk() func(method, target, body string, headers ...string) (status int, err error) {
 	t := c.leader.t
-	transport := trunk.NewTransport(trunk.Options{
+	transport := &trunk.Transport{
 		Traffic: trunk.Waits, Plain: c.plain, Timeout: time.Minute, Credentials: func() any { return nil },
 		Sign: func(r *http.Request) { SignNode(c.follower.handler.auth.access, r) },
-	})
+	}
 	return func(method, target, body string, headers ...string) (int, error) {
 		r, _ := http.NewRequestWithContext(t.Context(), method, "https://n1"+target, strings.NewReader(body))
 		for i := 0; i < len(headers); i += 2 {

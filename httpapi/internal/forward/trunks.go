@@ -7,7 +7,6 @@ import (
 	"net/http"
 
 	"fencepost/cluster/certs"
-	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/internal/trunk"
 	"fencepost/internal/peers"
@@ -15,12 +14,6 @@ import (
 
 // This file decides whether a request goes to the leader on a trunk, which is a connection that many requests share, or
 // plainly, on a connection of its own.
-
-// credentials identifies the versions of the files with which this node authenticates.
-type credentials struct {
-	certificates <-chan struct{} // each reload has a channel of its own
-	permissions  *access.Policy
-}
 
 // newTrunks returns a transport for each kind of traffic. secure has this node's certificates, and is nil without TLS.
 func (f *Forwarder) newTrunks(secure *certs.Source) map[trunk.Traffic]http.RoundTripper {
@@ -30,21 +23,21 @@ func (f *Forwarder) newTrunks(secure *certs.Source) map[trunk.Traffic]http.Round
 			SignNode(f.access, r)
 		}
 	}
-	current := func() any {
-		var c credentials
+	credentials := func() any {
+		var versions [2]<-chan struct{} // each reload makes a new channel
 		if secure != nil {
-			c.certificates = secure.Changed()
+			versions[0] = secure.Changed()
 		}
 		if f.access != nil {
-			c.permissions = f.access.Policy()
+			versions[1] = f.access.Changed()
 		}
-		return c
+		return versions
 	}
 	client := f.monitor.Client()
 	trunks := map[trunk.Traffic]http.RoundTripper{}
 	for traffic := range trunk.MaxUnits {
 		trunks[traffic] = client.Derive(func(plain http.RoundTripper) http.RoundTripper {
-			return trunk.NewTransport(trunk.Options{Traffic: traffic, Plain: plain, Sign: sign, Credentials: current, Timeout: client.Timeout()})
+			return &trunk.Transport{Traffic: traffic, Plain: plain, Sign: sign, Credentials: credentials, Timeout: client.Timeout()}
 		})
 	}
 	return trunks

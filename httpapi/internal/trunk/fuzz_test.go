@@ -3,7 +3,6 @@ package trunk
 import (
 	"bufio"
 	"bytes"
-	"errors"
 	"io"
 	"maps"
 	"net"
@@ -11,7 +10,6 @@ import (
 	"net/http/httptest"
 	"slices"
 	"testing"
-	"time"
 )
 
 func framed(k kind, id uint64, payload string) []byte {
@@ -116,15 +114,15 @@ func FuzzTheLeadersSide(f *testing.F) {
 func FuzzTheFollowersSide(f *testing.F) {
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, input []byte) {
-		l := newLink(Options{Traffic: Ordinary}, nil)
-		l.markOpen(io.Discard, time.Time{})
-		c := l.start(newFrame(nil, kindRequest, 0))
-		l.end(l.read(bufio.NewReaderSize(bytes.NewReader(input), MaxAnswerBytes)))
-		<-c.done
+		l := newLink(&Transport{Traffic: Ordinary}, nil)
+		l.conn = io.Discard
+		replies := l.start(t.Context(), newFrame(nil, kindRequest, 0))
+		l.end(l.read(bufio.NewReaderSize(bytes.NewReader(input), MaxAnswerBytes)), 0)
+		got := <-replies
 		frames, _ := allFrames(input)
 		allowed := slices.ContainsFunc(frames, func(f frame) bool { return f.kind() == kindFarewell || f.kind() == kindDeclined && f.id() == 1 })
-		if errors.Is(c.err, ErrSendPlainly) && !allowed || l.units != 0 || l.awaited != 0 {
-			t.Errorf("got %v, with %d units and %d callers left", c.err, l.units, l.awaited)
+		if got.kind == kindDeclined && !allowed || l.units != 0 {
+			t.Errorf("got %+v, with %d units left", got, l.units)
 		}
 	})
 }

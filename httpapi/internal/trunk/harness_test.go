@@ -98,10 +98,10 @@ func withRig(t *testing.T, traffic Traffic, run func(t *testing.T, r *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t}
 		r.server = NewServer(r)
-		r.Transport = NewTransport(Options{
+		r.Transport = &Transport{
 			Traffic: traffic, Plain: upgrader{r}, Sign: func(*http.Request) {}, Timeout: timeout,
 			Credentials: func() any { return r.credentials.Load() },
-		})
+		}
 		defer time.Sleep(time.Minute)
 		defer r.server.Close()
 		defer r.toLeader.open()
@@ -236,7 +236,7 @@ func (r *rig) servedPaths() []string {
 
 func (r *rig) openTrunks() int64 {
 	synctest.Wait()
-	return r.server.byTraffic[r.options.Traffic].Connections()
+	return r.server.byTraffic[r.Traffic].Connections()
 }
 
 func (r *rig) wantError(what string, ended <-chan result, want error) result {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -55,12 +54,10 @@ func TestP10_AWaitThatHasNeverLeftIsNotApplied(t *testing.T) {
 		ctx, leave := context.WithCancel(t.Context())
 		leaves, stays := r.start(ctx, "POST", "/leaves", ""), r.post("/stays")
 		leave()
-		if got := r.wantError("the wait", leaves, context.Canceled); errors.Is(got.err, ErrUnanswered) {
-			t.Error("its outcome is called unknown")
-		}
+		r.wantError("the wait", leaves, ErrSendPlainly) // which fails before it has a connection
 		r.toFollower.open()
 		r.wantStatus("the other wait", stays, 200)
-		r.wantError("a wait that is over before it begins", r.start(ctx, "POST", "/late", ""), context.Canceled)
+		r.wantError("a wait that is over before it begins", r.start(ctx, "POST", "/late", ""), ErrSendPlainly)
 		if got := r.servedPaths(); !slices.Equal(got, []string{"/stays"}) {
 			t.Errorf("the leader has got %v", got)
 		}
@@ -178,8 +175,8 @@ func TestNoRequestEndsTheTrunk(t *testing.T) {
 		r.wantError("an aborted change", r.post("/abort"), ErrUnanswered)
 		garbage := newFrame(nil, kindRequest, 0).withTexts("POST", "/\n", "n1", "")
 		garbage.seal()
-		if _, err := r.current.send(t.Context(), garbage); !errors.Is(err, ErrSendPlainly) {
-			t.Errorf("a request that net/http refuses: got %v", err)
+		if got := r.current.send(t.Context(), garbage); got.kind != kindDeclined {
+			t.Errorf("a request that net/http refuses: got %+v", got)
 		}
 		r.wantStatus("the other request", other, 200)
 		r.open(1)
