@@ -42,9 +42,9 @@ func kindOfHTTP(request []byte) httpKind {
 		return moves
 	case has(cluster.MembersPath):
 		return joins
-	case has(wire.HeaderClaim+":") || has(wire.HeaderUnclaim+":"):
+	case has(wire.HeaderClaim) || has(wire.HeaderUnclaim):
 		return claims
-	case has(wire.HeaderForwarded+":") && !has(trunkPath):
+	case has(wire.HeaderForwarded) && !has(trunkPath):
 		return forwards
 	}
 	return questions
