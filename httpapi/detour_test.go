@@ -15,6 +15,7 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/internal/connection"
 	"fencepost/httpapi/wire"
 	"fencepost/internal/peers"
 	"fencepost/scripts/testkit/poll"
@@ -143,10 +144,16 @@ func TestANodeThatCannotReachItsLeaderUsesARelay(t *testing.T) {
 	c := newDetourCluster(t)
 	c.cutOff.follows(c.head.url)
 	c.leaderRefuses.Store(true)
+	c.peer.before = func(r *http.Request) {
+		if connection.IsShared(r.Context()) { // a relay would hold each wait up until the one before it has ended
+			t.Error("the relay was sent a request on a trunk")
+		}
+	}
 	c.acquire().is(200, "")
 	if peer, head := c.peer.acquires.Load(), c.head.acquires.Load(); peer != 1 || head != 1 {
 		t.Errorf("the relay got it %d times and the leader %d times, want once", peer, head)
 	}
+	c.do("POST", "/v1/leases/m/acquire", `{"holder":"h","wait_ms":1000}`).is(200, "")
 }
 
 // Only the node that sees the client claims. A released relay knows no relaying, and claims for it.

@@ -254,6 +254,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/cluster/trunks/{traffic}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Open a connection for forwarded requests
+         * @description Not for clients.
+         */
+        get: operations["trunk"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/delete-prefix": {
         parameters: {
             query?: never;
@@ -3037,6 +3057,8 @@ export interface components {
         renewals: boolean;
         /** @description Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first. */
         since: string;
+        /** @description The kind of requests that the connection is for. */
+        traffic: "ordinary" | "urgent" | "waits";
         /** @description The TTL of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
         ttl: string;
         /** @description With the values. A page then ends early when they get large. */
@@ -3798,6 +3820,42 @@ export interface operations {
             500: components["responses"]["Internal"];
             503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
             504: components["responses"]["OutcomeUnknown"];
+        };
+    };
+    trunk: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description local: a follower redirects to the leader instead of forwarding. */
+                "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
+            };
+            path: {
+                /** @description The kind of requests that the connection is for. */
+                traffic: components["parameters"]["traffic"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The trunk is open. */
+            101: {
+                headers: {
+                    "Fencepost-Clock-Ms": components["headers"]["Fencepost-Clock-Ms"];
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthenticated"];
+            403: components["responses"]["Forbidden"];
+            429: components["responses"]["TooManyRequests"];
+            500: components["responses"]["Internal"];
+            503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
         };
     };
     deletePrefix: {
