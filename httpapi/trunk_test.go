@@ -190,7 +190,7 @@ func TestP7_EachKindOfRequestGoesItsOwnWay(t *testing.T) {
 			{"POST", "/v1/txn", `{"token":` + token + `,"ops":[{"op":"fence","key":"z"}]}`, "ordinary"},
 			{"POST", "/v1/leases/l/renew", `{"token":` + token + `}`, "urgent"},
 			{"POST", "/v1/renew", `{"leases":[` + renewal + `]}`, "urgent"},
-			{"POST", "/v1/renew", `{"leases":[` + renewal + strings.Repeat(" ", admission.SmallBytes) + `]}`, "plain"},
+			{"POST", "/v1/renew", `{"leases":[` + renewal + strings.Repeat(" ", trunk.MaxUrgentBytes-100) + `]}`, "plain"},
 			{"POST", "/v1/leases/c/cancel", "", "urgent"},
 			{"GET", "/v1/leases", "", "plain"},
 			{"GET", "/v1/kv", "", "plain"},
@@ -231,7 +231,7 @@ func TestTheLargestAnswersToChangesFitATrunk(t *testing.T) {
 		for target, body := range map[string]string{
 			"/v1/leases/m/acquire": `{"holder":"h","metadata":{"m":"` + strings.Repeat("<", limits.MetadataBytes-1) + `"}}`,
 			"/v1/txn":              `{"token":` + token + `,"ops":[` + strings.Join(ops, ",") + `]}`,
-			"/v1/renew":            `{"leases":[{"name":"l","token":` + token + `}` + strings.Repeat(","+lost, admission.SmallBytes/(len(lost)+1)-3) + `]}`,
+			"/v1/renew":            `{"leases":[{"name":"l","token":` + token + `}` + strings.Repeat(","+lost, (trunk.MaxUrgentBytes-600)/(len(lost)+1)) + `]}`,
 		} {
 			id := target[len(target)-3:]
 			got := c.ask("POST", target, body, "X-Request-Id", id)

@@ -7,7 +7,6 @@ import (
 	"net/http"
 
 	"fencepost/cluster/certs"
-	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/internal/trunk"
 	"fencepost/internal/peers"
 )
@@ -57,11 +56,7 @@ func (req *Request) traffic() trunk.Traffic {
 // send sends out, which was built from req, to a hop. It uses the trunk for traffic if it can, and otherwise the
 // transport plain.
 func (f *Forwarder) send(out *http.Request, req *Request, to peers.Route, traffic trunk.Traffic, plain http.RoundTripper) (*http.Response, error) {
-	maxBody := trunk.MaxRequestBytes
-	if traffic == trunk.Urgent {
-		maxBody = admission.SmallBytes // a larger body has no priority, and must not delay those that have
-	}
-	if !req.FitsTrunk || to.Relayed() || len(req.Content) > maxBody {
+	if !req.FitsTrunk || to.Relayed() || len(req.Content) > trunk.MaxRequestBytes {
 		return plain.RoundTrip(out)
 	}
 	resp, err := f.trunks[traffic].RoundTrip(out)

@@ -115,7 +115,7 @@ func FuzzTheFollowersSide(f *testing.F) {
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, input []byte) {
 		l := newLink(&Transport{Traffic: Ordinary}, nil)
-		l.conn = io.Discard
+		l.conn, l.writtenID = io.Discard, 1
 		replies := l.start(t.Context(), newFrame(nil, kindRequest, 0))
 		l.end(l.read(bufio.NewReaderSize(bytes.NewReader(input), MaxAnswerBytes)), 0)
 		got := <-replies

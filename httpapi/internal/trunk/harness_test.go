@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -41,9 +42,10 @@ type rig struct {
 
 // A valve holds the writes in one direction back while it is shut.
 type valve struct {
-	mu     sync.Mutex    // guards opened
-	opened chan struct{} // nil while the valve is open
-	writes atomic.Int32
+	mu             sync.Mutex    // guards opened
+	opened         chan struct{} // nil while the valve is open
+	writes         atomic.Int32
+	bytesPerSecond atomic.Int64 // 0: no limit
 }
 
 func (v *valve) shut() {
@@ -89,7 +91,17 @@ func (c valveConn) Write(b []byte) (int, error) {
 		}
 	}
 	c.writes.Add(1)
-	return c.Conn.Write(b)
+	rate := c.bytesPerSecond.Load()
+	if rate == 0 {
+		return c.Conn.Write(b)
+	}
+	for packet := range slices.Chunk(b, 1000) {
+		time.Sleep(time.Duration(len(packet)) * time.Second / time.Duration(rate))
+		if _, err := c.Conn.Write(packet); err != nil {
+			return 0, err
+		}
+	}
+	return len(b), nil
 }
 
 // withRig runs a test. The leader echoes a request's body, but for these paths: "/wait/" and a duration, which it first
@@ -116,7 +128,9 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r.mu.Lock()
 	r.served = append(r.served, req.URL.RequestURI())
 	r.mu.Unlock()
-	connection.Placed(req.Context())
+	if !req.URL.Query().Has("unplaced") {
+		connection.Placed(req.Context())
+	}
 	if connection.TCP(req.Context()) != nil {
 		r.t.Error("a request has the connection, which admission control closes to abort a transfer")
 	}

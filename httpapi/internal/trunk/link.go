@@ -23,8 +23,10 @@ type link struct {
 	retired      bool       // the Transport has replaced the link, which ends with its last request
 	replaceAt    time.Time  // when the Transport should open another trunk; zero if no time is set
 	lastID       uint64
+	writtenID    uint64          // no request with a greater id has left
 	calls        map[uint64]call // the unanswered requests, by id, even if their callers have left
 	units        int64           // the sum of their units
+	recentFrames int             // how many have arrived since the last check of monitor
 	silentChecks int             // the checks of monitor since the leader last showed that it reads the trunk
 }
 
@@ -70,10 +72,9 @@ func (l *link) send(ctx context.Context, request frame) reply {
 }
 
 // start gives a request its id, and queues it. It returns nil if the link is not open or has no room, or ctx is done.
-// Only waits stay for the opening, because each would occupy a plain connection for long. For a short request, that
-// would be slower than to send it plainly.
+// Only waits stay for the opening, unless the last one has failed: each would occupy a plain connection for long.
 func (l *link) start(ctx context.Context, request frame) <-chan reply {
-	if l.transport.Traffic == Waits {
+	if l.transport.Traffic == Waits && !l.transport.failed.Load() {
 		select {
 		case l.turn <- struct{}{}:
 			defer func() { <-l.turn }()
@@ -91,6 +92,9 @@ func (l *link) start(ctx context.Context, request frame) <-chan reply {
 	l.calls[l.lastID] = c
 	l.units += c.units
 	l.queue(request)
+	if l.transport.Traffic == Waits && l.lastID%waitsPerPing == 0 {
+		l.queue(newFrame(nil, kindPing, 0))
+	}
 	return c.reply
 }
 
@@ -99,8 +103,10 @@ func (l *link) receive(f frame) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.finish(f.id(), reply{f.kind(), string(f.payload())})
-	// A wait can be answered minutes after the leader has read it, which shows nothing about the way there.
-	if f.kind() == kindPong || l.transport.Traffic != Waits {
+	// A wait can be answered minutes after the leader has read it, which shows nothing about the way there. But a pong
+	// may be queued behind a burst of such answers.
+	l.recentFrames++
+	if f.kind() == kindPong || l.transport.Traffic != Waits || l.recentFrames > waitsPerPing {
 		l.silentChecks = 0
 	}
 }
@@ -130,13 +136,18 @@ func (l *link) retire() {
 	}
 }
 
-// end ends the link, and gives all of its calls a reply of kind k. The Transport replaces the link after the pause.
+// end ends the link. Its calls get a reply of kind k, unless they have never left. The Transport replaces the link
+// after the pause.
 func (l *link) end(k kind, pause time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.close()
 	l.replaceAt = time.Now().Add(pause)
 	for id := range l.calls {
-		l.finish(id, reply{kind: k})
+		if id > l.writtenID {
+			l.finish(id, reply{kind: kindDeclined})
+		} else {
+			l.finish(id, reply{kind: k})
+		}
 	}
 }

@@ -97,6 +97,10 @@ func (s *served) cancel(id uint64) {
 	}
 }
 
+// orderBound is how long a wait is held back for the sake of the order. It is well below the waiter grace, because the
+// wait may be a retry that has to keep its place.
+const orderBound = 500 * time.Millisecond
+
 // acceptRequest returns the operation that runs a request. It registers the request before the next frame is read, so
 // a cancel always finds it.
 func (s *served) acceptRequest(ctx context.Context, id uint64, payload string) multiplex.Operation {
@@ -106,7 +110,7 @@ func (s *served) acceptRequest(ctx context.Context, id uint64, payload string) m
 	s.mu.Unlock()
 	// Requests that are read together run concurrently, in any order. So a wait begins only when the wait before it has
 	// its place.
-	previousPlaced, markPlaced := s.lastPlaced, func() {}
+	accepted, previousPlaced, markPlaced := time.Now(), s.lastPlaced, func() {}
 	if s.opening.Traffic == Waits {
 		placed := make(chan struct{})
 		s.lastPlaced = placed
@@ -116,7 +120,10 @@ func (s *served) acceptRequest(ctx context.Context, id uint64, payload string) m
 		defer s.cancel(id)
 		defer markPlaced()
 		if previousPlaced != nil {
-			<-previousPlaced
+			select {
+			case <-previousPlaced:
+			case <-time.After(time.Until(accepted.Add(orderBound))):
+			}
 		}
 		r, ok := parseRequest(payload)
 		if !ok {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -23,14 +24,15 @@ type Transport struct {
 	Credentials func() any          // returns a comparable value that changes with this node's certificates and secrets
 	Timeout     time.Duration       // how long the opening of a trunk may take; a ping may take half as long
 
-	mu      sync.Mutex // guards current
-	current *link      // the trunk for new requests, or nil
+	failed  atomic.Bool // the last trunk could not be opened
+	mu      sync.Mutex  // guards current
+	current *link       // the trunk for new requests, or nil
 }
 
 // RoundTrip sends a request, whose body must be in memory. Its error is ErrSendPlainly or ErrUnanswered.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	request, err := requestFrame(r)
-	if err != nil || len(request) > MaxRequestBytes {
+	if err != nil || len(request) > MaxRequestBytes || (t.Traffic == Urgent && len(request) > MaxUrgentBytes) {
 		return nil, ErrSendPlainly
 	}
 	reply := t.link(r).send(r.Context(), request)

@@ -134,11 +134,12 @@ func TestP15_AFullTrunkTakesNoMoreAndStillCarriesCancels(t *testing.T) {
 		withRig(t, traffic, func(t *testing.T, r *rig) {
 			r.open(1)
 			ctx, leave := context.WithCancel(t.Context())
-			body := strings.Repeat("x", 3*multiplex.UnitBytes) // so that a request has four units
-			for range units / 4 {
+			each := map[Traffic]int64{Ordinary: 4, Urgent: 1, Waits: 4}[traffic] // the units of a request
+			body := strings.Repeat("x", int(each-1)*multiplex.UnitBytes)
+			for range units / each {
 				go r.do(ctx, "POST", "/wait/1h", body)
 			}
-			r.wantRunning(int(units / 4))
+			r.wantRunning(int(units / each))
 			r.wantError("one more", r.post("/"), ErrSendPlainly)
 			r.toFollower.shut()
 			leave()
@@ -307,4 +308,58 @@ func TestOutdatedCredentialsEndATrunk(t *testing.T) {
 			}
 		})
 	}
+}
+
+// One connection carries about so much over 100 ms, if 1 % of the packets are lost.
+func TestP12_ABurstOfWaitsOnASlowNetworkIsNoHang(t *testing.T) {
+	withRig(t, Waits, func(t *testing.T, r *rig) {
+		r.open(1)
+		r.toLeader.bytesPerSecond.Store(180_000)
+		var waits []<-chan result
+		for range 1000 {
+			waits = append(waits, r.start(t.Context(), "POST", "/wait/1m", strings.Repeat("x", 500)))
+		}
+		time.Sleep(30 * time.Second)
+		r.toFollower.bytesPerSecond.Store(90_000)
+		for _, wait := range waits {
+			r.wantStatus("a wait", wait, 200)
+		}
+	})
+}
+
+func TestP12_AWaitIsHeldBackOnlyBriefly(t *testing.T) {
+	withRig(t, Waits, func(t *testing.T, r *rig) {
+		for range 10 {
+			r.post("/wait/1m?unplaced")
+		}
+		if got := <-r.post("/"); got.status != 200 || got.after != orderBound {
+			t.Errorf("got %+v", got)
+		}
+	})
+}
+
+func TestP12_WaitsDoNotStayForAnOpeningAfterAFailure(t *testing.T) {
+	withRig(t, Waits, func(t *testing.T, r *rig) {
+		r.toLeader.shut()
+		r.wantError("the first wait", r.post("/"), ErrSendPlainly)
+		time.Sleep(RetryAfter)
+		if got := r.wantError("a later wait", r.post("/"), ErrSendPlainly); got.after != 0 || r.openings.Load() != 2 {
+			t.Errorf("it has stayed for %s, at opening %d", got.after, r.openings.Load())
+		}
+	})
+}
+
+func TestP10_AChangeThatHasNeverLeftIsNotApplied(t *testing.T) {
+	withRig(t, Ordinary, func(t *testing.T, r *rig) {
+		r.open(1)
+		r.toLeader.shut()
+		written, queued := r.post("/written"), r.post("/queued")
+		r.wantError("the change that was being written", written, ErrUnanswered)
+		r.wantError("the change behind it", queued, ErrSendPlainly)
+		writes := r.toLeader.writes.Load()
+		r.toLeader.open()
+		if got := r.servedPaths(); len(got) != 0 || r.toLeader.writes.Load() != writes {
+			t.Errorf("the leader has got %v", got)
+		}
+	})
 }

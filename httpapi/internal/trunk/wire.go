@@ -17,11 +17,14 @@ const (
 	// pingChecks is for how many checks a ping may stay unanswered. Checks are counted, and not seconds, so that a
 	// follower that was paused doesn't blame the leader.
 	pingChecks = 5
+	// waitsPerPing is after how many waits a ping follows, so that a burst on a slow network doesn't look like a hang.
+	waitsPerPing = 16
 )
 
 // run opens the trunk at the node with the URL base, and reads it until it ends. The leader ends an unused trunk.
 func (l *link) run(base string) {
 	frames := l.open(base)
+	l.transport.failed.Store(frames == nil)
 	<-l.turn
 	if frames == nil {
 		l.end(kindDeclined, RetryAfter)
@@ -92,7 +95,16 @@ func (l *link) queue(f frame) {
 
 // flush ignores errors: the answers that have arrived should still be read, and then read or monitor notices the failure.
 func (l *link) flush() {
-	l.outbox.Flush(func(frames []byte, _ int64) { _, _ = l.conn.Write(frames) })
+	l.outbox.Flush(func(frames []byte, _ int64) {
+		l.mu.Lock()
+		if l.life.Err() != nil {
+			l.mu.Unlock()
+			return
+		}
+		l.writtenID = l.lastID
+		l.mu.Unlock()
+		_, _ = l.conn.Write(frames)
+	})
 }
 
 // monitor closes the link if it hangs. If requests are unanswered, and nothing was heard from the leader for two checks,
@@ -106,6 +118,7 @@ func (l *link) monitor() {
 		}
 		l.mu.Lock()
 		l.silentChecks++
+		l.recentFrames = 0
 		switch {
 		case len(l.calls) == 0:
 			l.silentChecks = 0

@@ -121,7 +121,7 @@ func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
 	p.Row("operations in flight on all streams of a node", showCount(multiplex.NodeUnits)+"; beyond that, each stream may still use its equal share of this number")
 	p.Row("one client's streams at a node", "`--max-client-open`, beside its watches and waits")
 	p.Row("a stream that reads nothing, or sends nothing", showTime(multiplex.WriteBound)+", "+showTime(multiplex.IdleBound))
-	p.Row("a request on a [trunk](../internals/architecture.md#forwarding) between nodes, and the body of a read's answer", showBytes(trunk.MaxRequestBytes)+", "+showBytes(trunk.MaxReadBytes)+"; a larger one gets a connection of its own")
+	p.Row("a request on a [trunk](../internals/architecture.md#forwarding) between nodes, and the body of a read's answer", showBytes(trunk.MaxRequestBytes)+" ("+showBytes(trunk.MaxUrgentBytes)+" for a renewal, release or cancel), "+showBytes(trunk.MaxReadBytes)+"; a larger one gets a connection of its own")
 	p.Row("any answer on a trunk", showBytes(trunk.MaxAnswerBytes))
 	p.Row("requests in flight on one trunk", showCount(trunk.MaxUnits[trunk.Waits])+" waits, "+showCount(trunk.MaxUnits[trunk.Urgent])+" renewals, releases and cancels, or "+showCount(trunk.MaxUnits[trunk.Ordinary])+" others; each "+showBytes(multiplex.UnitBytes)+" counts as one more. Further requests get connections of their own")
 	p.Row("trunks that a node serves", showCount(trunk.MaxTrunks)+" of each of those three kinds")
