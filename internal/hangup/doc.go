@@ -1,2 +1,2 @@
-// Package hangup tells whether the peer of a connection has closed it, without reading from it.
+// Package hangup tells whether the peer of a connection has closed it or is gone, without reading from it.
 package hangup

@@ -2,7 +2,10 @@
 
 package hangup
 
-import "net"
+import (
+	"net"
+	"time"
+)
 
 // Closed always returns false, because the check needs Linux's POLLRDHUP. On other systems, only a request's context
 // shows that its client has disconnected.
@@ -10,3 +13,6 @@ func Closed(net.Conn) bool { return false }
 
 // Unread always returns false, like Closed.
 func Unread(net.Conn) bool { return false }
+
+// FailIfSilent does nothing, because it needs Linux's TCP_USER_TIMEOUT.
+func FailIfSilent(net.Conn, time.Duration) {}

@@ -63,11 +63,12 @@ func Opened(ctx context.Context) time.Time { return stateOf(ctx).opened }
 func Of(ctx context.Context) net.Conn { return stateOf(ctx).conn }
 
 // TCP is like Of, but returns the connection underneath TLS and other wrappers.
-func TCP(ctx context.Context) net.Conn { return unwrap(Of(ctx)) }
+func TCP(ctx context.Context) net.Conn { return Unwrap(Of(ctx)) }
 
-func unwrap(c net.Conn) net.Conn {
+// Unwrap returns the connection underneath c's wrappers.
+func Unwrap(c net.Conn) net.Conn {
 	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
-		return unwrap(wrapper.NetConn())
+		return Unwrap(wrapper.NetConn())
 	}
 	return c
 }
@@ -80,6 +81,3 @@ func Gone(ctx context.Context) bool {
 	}
 	return ctx.Err() != nil || hangup.Closed(TCP(ctx))
 }
-
-// HasInput reports whether the kernel has input for c that has not been read.
-func HasInput(c net.Conn) bool { return hangup.Unread(unwrap(c)) }

@@ -10,13 +10,14 @@ import (
 
 	"fencepost/httpapi/internal/connection"
 	"fencepost/httpapi/internal/multiplex"
+	"fencepost/internal/hangup"
 )
 
 // served is the leader's side of one trunk. It implements multiplex.Protocol.
 type served struct {
 	opening Opening
 	handler http.Handler
-	socket  net.Conn
+	socket  net.Conn // underneath TLS
 
 	// Only the goroutine that reads the trunk uses these two.
 	lastID     uint64
@@ -56,7 +57,7 @@ func (s *served) catchUp() {
 		s.mu.Lock()
 		idle, nextIdle := s.idle, s.nextIdle
 		s.mu.Unlock()
-		if idle && !connection.HasInput(s.socket) {
+		if idle && !hangup.Unread(s.socket) {
 			return
 		}
 		select {

@@ -6,11 +6,18 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"time"
 
+	"fencepost/httpapi/internal/connection"
 	"fencepost/httpapi/internal/multiplex"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/hangup"
 )
+
+// silenceBound is when the leader gives up a trunk of waits whose packets are lost. The follower does so sooner, but its
+// close is lost, too. Until then, each of those waiters would block its lease for the waiter grace.
+const silenceBound = 3 * time.Second
 
 // A Server is the leader's side of all trunks. The caller must Close it.
 type Server struct {
@@ -62,6 +69,10 @@ func (s *Server) Serve(o Opening) (why, refusal error) {
 	if err != nil {
 		return nil, err
 	}
-	trunk := &served{opening: o, handler: s.handler, socket: socket, running: map[uint64]context.CancelFunc{}, nextIdle: make(chan struct{})}
+	tcp := connection.Unwrap(socket)
+	if o.Traffic == Waits {
+		hangup.FailIfSilent(tcp, silenceBound)
+	}
+	trunk := &served{opening: o, handler: s.handler, socket: tcp, running: map[uint64]context.CancelFunc{}, nextIdle: make(chan struct{})}
 	return t.Serve(socket, input, MaxRequestBytes, trunk), nil
 }

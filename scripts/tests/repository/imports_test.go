@@ -41,7 +41,7 @@ var layers = map[string][]string{
 	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm", "internal/yamlindent"},
 	"httpapi/internal/connection": {"cluster/certs", "cluster/datadir", "internal/hangup"},
 	"httpapi/internal/multiplex":  {"httpapi/internal/admission", "httpapi/wire"},
-	"httpapi/internal/trunk":      {"httpapi/internal/connection", "httpapi/internal/multiplex", "httpapi/internal/problem", "httpapi/wire"},
+	"httpapi/internal/trunk":      {"httpapi/internal/connection", "httpapi/internal/multiplex", "httpapi/internal/problem", "httpapi/wire", "internal/hangup"},
 	"httpapi/internal/problem":    {"httpapi/wire", "cluster"},
 	"httpapi/internal/admission":  {"httpapi/internal/problem", "httpapi/wire", "cluster"},
 	"httpapi/internal/document":   {"httpapi/internal/admission", "httpapi/internal/problem", "httpapi/wire"},
