@@ -56,8 +56,13 @@ const usualHeaders = 8
 
 func (p *parser) header() http.Header {
 	h := make(http.Header, usualHeaders)
+	first := make([]string, usualHeaders) // the first values of the first headers share this allocation
 	for name := p.text(); name != ""; name = p.text() {
-		h[name] = append(h[name], p.text())
+		values := h[name]
+		if values == nil && len(first) > 0 {
+			values, first = first[:0:1], first[1:]
+		}
+		h[name] = append(values, p.text())
 	}
 	return h
 }
