@@ -111,7 +111,9 @@ func (s *served) acceptRequest(ctx context.Context, id uint64, payload string) m
 	s.mu.Unlock()
 	// Requests that are read together run concurrently, in any order. So a wait begins only when the wait before it has
 	// its place.
-	accepted, previousPlaced, markPlaced := time.Now(), s.lastPlaced, func() {}
+	accepted := time.Now()
+	previousPlaced := s.lastPlaced
+	markPlaced := func() {}
 	if s.opening.Traffic == Waits {
 		placed := make(chan struct{})
 		s.lastPlaced = placed
