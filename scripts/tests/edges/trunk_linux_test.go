@@ -28,7 +28,9 @@ func TestP12_BothNodesNoticeATrunkThatLosesAllPackets(t *testing.T) {
 		return
 	}
 	c := net.cluster(3, append(nodes.StableFlags(), "--waiter-grace", "100ms")...)
-	leader, cutOff, frozen := c.Leader(), c.Followers()[0], c.Followers()[1]
+	leader := c.Leader()
+	followers := c.Followers()
+	cutOff, frozen := followers[0], followers[1]
 	const waiters = 20
 	queued := func(n *nodes.Node) uint64 { return leader.Do("GET", "/v1/leases/"+n.Name, "").Number("queue_length") }
 	// waitAt has clients wait at a node, for a lease with its name.
