@@ -88,6 +88,7 @@ func (c valveConn) Write(b []byte) (int, error) {
 		select {
 		case <-opened:
 		case <-c.closed.Done():
+			return 0, net.ErrClosed
 		}
 	}
 	c.writes.Add(1)
