@@ -18,6 +18,7 @@ type AcquireOption func(*acquisition) error
 // lease's queue, it queues again with the same acquisition.
 type acquisition struct {
 	wire.AcquireRequest
+	ttl, grace    time.Duration // as the application gave them, for error messages
 	wait          time.Duration // how long to wait for the lease; may be longer than one request can ask for in WaitMS
 	marginTooLong bool          // the client's margin is at least the TTL, so every grant is lost on arrival
 
@@ -36,6 +37,7 @@ func TTL(d time.Duration) AcquireOption {
 		if d <= 0 {
 			return invalid("ttl_ms", "a TTL must be positive, not %s", d) // ttl_ms is the field's name in the HTTP API
 		}
+		a.ttl = d
 		a.TTLMS = milliseconds(d)
 		return nil
 	}
@@ -109,6 +111,7 @@ func Grace(d time.Duration) AcquireOption {
 		if d < 0 {
 			return invalid("grace_ms", "a grace must not be negative, as %s is", d)
 		}
+		a.grace = d
 		a.GraceMS = milliseconds(d)
 		return nil
 	}

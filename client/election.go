@@ -130,7 +130,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 		loop := retry.Loop{Backoff: retry.DefaultBackoff()}
 		loop.RepeatUntil(ctx, func() bool {
 			err = o.followAcrossGaps(ctx)
-			// If the cluster gave no answer, and ctx is not done, log the error of the last attempt.
+			// If the cluster gave no answer, and ctx is not done, log why.
 			if failure, ok := errors.AsType[*OutcomeError](err); ok && failure.Last != nil && ctx.Err() == nil {
 				e.c.caller.WarnOfOutage(failure.Last)
 			}

@@ -14,6 +14,7 @@ import (
 	"fencepost/client/internal/retry"
 	"fencepost/client/internal/transport"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/causes"
 )
 
 // The common reasons why the cluster refuses a call. Test for them with [errors.Is].
@@ -142,7 +143,8 @@ type OutcomeError struct {
 	// Key is the idempotency key of all attempts, or empty for a read. Repeat the call with
 	// WithIdempotencyKey and this key to complete it, or to learn its result.
 	Key string
-	// Last is the error of the last attempt that reached a node, or else of the last attempt.
+	// Last is the most telling error of the last few attempts: a node's own answer if there was one, and
+	// otherwise a failed connection. Its text also names the other nodes that have not answered.
 	// errors.Is and errors.As don't see it, because one attempt does not tell the outcome of the call.
 	Last error
 
@@ -159,7 +161,7 @@ type OutcomeError struct {
 	cancelledWithLead bool
 }
 
-// Error describes the call, its outcome and its last attempt. If the call was cancelled, or its context
+// Error describes the call, its outcome and its cause. If the call was cancelled, or its context
 // ended before its [Wait], the text begins with the context's error.
 func (e *OutcomeError) Error() string {
 	// interruption is the context's error if the context cut the Wait short or was cancelled, and otherwise nil.
@@ -185,7 +187,7 @@ func (e *OutcomeError) Error() string {
 		s = fmt.Sprintf("%v: %s", interruption, s)
 	}
 	if e.Last != nil {
-		s += fmt.Sprintf("; last: %v", e.Last) // at the end, because it may end in a URL or an id that users copy
+		s += fmt.Sprintf("; cause: %v", e.Last) // at the end, because it may end in a URL or an id that users copy
 	}
 	return s
 }
@@ -235,6 +237,10 @@ func attemptError(err error) error {
 	switch e := err.(type) {
 	case *call.Refusal:
 		return newError(e)
+	case *causes.Summary: // the most telling error of several attempts
+		converted := *e
+		converted.Err = attemptError(e.Err)
+		return &converted
 	case *events.CompactedError: // a node has ended a watch, because it no longer keeps the next events
 		return &Error{Status: http.StatusGone, Code: wire.CodeCompacted, Oldest: e.Oldest, Detail: e.Error()}
 	}
@@ -274,6 +280,15 @@ func newError(r *call.Refusal) *Error {
 func invalid(field, format string, args ...any) error {
 	status, title := wire.CodeInvalidRequest.HTTP()
 	return &Error{Status: status, Code: wire.CodeInvalidRequest, Title: title, Field: field, Detail: fmt.Sprintf(format, args...)}
+}
+
+// withGiven adds to the cluster's refusal of a field, such as ttl_ms, the duration that the application gave for it.
+// A bare number such as 30000 means nanoseconds in Go, which is a common mistake.
+func withGiven(err error, field string, given time.Duration) error {
+	if refusal, ok := errors.AsType[*Error](err); ok && refusal.Field == field {
+		return fmt.Errorf("%w (the duration given is %s)", err, given)
+	}
+	return err
 }
 
 // abbreviate shortens a name that is too long for an error message.

@@ -201,7 +201,7 @@ type LostError struct {
 	Name   string // the name of the lease
 	Token  uint64
 	Reason string // LostDeadline, LostClosed, or one of the cluster's, such as ReasonExpired
-	// Last is the error of the last renewal, if that failed. errors.Is and errors.As don't see it.
+	// Last is the most telling error of the last few renewals, if they failed. errors.Is and errors.As don't see it.
 	Last error
 }
 
@@ -213,7 +213,7 @@ func (e *LostError) Error() string {
 	}
 	s := fmt.Sprintf("lease %s (token %d) is lost: %s", e.Name, e.Token, why)
 	if e.Last != nil {
-		s += fmt.Sprintf(" (last error: %v)", e.Last)
+		s += fmt.Sprintf(" (cause: %v)", e.Last)
 	}
 	return s
 }

@@ -75,7 +75,8 @@ func (c *Client) grant(ctx context.Context, name string, acq *acquisition) (*Gra
 		c.keeper.queueWaitingHook(name, hooks)
 	}
 	if err != nil {
-		return nil, answer, err
+		err = withGiven(err, "ttl_ms", acq.ttl)
+		return nil, answer, withGiven(err, "grace_ms", acq.grace)
 	}
 	g.Until = answer.Sent.Mono.Add(duration(g.ExpiresInMS + g.WaitedMS)) // the TTL began only after the wait in the queue
 	return g, answer, nil
@@ -95,7 +96,7 @@ func (c *Client) Renew(ctx context.Context, name string, token uint64, ttl time.
 	r := new(Renewed)
 	answer, err := c.post(ctx, "renew "+name, &req, wire.RenewRequest{Token: token, TTLMS: milliseconds(ttl)}, &r.Renewed)
 	if err != nil {
-		return nil, err
+		return nil, withGiven(err, "ttl_ms", ttl)
 	}
 	r.Until = answer.Sent.Mono.Add(duration(r.ExpiresInMS))
 	return r, nil

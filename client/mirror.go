@@ -142,6 +142,7 @@ func (m *mirror) attempt(ctx context.Context, node *endpoints.Endpoint) retry.Re
 		result := m.follow(ctx, node)
 		m.multiplier.DoubleIfTimedOut(result.Err)
 		if refusal, ok := errors.AsType[*call.Refusal](result.Err); !ok || refusal.Code != wire.CodeNotFound {
+			result.Node = m.caller.Nodes.Name(node)
 			return result
 		}
 		tooOld = append(tooOld, node)

@@ -69,7 +69,7 @@ func TestAnotherModuleBuildsWithoutRaft(t *testing.T) {
 	run("build", "-o", filepath.Join(dir, "program"), ".")
 	expected := []string{
 		"example.com/user", "fencepost/client", "fencepost/httpapi/wire",
-		"fencepost/internal/endpointlist", "fencepost/internal/keyfile", "fencepost/internal/rundetails",
+		"fencepost/internal/causes", "fencepost/internal/endpointlist", "fencepost/internal/keyfile", "fencepost/internal/rundetails",
 	}
 	var ours []string
 	for _, p := range strings.Fields(run("list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", ".")) {

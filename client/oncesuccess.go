@@ -114,7 +114,11 @@ func (s *onceSuccess) send(ctx context.Context) (decided bool) {
 	// call with the same idempotency key may have. s.err says what became of the earlier calls, so report that instead.
 	if failure.outcome == retry.MaybeAppliedEarlier {
 		if s.err != nil {
-			return false // keep the error of the earlier calls
+			// Keep the outcome of the earlier calls, but not their cause, which may be minutes old.
+			if earlier, ok := s.err.(*OutcomeError); ok && failure.Attempts > 1 {
+				earlier.Last = failure.Last
+			}
+			return false
 		}
 		failure.outcome = retry.NotApplied // there was no earlier call
 		failure.Unknown = false

@@ -103,7 +103,6 @@ type watcher struct {
 	lastAlive      time.Time               // when the watch was last known to be connected; Patience counts from here
 	compactedNodes int                     // how many nodes in a row have answered that they no longer keep the next events
 	begun          bool                    // a node has accepted the watch at least once
-	lastErr        error                   // why the last connection failed
 }
 
 // run connects, and reconnects after each failure, until the watch ends. It returns nil if the application has left
@@ -114,8 +113,6 @@ func (w *watcher) run(ctx context.Context) error {
 	w.loop.Check = w.checkPatience
 	err := w.caller.Retry(ctx, &w.loop, func(node *endpoints.Endpoint) retry.Result { return w.attempt(ctx, node) })
 	if gaveUp, ok := err.(*retry.Error); ok {
-		// The loop reports the last attempt that reached a node, which may be long ago. Report the latest failure.
-		gaveUp.Last = w.lastErr
 		return callError("watch", gaveUp)
 	}
 	return attemptError(err)
@@ -138,9 +135,6 @@ func (w *watcher) attempt(ctx context.Context, node *endpoints.Endpoint) retry.R
 	w.multiplier.DoubleIfTimedOut(result.Err)
 	if w.lastAlive.After(began) { // this connection has delivered a message
 		w.madeProgress(began)
-	}
-	if ctx.Err() == nil || w.lastErr == nil { // if ctx is done, the earlier failure is the more useful error
-		w.lastErr = result.Err
 	}
 	if errors.Is(attemptError(result.Err), ErrCompacted) {
 		// Another node may still keep the events, so the watch fails only after it has tried each endpoint.

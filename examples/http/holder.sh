@@ -52,6 +52,23 @@ attempt() {
   fi
 }
 
+# note_failure keeps the latest failure of each node. An attempt that was cut short by the limit tells nothing new.
+note_failure() {
+  [ "$status" != 'no answer' ] || [ "$(now)" -lt "$limit" ] || return 0
+  failures=$(printf '%s' "$failures" | jq -c --arg node "$node" --arg status "$status" --arg body "$(printf '%.2000s' "$body")" \
+    'map(select(.node != $node)) + [{$node, $status, $body}]')
+}
+
+# explain_failures sets status and body to the most telling failure: a node's own answer, else a proxy's, else none.
+# It adds the other nodes that have not answered.
+explain_failures() {
+  [ "$failures" != '[]' ] || return 0
+  best=$(printf '%s' "$failures" | jq -c 'max_by([(.body | contains("\"code\":")), .status != "no answer"])')
+  status=$(printf '%s' "$best" | jq -r .status)
+  body=$(printf '%s' "$failures" | jq -j --argjson best "$best" \
+    '$best.body, (.[] | select(.status == "no answer" and . != $best) | "; no answer from \(.node)")')
+}
+
 # call UNTIL PATH CURL_ARGUMENT... tries one node after the other, until one decides or the time is up.
 # It succeeds only with status 200, and sets sent to when that attempt began.
 call() {
@@ -59,10 +76,14 @@ call() {
   shift
   status='no answer'
   body='the time is up'
+  failures='[]'
   while :; do
     sent=$(now)
     left=$((limit - sent))
-    [ "$left" -gt 0 ] || return 1
+    if [ "$left" -le 0 ]; then
+      explain_failures
+      return 1
+    fi
     previous=$status
     attempt $((left < 2000 ? left : 2000)) "$@"
     case $status in
@@ -74,6 +95,7 @@ call() {
       ;;
     *) return 1 ;;
     esac
+    note_failure
     nodes=${nodes#*,}${nodes%%,*},
     sleep 0.1
   done

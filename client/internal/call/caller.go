@@ -112,11 +112,11 @@ func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endp
 	var streak failureStreak
 	return loop.Run(ctx, func() retry.Result {
 		node := c.Pick()
-		var began time.Time
-		if loop.Limits.Wait > 0 {
-			began = time.Now()
-		}
+		began := time.Now()
 		result := attempt(node)
+		if result.Verdict != retry.Answered {
+			c.noteFailure(ctx, loop, node, began, result)
+		}
 		// The attempt has succeeded, or has itself decided what comes next: an immediate retry, or none.
 		if result.Verdict == retry.Answered || result.Next != retry.AfterBackoff {
 			streak = failureStreak{}
@@ -130,7 +130,7 @@ func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endp
 		if loop.Limits.Wait > 0 && retryable && ctx.Err() == nil {
 			worthWarning := streak.add(began)
 			if worthWarning {
-				c.WarnOfOutage(result.Err)
+				c.WarnOfOutage(loop.Causes.Err())
 			}
 		}
 		// With NoRetry, stop once an attempt was sent, or once all addresses of the node's DNS name have been tried.

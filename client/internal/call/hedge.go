@@ -89,6 +89,7 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 			if r.from == a || !inconclusive {
 				return r.result
 			}
+			c.noteFailure(ctx, &c.loop, r.from.node, r.from.began, r.Result) // a slow node may have said what is wrong
 		case <-timer.C:
 			// If this process itself was stalled, the answer may be waiting to be read, so allow a little more time.
 			extended := timer.ExtendIfLate()

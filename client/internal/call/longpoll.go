@@ -139,6 +139,9 @@ func (ps *polls) start(ctx context.Context, a *attempt) {
 	ps.running.Go(func() {
 		defer cancel()
 		p.result = ps.caller.sendPlain(ctx, a)
+		if p.result.Err != nil {
+			p.result.Node = ps.caller.Nodes.Name(a.node)
+		}
 		ps.ended <- p
 	})
 	ps.nextDue.Stop()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"fencepost/client/internal/endpoints"
+	"fencepost/internal/causes"
 )
 
 // A Single is one plain attempt at a node, without an idempotency key. Its caller does the retries. The client uses it
@@ -34,6 +35,11 @@ func (s *Single) Do(ctx context.Context, req *Request, document any) (Answer, er
 	}
 	r.answer.copyTo(document) // sendPlain has decoded into a new value
 	return r.answer, nil
+}
+
+// Describe returns the attempt's Failure, for the error of Do or an OverdueError.
+func (s *Single) Describe(err error) causes.Failure {
+	return s.caller.describe(s.attempt.node, s.attempt.began, err)
 }
 
 // MarkOverdue is for an attempt that is still unanswered after overdueAfter. It marks the node as unresponsive, so that

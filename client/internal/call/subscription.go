@@ -117,7 +117,7 @@ func (s *Subscription) Broken(err error) retry.Result {
 		s.caller.Nodes.MarkFailed(s.node, endpoints.NoHint)
 	}
 	err = cmp.Or(context.Cause(s.connection), fmt.Errorf("the stream of %s ended: %w", s.node.URL, err))
-	return retry.Result{Verdict: retry.Unavailable, Sent: true, Err: err}
+	return retry.Result{Verdict: retry.Unavailable, Sent: true, Worked: true, Err: err}
 }
 
 // Close closes the connection.

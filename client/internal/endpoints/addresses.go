@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"fencepost/client/internal/transport"
 )
@@ -40,6 +41,15 @@ func (s *Set) Address(e *Endpoint) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return e.addr
+}
+
+// Name returns how messages name an endpoint: by its host and port, and by its IP address if the host has several.
+func (s *Set) Name(e *Endpoint) string {
+	_, name, _ := strings.Cut(e.URL, "://")
+	if s.OtherAddressCount(e) > 0 {
+		return name + " (" + s.Address(e) + ")"
+	}
+	return name
 }
 
 // OtherAddressCount returns how many other endpoints have e's URL: one for each further address of its DNS name.

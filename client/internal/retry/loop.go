@@ -10,6 +10,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"fencepost/internal/causes"
 )
 
 // The loop acts on these verdicts of an attempt:
@@ -57,10 +59,13 @@ type Loop struct {
 	// MaybeAppliedEarlier if only an earlier call with the same idempotency key may have been.
 	Outcome  Outcome
 	Attempts int // how many attempts were made
+	// Causes has the failures to report if the loop gives up. The attempt function adds them.
+	Causes causes.Recent
 
-	began   time.Time // when Run was called
-	skipped int       // how many pauses were skipped
-	last    Result    // the failure to report if the loop gives up: see record
+	began          time.Time // when Run was called
+	skipped        int       // how many pauses were skipped
+	sent           bool      // some attempt was sent
+	outOfResources bool      // as in the Result of the last attempt
 }
 
 // Run makes attempts until one ends the call, or the loop gives up. It returns:
@@ -83,11 +88,6 @@ func (l *Loop) Run(ctx context.Context, attempt func() Result) error {
 		result := attempt()
 		if result.Verdict == Answered {
 			return nil
-		}
-		// If ctx ended this attempt before it was sent, report the previous failure, if there is one. That is more
-		// informative than "context canceled".
-		if !result.Sent && ctx.Err() != nil && l.last.Err != nil {
-			result.Err = l.last.Err
 		}
 		l.record(result)
 
@@ -133,25 +133,13 @@ func (l *Loop) ResetBackoff() {
 	l.skipped = 0
 }
 
-// record updates Outcome after a failed attempt, and keeps the most informative failure in l.last.
+// record updates the loop's state after a failed attempt.
 func (l *Loop) record(result Result) {
 	if !l.ReadOnly {
 		l.Outcome = l.Outcome.after(result.Verdict)
 	}
-	switch {
-	// The attempt ended as planned, as one request of a long wait does. Its error is not worth reporting, so only
-	// remember whether it was sent.
-	case result.Next == AtOnce:
-		l.last.Sent = l.last.Sent || result.Sent
-	// An earlier attempt found a node that doesn't speak TLS, and this one could not connect. Keep the earlier
-	// error, which tells the user what to fix. A node that is merely down must not hide it, although a lack of
-	// resources in this process may.
-	case l.last.NodeLacksTLS && !result.Sent && !result.OutOfResources:
-	// Store this result if it was sent, or if no earlier one was. The result of an attempt that was sent is more
-	// informative than a later failure to connect.
-	case result.Sent || !l.last.Sent:
-		l.last = result
-	}
+	l.sent = l.sent || result.Sent
+	l.outOfResources = result.OutOfResources
 }
 
 // interrupted returns the error of Check or of ctx, or nil if the loop may continue.
@@ -184,7 +172,7 @@ func (l *Loop) finalError(result Result) error {
 
 // giveUp returns the *Error that ends the loop. cause is the error of the context or of Check, or nil.
 func (l *Loop) giveUp(cause error) error {
-	return &Error{Outcome: l.Outcome, Attempts: l.Attempts, Last: l.last.Err, Cause: cause}
+	return &Error{Outcome: l.Outcome, Attempts: l.Attempts, Last: l.Causes.Err(), Cause: cause}
 }
 
 // outOfPatience reports whether the patience is used up. If ctx has a deadline, the patience does not apply.
@@ -201,11 +189,11 @@ func (l *Loop) exceeded(limit time.Duration) bool {
 
 // unreachable reports whether every node was tried, and none accepted a connection within the connect timeout.
 func (l *Loop) unreachable() bool {
-	if l.last.Sent || l.Attempts <= l.OtherNodes || l.Limits.ConnectTimeout == 0 {
+	if l.sent || l.Attempts <= l.OtherNodes || l.Limits.ConnectTimeout == 0 {
 		return false
 	}
 	// A call that may still wait also waits for a resource, such as a file descriptor.
-	if l.last.OutOfResources && l.Elapsed() < l.Limits.Wait {
+	if l.outOfResources && l.Elapsed() < l.Limits.Wait {
 		return false
 	}
 	return l.Elapsed() >= l.Limits.ConnectTimeout
@@ -225,12 +213,12 @@ func (l *Loop) pause(ctx context.Context, failure Result) {
 type Error struct {
 	Outcome  Outcome
 	Attempts int
-	Last     error // the error of the last attempt that was sent, or if none was sent, of the last attempt
+	Last     error // the most telling error of the recent attempts
 	Cause    error // the error of the context or of Check, if one of them stopped the loop; otherwise nil
 }
 
 func (e *Error) Error() string {
-	return fmt.Sprintf("no answer after %d attempts; last: %v", e.Attempts, e.Last)
+	return fmt.Sprintf("no answer after %d attempts; cause: %v", e.Attempts, e.Last)
 }
 
 // Unwrap returns Cause. It does not expose Last, so that callers can't mistake the error of one attempt for the outcome

@@ -125,16 +125,6 @@ func TestOnlySpareNodesAreTriedWithoutAPause(t *testing.T) {
 	}
 }
 
-func TestTheLastErrorIsOfAnAttemptThatReachedANode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		loop := Loop{Backoff: DefaultBackoff(), Limits: Limits{Patience: time.Second}}
-		err := loop.Run(t.Context(), script(&loop, notSent, sent(Unavailable), notSent))
-		if gaveUp, ok := err.(*Error); !ok || gaveUp.Last != errAttempt || errors.Is(err, errAttempt) {
-			t.Errorf("got %v", err)
-		}
-	})
-}
-
 func TestACheckStopsTheNextAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lost := errors.New("lost")

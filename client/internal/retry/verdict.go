@@ -69,6 +69,9 @@ type Result struct {
 	// that may wait, such as an acquire with a wait, then keeps retrying until its wait is over, even though it reaches
 	// no node.
 	OutOfResources bool
-	// NodeLacksTLS is true if the node answered a TLS handshake with unencrypted HTTP.
-	NodeLacksTLS bool
+
+	// The remaining fields only help to describe a failure.
+	Connected bool   // the node accepted a connection, even if the request was not sent
+	Worked    bool   // the node had served the attempt for a while, as it serves a watch, before the failure
+	Node      string // the node that has failed, if the attempt may have moved on from its first one
 }

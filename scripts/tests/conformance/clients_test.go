@@ -170,6 +170,7 @@ func cases() []testCase {
 		{"C14 once for a value", onceForAValue},
 		{"C14 once per period", oncePerPeriod},
 		{"C14 at most once", atMostOnce},
+		{"C14 an attempt keeps late_at", attemptKeepsLateAt},
 		{"C14 a damaged record", onceWithADamagedRecord},
 		{"C14 a run that cannot be recorded", onceThatCannotBeRecorded},
 		{"C14 a success outlasts an outage", successOutlastsAnOutage},
@@ -231,6 +232,12 @@ func cases() []testCase {
 		{"C27 a frozen node", mirrorLeavesAFrozenNode},
 		{"C27 only silence ends a connection", mirrorKeepsALiveConnection},
 		{"C27 the token and the CAs rotate", mirrorOutlastsARotation},
+		{"C28 a call names the answer, and the nodes that are down", callNamesTheAnswer},
+		{"C28 a lost lease names them, too", lossNamesTheAnswer},
+		{"C28 an endless wait logs them", waitLogsTheAnswer},
+		{"C28 the other nodes hang", lossWhileOthersHang},
+		{"C28 an outdated answer", outdatedAnswer},
+		{"C28 one node is down", oneNodeDownIsNoOutage},
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/internal/rundetails"
 	"fencepost/scripts/testkit/faultproxy"
 )
 
@@ -96,6 +97,22 @@ func atMostOnce(s *scene) {
 }
 
 // The record's "forgotten" keeps old dates from running again, so a client must not ignore one that it can't read.
+func attemptKeepsLateAt(s *scene) {
+	const record = `{"runs":[{"period":"2026-01-05T00:00:00Z","started":"2026-01-05T02:00:00Z","holder":"a","token":1,"state":"done","late_at":"2026-01-07T00:00:00Z"}]}`
+	a, name := s.connect(), s.name("job")
+	writer := a.hold(name, time.Hour)
+	writer.put(name+"/once", record).want("ok")
+	writer.finish()
+	lateAt := func() string { return rundetails.LateAt([]byte(s.value(name + "/once"))).Format(time.DateOnly) }
+
+	job := a.once(name, fields{"per_ms": time.Hour.Milliseconds()})
+	job.token()
+	equal(s, "the state of the run", s.lastRun(name).State, "trying")
+	equal(s, "late_at while the job runs", lateAt(), "2026-01-07")
+	job.finish()
+	equal(s, "late_at after a success", lateAt(), time.Time{}.Format(time.DateOnly))
+}
+
 func onceWithADamagedRecord(s *scene) {
 	a, name := s.connect(), s.name("job")
 	for _, forgotten := range []string{"20260105", "0", "false", "[]", "{}"} {

@@ -17,6 +17,7 @@ import (
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/causes"
 	"fencepost/internal/noroom"
 )
 
@@ -47,6 +48,8 @@ func Advice(cmd *cobra.Command, err error) string {
 		return "Another program uses this port. Stop it, or choose another port: see '" + cmd.CommandPath() + " --help'."
 	case errors.As(err, &explicit) && explicit.pointsToHelp:
 		return fmt.Sprintf("See '%s --help'.", cmd.CommandPath())
+	case errors.As(err, &outcome) && outcome.Unknown && causes.IsSlow(outcome.Last):
+		return adviceOnSlow + "\n" + adviceOnUnknown(cmd, outcome.Key)
 	case errors.As(err, &outcome) && outcome.Unknown: // the change may have been applied
 		return adviceOnUnknown(cmd, outcome.Key)
 	case errors.As(err, &outcome): // it was definitely not applied
@@ -78,7 +81,14 @@ func adviceOnUnknown(cmd *cobra.Command, idempotencyKey string) string {
 	return "To find out, repeat the same command within ten minutes. It is applied once if you add this" + where + ":\n  " + flagsToAdd
 }
 
-// adviceOnUnavailable returns the advice for a call that no node has served. lastErr is from its last attempt.
+const (
+	adviceOnSlow = "A node was connected, but did not answer in time. If the network or the cluster is slow, raise --timeout."
+	// The Raft port speaks TLS, too, but with its own certificates.
+	adviceOnPort = " Also check that each endpoint has the API's port, and not the Raft port."
+)
+
+// adviceOnUnavailable returns the advice for a call that no node has served. lastErr is the most telling error of its
+// attempts.
 func adviceOnUnavailable(lastErr error) string {
 	var untrusted *tls.CertificateVerificationError
 	var invalid x509.CertificateInvalidError
@@ -87,11 +97,13 @@ func adviceOnUnavailable(lastErr error) string {
 	case errors.As(lastErr, &invalid) && invalid.Reason == x509.Expired:
 		return "The server's certificate or its CA has expired, or a clock is wrong: see 'fencepost init renew --help'."
 	case errors.As(lastErr, &untrusted):
-		return "The server's certificate is not valid: check that --tls-ca has its CA, and that --endpoints has the hosts that it is for."
+		return "The server's certificate is not valid: check that --tls-ca has its CA, and that --endpoints has the hosts that it is for." + adviceOnPort
 	case errors.Is(lastErr, http.ErrSchemeMismatch):
 		return "The server does not speak TLS: check whether --endpoints should begin with http:// instead."
 	case errors.As(lastErr, &op) && op.Op == "remote error": // crypto/tls reports the server's TLS alert this way
-		return "The server does not accept your client certificate: check that --tls-cert and --tls-key name the right files."
+		return "The server does not accept your client certificate: check that --tls-cert and --tls-key name the right files." + adviceOnPort
+	case causes.IsSlow(lastErr):
+		return adviceOnSlow
 	}
 	var e *client.Error
 	if errors.As(lastErr, &e) && e.Code == wire.CodeNoLeader {

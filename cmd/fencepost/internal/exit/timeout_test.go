@@ -21,7 +21,7 @@ func TestATimeoutRewordsOnlyTheCancellation(t *testing.T) {
 		want string
 	}{
 		{fmt.Errorf("not recorded: %w", cancelled), "not recorded: " + timedOut + ": put a: outcome unknown: it may have happened (attempts: 2)"},
-		{refused, timedOut + ": get a: unavailable (attempts: 2); last: connection refused"},
+		{refused, timedOut + ": get a: unavailable (attempts: 2); cause: connection refused"},
 		{fmt.Errorf("read: %w", context.Canceled), timedOut},
 		{errors.New("the disk is full"), "the disk is full"},
 	} {

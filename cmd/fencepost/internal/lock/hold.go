@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/display"
 )
 
 // This file supervises a running job. It forwards signals, and stops the job with TERM and then KILL if the lease
@@ -61,7 +63,8 @@ type supervisor struct {
 	// killAfter is the usual delay between TERM and KILL. termLead is how long before the lease's deadline the job
 	// gets TERM.
 	killAfter, termLead time.Duration
-	messages            io.Writer // where tell prints
+	messages            io.Writer              // where tell prints
+	renewalFailure      *atomic.Pointer[error] // holds why the recent renewals have failed, or nil
 
 	// polls counts the polls of the terminal. waitingPolls counts the consecutive ones at which the command was
 	// waiting for the terminal.
@@ -138,8 +141,9 @@ func (sv *supervisor) run() (status syscall.WaitStatus, lost error) {
 				deadlineCheck.Reset(next)
 				continue
 			}
-			lost = fmt.Errorf("lease %s (token %d) could not be renewed, so the command was stopped", sv.lease.Name(), sv.lease.Token())
-			sv.tell("lease %s cannot be renewed. The command gets TERM, and KILL after %s", sv.lease.Name(), sv.termLead)
+			cause := sv.whyNotRenewed()
+			lost = fmt.Errorf("lease %s (token %d) could not be renewed, so the command was stopped%s", sv.lease.Name(), sv.lease.Token(), cause)
+			sv.tell("lease %s cannot be renewed%s. The command gets TERM, and KILL after %s", sv.lease.Name(), cause, sv.termLead)
 			sv.signalJob(syscall.SIGTERM)
 			// This KILL is sent even if a renewal succeeds in the meantime.
 			sv.scheduleKill(sv.termLead, ". If it needs longer, raise --kill-after and --ttl")
@@ -159,6 +163,15 @@ func (sv *supervisor) run() (status syscall.WaitStatus, lost error) {
 			sv.kill(sv.pendingKill.why)
 		}
 	}
+}
+
+// whyNotRenewed returns the cause of the failed renewals in parentheses, or "" if none has failed yet.
+func (sv *supervisor) whyNotRenewed() string {
+	failure := sv.renewalFailure.Load()
+	if failure == nil {
+		return ""
+	}
+	return display.Printable(fmt.Sprintf(" (cause: %v)", *failure))
 }
 
 // nextDeadlineCheck returns the time until the lease's deadline should be checked again, or 0 if the job must get

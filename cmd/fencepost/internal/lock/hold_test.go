@@ -5,6 +5,7 @@ package lock
 import (
 	"io"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -65,6 +66,7 @@ func TestAfterASleepTheJobGetsTermBeforeKill(t *testing.T) {
 				job := &group{exited: make(chan syscall.WaitStatus)}
 				sent := make(map[syscall.Signal]time.Time)
 				h := &supervisor{lease: lease, group: job, killAfter: 3 * time.Second, termLead: 3 * time.Second, messages: io.Discard}
+				h.renewalFailure = new(atomic.Pointer[error])
 				h.send = func(s syscall.Signal) error {
 					if sent[s].IsZero() {
 						sent[s] = time.Now()

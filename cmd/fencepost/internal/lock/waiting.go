@@ -10,6 +10,7 @@ import (
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/causes"
 )
 
 // reportWaitAfter is how long a wait for a lease may last before the user is told about it.
@@ -62,13 +63,13 @@ func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Cl
 }
 
 // timedOut reports whether a call has failed with no known cause other than a timeout. The client returns an
-// OutcomeError when it gives up on a call. Its field Last is the error of the last attempt, or nil if there is none.
+// OutcomeError when it gives up on a call. Its field Last is the most telling error of its attempts, or nil.
 func timedOut(err error) bool {
 	failure, ok := errors.AsType[*client.OutcomeError](err)
-	return ok && (failure.Last == nil || errors.Is(failure.Last, context.DeadlineExceeded))
+	return ok && (failure.Last == nil || errors.Is(failure.Last, context.DeadlineExceeded) || causes.IsSlow(failure.Last))
 }
 
-// lastFailure returns the error of a call's last attempt if that is known, and otherwise err.
+// lastFailure returns the most telling error of a call's attempts if that is known, and otherwise err.
 func lastFailure(err error) error {
 	if failure, ok := errors.AsType[*client.OutcomeError](err); ok && failure.Last != nil {
 		return failure.Last
@@ -79,10 +80,15 @@ func lastFailure(err error) error {
 // whyNoAnswer returns the message for a wait during which reading the lease failed with err.
 func whyNoAnswer(name string, err error) string {
 	err = lastFailure(err)
-	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Code == wire.CodeNoLeader {
-		return "the cluster has no leader right now: still trying to acquire lease " + name
+	state := "no node has answered yet"
+	refusal, answered := errors.AsType[*client.Error](err)
+	switch {
+	case answered && refusal.Code == wire.CodeNoLeader:
+		state = "the cluster has no leader right now"
+	case answered && refusal.Code != "": // a proxy's answer has no code
+		state = "the cluster does not serve the request right now"
 	}
-	return display.Printable(fmt.Sprintf("no node has answered yet: still trying to acquire lease %s: %v", name, err))
+	return display.Printable(fmt.Sprintf("%s: still trying to acquire lease %s: %v", state, name, err))
 }
 
 // describeWaitLimit returns a phrase that says how long the wait may last.

@@ -60,6 +60,8 @@ public final class Call {
     private Sender sender;
     /** The attempts that have timed out. {@link #run} sets it. */
     private Unanswered unanswered;
+    /** Why the recent attempts have failed. {@link #run} sets it. */
+    private Causes causes;
     /** Logs long outages. It is null unless {@link #logOutage} was called. */
     private Outage outage;
     /** Whether to retry after a proxy's 404, which may mean that the proxy has briefly lost its route to the cluster. */
@@ -112,7 +114,7 @@ public final class Call {
         return this;
     }
 
-    /** Makes the call log a warning if it can reach no node for a while. */
+    /** Makes the call log a warning if no node serves it for a while. */
     public Call logOutage() {
         outage = new Outage(cluster, what);
         return this;
@@ -132,6 +134,7 @@ public final class Call {
             sender = hedge;
         }
         unanswered = sender instanceof Hedge used ? used.unanswered() : new Unanswered();
+        causes = sender instanceof Hedge used ? used.causes() : new Causes();
         // Between follow and unfollow, the client keeps its list of the cluster's members up to date.
         cluster.members().follow();
         try {
@@ -151,8 +154,8 @@ public final class Call {
         boolean queued = false;
         int failures = 0;
         int timeouts = 0;
-        // telling is the most informative failure so far. It is reported if the call runs out of patience.
-        Failure telling = null;
+        // lastSent is the error of the last attempt that was sent.
+        Exception lastSent = null;
         while (true) {
             throwIfStopped();
             // The timeout of an attempt grows with the number of attempts that have timed out.
@@ -169,17 +172,18 @@ public final class Call {
                 queued = true;
                 failures = 0;
                 outage.end();
+                causes.clear();
                 continue;
             }
             throwIfStopped();
             failures++;
-            // silent() is true if the attempt timed out. weight() ranks how informative a failure is.
+            // silent() is true if the attempt timed out.
             timeouts += failure.silent() ? 1 : 0;
-            if (telling == null || failure.weight() >= telling.weight()) {
-                telling = failure;
+            if (failure.verdict() != Failure.Verdict.UNSENT) {
+                lastSent = failure.error();
             }
             if (outage != null) {
-                outage.failed(failure.error());
+                outage.failed(causes, failure.error());
             }
             // untried: this request was never sent, and there may be nodes left to try. The next one then gets no
             // backoff.
@@ -188,7 +192,10 @@ public final class Call {
             // nodes.
             if (began.elapsedMs() >= patienceMs && (!untried || unknown)) {
                 // A refusal means "nothing changed", so it is thrown as it is only if no attempt can have been applied.
-                throw !unknown && telling.error() instanceof Refusal refusal ? refusal : giveUp(telling.error());
+                if (!unknown && lastSent instanceof Refusal refusal) {
+                    throw refusal;
+                }
+                throw giveUp(causes.describe(failure.error()), causes.telling(failure.error()));
             }
             if (!untried) {
                 Threads.sleep(Time.backoffMs(failures, MAX_PAUSE_MS));
@@ -215,7 +222,7 @@ public final class Call {
         // proxy's 404 if this call has asked for that (awaitsRoute).
         boolean temporary = limited || cluster.awaitsToken(refusal) || awaitsRoute && cluster.awaitsRoute(refusal);
         if (!temporary) {
-            throw unknown ? giveUp(refusal) : refusal;
+            throw unknown ? giveUp(Log.describe(refusal), refusal) : refusal;
         }
     }
 
@@ -235,19 +242,24 @@ public final class Call {
 
     private void throwIfStopped() {
         RuntimeException reason = stopReason();
-        if (reason != null) {
-            throw unknown ? giveUp(reason) : reason;
+        if (reason == null) {
+            return;
         }
+        if (!unknown) {
+            throw reason;
+        }
+        String before = causes.telling(reason) == reason ? "" : "; before that: " + causes.describe(reason);
+        throw giveUp(Log.describe(reason) + before, reason);
     }
 
     /**
      * Returns the exception for a call that stops retrying: unknown outcome if it may have been applied, else
      * unavailable.
      */
-    private FencepostException giveUp(Exception cause) {
+    private FencepostException giveUp(String why, Exception cause) {
         return unknown
-                ? new OutcomeUnknownException(what + ": outcome unknown: " + Log.describe(cause), cause)
-                : new UnavailableException(what + ": unavailable: " + Log.describe(cause), cause);
+                ? new OutcomeUnknownException(what + ": outcome unknown: " + why, cause)
+                : new UnavailableException(what + ": unavailable: " + why, cause);
     }
 
     /**
@@ -267,7 +279,7 @@ public final class Call {
             // or was refused.
             Exception failing = cluster.failing().get();
             if (failing != null && Time.now() - asked >= Math.max(patienceMs, MIN_TURN_WAIT_MS)) {
-                throw giveUp(failing);
+                throw giveUp(Log.describe(failing), failing);
             }
         }
         try {
@@ -302,6 +314,7 @@ public final class Call {
             if (attempt != null && e.silent()) {
                 unanswered.timedOut(attempt);
             }
+            causes.add(node, e, attempt == null ? 0 : attempt.sent().elapsedMs());
             cluster.failing().set(e);
             credentials.refreshAfterFailure();
             return Failure.of(e);
@@ -325,10 +338,12 @@ public final class Call {
                 cluster.pool().answered(attempt.node(), leader);
             }
             unanswered.answered(attempt);
+            causes.clear();
             cluster.failing().set(null);
             return new Reply(document, attempt.sent(), answer.header("fencepost-cluster"));
         }
         Failure failure = Failure.judge(what, attempt.node(), answer, request.body().length);
+        causes.add(attempt.node(), failure.error(), attempt.sent().elapsedMs());
         // A definite refusal shows that the node works. After any other failure, the pool picks a node again.
         if (failure.verdict() == Failure.Verdict.REFUSED) {
             cluster.pool().answered(attempt.node(), leader);

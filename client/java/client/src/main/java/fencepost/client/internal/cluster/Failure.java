@@ -71,7 +71,8 @@ public record Failure(Verdict verdict, Exception error) implements Outcome {
         // idempotency key. A node's own 503 shows that nothing was applied. After all the others, the outcome is
         // unknown.
         if (status < 300 || status >= 500 || code.equals("key_expired")) {
-            return new Failure(status == 503 && !code.isEmpty() ? Verdict.UNAVAILABLE : Verdict.UNKNOWN, new FencepostException(text));
+            FencepostException error = code.isEmpty() ? new FencepostException(text) : new NodeError(text);
+            return new Failure(status == 503 && !code.isEmpty() ? Verdict.UNAVAILABLE : Verdict.UNKNOWN, error);
         }
         Verdict verdict = !code.isEmpty() && SETTLING.contains(status) ? Verdict.REFUSED : Verdict.REJECTED;
         return new Failure(verdict, new Refusal(what + ": " + text, status, problem));
@@ -116,17 +117,5 @@ public record Failure(Verdict verdict, Exception error) implements Outcome {
     /** Returns whether the attempt failed because the node did not answer in time. */
     boolean silent() {
         return error instanceof NetworkException e && e.silent();
-    }
-
-    /**
-     * Ranks how informative this failure is, so that a call that gives up can report the best one. The highest, 2, is
-     * for a request that was sent. Of the unsent requests, one whose node was unreachable or timed out gets 0. Any
-     * other, such as one whose TLS handshake failed, gets 1.
-     */
-    int weight() {
-        if (verdict != Verdict.UNSENT) {
-            return 2;
-        }
-        return error instanceof NetworkException e && (e.silent() || e.kind() == NetworkException.Kind.UNREACHABLE) ? 0 : 1;
     }
 }

@@ -3,6 +3,7 @@ package fencepost.client.internal.cluster;
 import fencepost.client.internal.http.Answer;
 import fencepost.client.internal.http.Exchange;
 import fencepost.client.internal.http.NetworkException;
+import fencepost.client.internal.http.Node;
 import fencepost.client.internal.http.Request;
 import fencepost.client.internal.runtime.Allowance;
 import java.util.Deque;
@@ -29,6 +30,8 @@ public final class Hedge implements Sender {
     private final Deque<Open> open = new ConcurrentLinkedDeque<>();
     /** The request's attempts that have timed out. They are kept here because a renewal makes one call for each attempt. */
     private final Unanswered unanswered = new Unanswered();
+    /** Why the request's recent attempts have failed. They are kept here for the same reason. */
+    private final Causes causes = new Causes();
 
     /** Creates a hedge that keeps at most maxOpen attempts open. It closes the oldest to make room for a new one. */
     public Hedge(int maxOpen) {
@@ -37,6 +40,10 @@ public final class Hedge implements Sender {
 
     Unanswered unanswered() {
         return unanswered;
+    }
+
+    Causes causes() {
+        return causes;
     }
 
     /**
@@ -120,9 +127,15 @@ public final class Hedge implements Sender {
             try {
                 // With a timeout of 1 ms, poll only takes an answer that has already arrived.
                 Answered answered = older == newest ? null : poll(older, 1);
-                if (answered != null && answered.answer().status() < 500) {
+                if (answered == null) {
+                    continue;
+                }
+                if (answered.answer().status() < 500) {
                     return answered;
                 }
+                // A slow node may have said what is wrong. A server error's message needs no name or size of the call.
+                Node node = older.attempt.node();
+                causes.add(node, Failure.judge("", node, answered.answer(), 0).error(), older.attempt.sent().elapsedMs());
             } catch (NetworkException e) {
                 // That attempt has already counted as failed.
             }
@@ -141,5 +154,6 @@ public final class Hedge implements Sender {
     public void close() {
         open.forEach(this::close);
         unanswered.clear();
+        causes.clear();
     }
 }

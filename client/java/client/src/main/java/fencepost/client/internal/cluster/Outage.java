@@ -4,7 +4,7 @@ import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Time;
 
 /**
- * Logs a warning when a call that may retry for a long time, such as a wait or a watch, can reach no node (rule C22 in
+ * Logs a warning when a call that may retry for a long time, such as a wait or a watch, is not served (rule C22 in
  * docs/reference/clients.md). It stays quiet until there have been more consecutive failures than there are nodes,
  * because one failing node is no outage.
  */
@@ -24,8 +24,8 @@ public final class Outage {
         this.what = what;
     }
 
-    /** Records a failed attempt, and logs its cause if the failures amount to an outage. */
-    public void failed(Exception error) {
+    /** Records a failed attempt, and logs the most telling cause if the failures amount to an outage. */
+    public void failed(Causes causes, Exception error) {
         if (failures == 0) {
             began = Time.now();
         }
@@ -33,12 +33,12 @@ public final class Outage {
         if (failures <= cluster.pool().nodes().size() || Time.now() - began < QUIET_MS) {
             return;
         }
-        String cause = Log.describe(error);
+        String cause = Log.describe(causes.telling(error));
         // log().repeated logs each topic, its first argument, at most once in five minutes. The same cause at different
         // nodes should be one topic. So the pattern strips a leading "host:port (address): ", and all digits, dots and
         // colons.
         String atAnyNode = cause.replaceAll("^\\S*[.:]\\S+( \\(\\S+\\))?: |[\\d.:]+", "");
-        cluster.log().repeated(atAnyNode, what + " can't reach the cluster, and keeps trying: " + cause);
+        cluster.log().repeated(atAnyNode, what + " is not served by the cluster, and keeps trying: " + causes.describe(error));
     }
 
     /** Records that a node was reached again. */

@@ -65,7 +65,7 @@ public record Calendar(long lengthMs, ZoneId zone, InstantSource clock) implemen
         }
         // The new run has no value, and no holder or token yet. In the state TRYING, it does not keep the job from
         // running.
-        return new RecordedRun(Instant.ofEpochMilli(period), "", asked, "", 0, RecordedRun.TRYING);
+        return new RecordedRun(Instant.ofEpochMilli(period), "", asked, "", 0, RecordedRun.TRYING, "");
     }
 
     /**

@@ -16,8 +16,10 @@ import java.util.Optional;
  * @param value the value that names the run, or the empty string if the job runs once per period
  * @param started when the run's machine asked to run the job
  * @param state TRYING, DONE or STARTED
+ * @param lateAt from when the job is late, as 'fencepost lock' has stored it, or the empty string. This client only
+ *     keeps it, so that a later run that hangs or fails still makes the job late
  */
-public record RecordedRun(Instant period, String value, Instant started, String holder, long token, String state) {
+public record RecordedRun(Instant period, String value, Instant started, String holder, long token, String state, String lateAt) {
     /** The run is in progress, or has failed. It does not count. */
     public static final String TRYING = "trying";
     /** The run has succeeded, and counts. */
@@ -36,13 +38,14 @@ public record RecordedRun(Instant period, String value, Instant started, String 
         if (!named || started == null || !List.of(TRYING, DONE, STARTED).contains(run.text("state"))) {
             return null;
         }
-        return new RecordedRun(period, value, started, run.text("holder"), run.number("token"), run.text("state"));
+        return new RecordedRun(period, value, started, run.text("holder"), run.number("token"), run.text("state"), run.text("late_at"));
     }
 
     /** Returns the run as a JSON object. A field whose value is null is left out. */
     Map<String, Object> document() {
         return Json.object("period", period == null ? null : RunRecord.format(period), "value", value.isEmpty() ? null : value,
-                "started", RunRecord.format(started), "holder", holder, "token", token, "state", state);
+                "started", RunRecord.format(started), "holder", holder, "token", token, "state", state,
+                "late_at", lateAt.isEmpty() ? null : lateAt);
     }
 
     public boolean counts() {
@@ -51,12 +54,12 @@ public record RecordedRun(Instant period, String value, Instant started, String 
 
     /** Returns a copy with this holder and fencing token. */
     public RecordedRun by(String newHolder, long newToken) {
-        return new RecordedRun(period, value, started, newHolder, newToken, state);
+        return new RecordedRun(period, value, started, newHolder, newToken, state, lateAt);
     }
 
     /** Returns a copy in this state. */
     public RecordedRun in(String newState) {
-        return new RecordedRun(period, value, started, holder, token, newState);
+        return new RecordedRun(period, value, started, holder, token, newState, lateAt);
     }
 
     /** Converts this run to the type of the public API. */

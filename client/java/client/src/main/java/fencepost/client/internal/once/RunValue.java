@@ -42,6 +42,6 @@ public record RunValue(String value) implements Occasion {
         }
         // The new run has no period, and no holder or token yet. In the state TRYING, it does not keep the job from
         // running.
-        return new RecordedRun(null, value, asked, "", 0, RecordedRun.TRYING);
+        return new RecordedRun(null, value, asked, "", 0, RecordedRun.TRYING, "");
     }
 }

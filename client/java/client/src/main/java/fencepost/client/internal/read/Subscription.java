@@ -3,11 +3,11 @@ package fencepost.client.internal.read;
 import fencepost.client.FencepostException;
 import fencepost.client.RefusedException;
 import fencepost.client.UnavailableException;
+import fencepost.client.internal.cluster.Causes;
 import fencepost.client.internal.cluster.Cluster;
 import fencepost.client.internal.cluster.Outage;
 import fencepost.client.internal.http.NetworkException;
 import fencepost.client.internal.http.Node;
-import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Stopwatch;
 import fencepost.client.internal.runtime.Threads;
 import fencepost.client.internal.runtime.Time;
@@ -25,8 +25,9 @@ final class Subscription {
     private final Cluster cluster;
     private final Route route;
     private final Subscriber subscriber;
-    /** Counts consecutive failures, and logs a warning if no node can be reached for a while. */
+    /** Counts consecutive failures, and logs a warning if no node serves the subscription for a while. */
     private final Outage outage;
+    private final Causes causes = new Causes();
     private final Stopwatch began = Stopwatch.start();
     private final AtomicBoolean released = new AtomicBoolean();
     private volatile boolean closed;
@@ -98,7 +99,9 @@ final class Subscription {
         long messages = subscriber.messages() - messagesBefore;
         if (messages > 0) {
             outage.end();
+            causes.clear();
         }
+        causes.add(node, error, 0); // 0: streams never overlap
         // Every stream begins with a message, so it takes a second one to show that the stream made progress.
         if (messages > 1) {
             failures = 0;
@@ -115,7 +118,7 @@ final class Subscription {
             return;
         }
         retryAt = retry == Subscriber.Retry.NOW ? 0 : Time.now() + Time.backoffMs(failures, MAX_PAUSE_MS);
-        outage.failed(error);
+        outage.failed(causes, error);
         NetworkException network = error instanceof NetworkException e ? e : null;
         // Count the failure against the node, so that the pool picks again, unless the cause is local to this process.
         // The second argument of failed says whether the node timed out.
@@ -135,7 +138,10 @@ final class Subscription {
                 throw refused;
             }
         } else if (!begun() && began.elapsedMs() >= route.patienceMs()) {
-            throw refused != null ? refused : new UnavailableException(route.what() + ": unavailable: " + Log.describe(error), error);
+            if (refused != null) {
+                throw refused;
+            }
+            throw new UnavailableException(route.what() + ": unavailable: " + causes.describe(error), causes.telling(error));
         }
     }
 
