@@ -80,6 +80,8 @@ class NetworkError(OSError):
 
     It catches this class and not every OSError, because a signal handler may raise an OSError too."""
 
+    connecting = False  # True if the attempt did not even get a TCP connection
+
 
 class TimedOut(NetworkError, TimeoutError):
     """The peer has not responded in time."""

@@ -16,6 +16,7 @@ from typing import Any
 from . import _limits as limits
 from ._arguments import check_index
 from ._cluster.calls import Call, Request, back_off
+from ._cluster.causes import Causes
 from ._cluster.nodes import Nodes
 from ._cluster.streams import Closed, Message, Stream, is_final, pause_after
 from ._errors import Compacted, NetworkError, Refused, Unavailable
@@ -46,6 +47,7 @@ class Follower:
         query = [("prefix", prefix), *(("kind", kind) for kind in kinds), ("renewals", "true" if renewals else "")]
         self._path = "/v1/watch?" + urllib.parse.urlencode([pair for pair in query if pair[1]])
         self._nodes = nodes
+        self._causes = Causes(nodes)
         # The position: all events up to this index have been received. With start=0, which means "from now", it is None
         # until the node reports it. check_index validates start and returns it.
         self._done = start - 1 if check_index("start", start) else None
@@ -102,7 +104,7 @@ class Follower:
             patience = None if self._begun else max(0.0, give_up - monotonic())  # None: the client's full patience
             request = Request("GET", self._path, headers=headers, stream=True, patience=patience, before=self._check_open)
             try:
-                answer = await Call(nodes, request).run()
+                answer = await Call(nodes, request, self._causes).run()
             except Compacted:
                 compacted += 1
                 if compacted >= len(nodes.all()):
@@ -110,9 +112,9 @@ class Follower:
             except (Refused, Unavailable) as e:
                 if not self._begun or is_final(e):  # before the watch has begun, all these errors are final
                     raise
-                await pause_after(nodes, "a watch is interrupted, and will resume", e)
+                await pause_after(nodes, "a watch is interrupted, and will resume", self._causes)
             else:
-                self._stream = Stream(nodes, answer.connection, limits.SILENCE_SECONDS)
+                self._stream = Stream(nodes, answer.connection, limits.SILENCE_SECONDS, self._causes)
                 self._repeats = self._had
                 return self._stream
 
@@ -133,7 +135,7 @@ class Follower:
             stream.blame_node(e)
             self._drop()
             if not (self._begun or self._closed) and monotonic() >= give_up:
-                raise Unavailable(f"GET {self._path}: the stream broke before its first message: {stream.connection.address}: {e}") from e
+                raise Unavailable(f"GET {self._path}: the stream broke before its first message: {self._causes}") from e
             await back_off(self._nodes)
 
     def _take(self, message: Message) -> None:

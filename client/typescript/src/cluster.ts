@@ -11,6 +11,7 @@
 // "check" and "ping". A Gate is a semaphore that limits the concurrent calls of one purpose.
 
 import { randomUUID } from "node:crypto";
+import { Causes } from "./causes.js";
 import { authorization, REREAD_MS } from "./credentials.js";
 import { descriptorLimit, type Purpose } from "./descriptors.js";
 import { describe, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
@@ -72,6 +73,8 @@ export interface Call<T> extends Message {
    * A hedge that the caller owns, so that overdue attempts stay open after the call. Default: one for this call alone.
    */
   hedge?: Hedge;
+  /** The recent failures, for a caller that retries with one call after another. Default: those of this call alone. */
+  causes?: Causes;
   /** Whether to retry after a proxy's 404, if the client has reached the cluster before. See Cluster.awaitsRoute. */
   awaitsRoute?: boolean;
   /** Is notified of each failed attempt, so that it can log a lasting outage. */
@@ -93,7 +96,7 @@ export interface Reply<T> {
   clusterId: string | undefined;
 }
 
-type HedgedCall<T> = Call<T> & { hedge: Hedge };
+type HedgedCall<T> = Call<T> & { hedge: Hedge; causes: Causes };
 /**
  * An attempt that did not succeed. Besides the four verdicts above, "queued" means that an acquire is still waiting and
  * must be resent, and "unsent" that no node has read the request. `silent` means that the attempt timed out or was
@@ -103,15 +106,6 @@ type Failure = { verdict: Verdict | "queued" | "unsent"; error: Error; silent?: 
 
 export function post(path: string, document: object): Message {
   return { method: "POST", path, headers: { "content-type": "application/json" }, body: Buffer.from(JSON.stringify(document)) };
-}
-
-/**
- * Ranks failures by how much they reveal, so that a call reports the most informative one. A request that was sent
- * ranks highest, then errors such as a failed TLS handshake, and last a node that can't be reached.
- */
-function weight({ verdict, error }: Failure): number {
-  if (verdict !== "unsent") return 2;
-  return /ECONNREFUSED|E(HOST|NET)UNREACH|no answer within/.test(error.message) ? 0 : 1;
 }
 
 /** The client's connection to a cluster. It makes calls, with retries and failover. */
@@ -179,8 +173,8 @@ export class Cluster {
     // Poll the members for as long as the call lasts.
     const unfollow = this.members.follow();
     try {
-      const { hedge = new Hedge(MAX_STRETCH, scope.signal) } = call;
-      return await this.#retry({ ...call, key, signals, headers, hedge }, scope.signal);
+      const { hedge = new Hedge(MAX_STRETCH, scope.signal), causes = new Causes() } = call;
+      return await this.#retry({ ...call, key, signals, headers, hedge, causes }, scope.signal);
     } finally {
       scope.abort();
       unfollow();
@@ -189,16 +183,16 @@ export class Cluster {
 
   /** Makes attempts until one settles the call, the signal aborts, or the patience is used up. */
   async #retry<T extends object>(call: HedgedCall<T>, signal: Signal): Promise<Reply<T>> {
-    const { patienceMs = this.settings.patienceMs, maxAttemptMs = Infinity } = call;
+    const { patienceMs = this.settings.patienceMs, maxAttemptMs = Infinity, causes } = call;
     const began = new Stopwatch();
     // `unknown`: an earlier attempt may have been applied. `queued`: an earlier attempt was waiting for a lease.
     let [unknown, queued, failures, timeouts] = [false, false, 0, 0];
-    // The most informative failure so far.
-    let last: Failure | undefined;
-    const giveUp = (cause: unknown) =>
+    // The failure of the latest attempt that was sent.
+    let lastSent: Failure | undefined;
+    const giveUp = (cause: unknown, text = causes.text) =>
       unknown
-        ? new OutcomeUnknownError(`${call.what}: outcome unknown: ${describe(cause)}`, { cause })
-        : new UnavailableError(`${call.what}: unavailable: ${describe(cause)}`, { cause });
+        ? new OutcomeUnknownError(`${call.what}: outcome unknown: ${text}`, { cause })
+        : new UnavailableError(`${call.what}: unavailable: ${text}`, { cause });
 
     for (;;) {
       const result = await this.#attemptInTurn(call, Math.min(this.attemptMs(timeouts), maxAttemptMs), signal);
@@ -216,22 +210,27 @@ export class Cluster {
       unknown ||= call.key !== null && (verdict === "unknown" || verdict === "queued");
       if (verdict === "queued") {
         [queued, failures] = [true, 0];
+        causes.clear();
         call.outage?.end();
         continue;
       }
-      if (!last || weight(result) >= weight(last)) last = result;
-      if (!signal.aborted) call.outage?.failed(error);
+      if (verdict !== "unsent") lastSent = result;
+      if (!signal.aborted) call.outage?.failed(causes);
       if (result.silent) timeouts++;
       // `untried`: this attempt was not sent, and some nodes have not been tried yet. The next one is then tried
       // without a backoff.
       const untried = ++failures < this.pool.nodes.length && verdict === "unsent";
       if (!untried) await sleep(backoffMs(failures, call.maxPauseMs), signal);
-      if (signal.aborted) throw unknown ? giveUp(signal.reason) : signal.reason;
+      if (signal.aborted) {
+        if (!unknown) throw signal.reason;
+        const reason = describe(signal.reason);
+        throw giveUp(signal.reason, causes.text ? `${causes.text}; then: ${reason}` : reason);
+      }
       // Give up once the patience is used up. Untried nodes still get their attempt, provided that the outcome is not
       // unknown.
       if (began.elapsedMs >= patienceMs && (!untried || unknown)) {
         // A rejection that was retried in vain, such as a 401, is thrown as it is if nothing can have been applied.
-        throw !unknown && last.verdict === "rejected" ? last.error : giveUp(last.error);
+        throw !unknown && lastSent?.verdict === "rejected" ? lastSent.error : giveUp(causes.error);
       }
     }
   }
@@ -248,7 +247,10 @@ export class Cluster {
       const asked = now();
       await this.#gates[purpose]?.enter(turn.signal);
       const hopeless = now() - asked >= Math.max(patienceMs, MIN_TURN_WAIT_MS);
-      if (hopeless && this.#failing) return { verdict: "unsent", error: this.#failing };
+      if (hopeless && this.#failing) {
+        call.causes.note(undefined, this.#failing);
+        return { verdict: "unsent", error: this.#failing };
+      }
       const result = await this.#attempt(call, limitMs, signal);
       const failed = "error" in result && !["queued", "refused", "rejected"].includes(result.verdict);
       if (!signal.aborted) this.#failing = failed ? result.error : undefined;
@@ -288,6 +290,8 @@ export class Cluster {
       const document = answer.status === 200 ? parse<T>(answer.body, call.expect) : undefined;
       const clusterId = answer.headers["fencepost-cluster"]?.toString();
       const result = document ? { document, sent, clusterId } : judge(call.what, node, answer, call.body?.length);
+      if ("document" in result) call.causes.clear();
+      else call.causes.note(node, result.error);
       if (clusterId && answer.status < 500) this.answeredBy = clusterId;
       // If the cluster has decided the call, keep using this node, and read what its headers say about the members and
       // the leader. Otherwise leave the node; `false` means that it has not timed out.
@@ -302,6 +306,7 @@ export class Cluster {
       return result;
     } catch (error) {
       if (!(error instanceof NetworkError)) throw error;
+      if (!signal.aborted) call.causes.note(node, error);
       // If the caller aborted the attempt, the node is not to blame. But an abort by the caller's timeout counts as the
       // node's failure. Otherwise, short timeouts would keep the client at an unresponsive node forever.
       const cancelled = signal.aborted && (signal.reason as Error | null)?.name !== "TimeoutError";

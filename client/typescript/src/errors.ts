@@ -42,9 +42,11 @@ export class LeaseLostError extends FencepostError {
     /** "deadline" if the lease could not be renewed in time. Otherwise it is the API's reason, such as "released". */
     readonly reason: string,
     cause?: unknown,
+    /** Describes the cause in the message. Default: the cause's own message. */
+    detail = cause ? describe(cause) : "",
   ) {
     const why = reason === "deadline" ? "it could not be renewed in time" : reason;
-    super(`lease ${lease} (token ${token}) is lost: ${why}${cause ? ` (${describe(cause)})` : ""}`, cause ? { cause } : {});
+    super(`lease ${lease} (token ${token}) is lost: ${why}${detail ? ` (${detail})` : ""}`, cause ? { cause } : {});
   }
 }
 
@@ -83,8 +85,9 @@ export class NotRecordedError extends FencepostError {
 }
 
 /** Returns the error for a lease that has ended for this reason. */
-export function lossOf(lease: string, token: number, reason: string, cause?: unknown): LeaseLostError {
-  return reason === "stale_token" ? new StaleTokenError(lease, token, cause) : new LeaseLostError(lease, token, reason, cause);
+export function lossOf(lease: string, token: number, reason: string, cause?: unknown, detail?: string): LeaseLostError {
+  if (reason === "stale_token") return new StaleTokenError(lease, token, cause);
+  return new LeaseLostError(lease, token, reason, cause, detail);
 }
 
 /** Reports whether the error is a refusal with one of these codes. */

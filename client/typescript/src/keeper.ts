@@ -1,5 +1,6 @@
 import { setMaxListeners } from "node:events";
 import { CLEANUP_MS, type Grant, release } from "./acquire.js";
+import type { Causes } from "./causes.js";
 import { LeaseLostError, lossOf } from "./errors.js";
 import { KeeperRef } from "./keeperref.js";
 import type { Renewer } from "./renewer.js";
@@ -60,8 +61,11 @@ export class Keeper {
   /** The same object as `signal`, with the type that lets the keeper abort it. */
   readonly #life = new Life(this);
   #ended: LeaseLostError | undefined;
-  /** The error of the latest renewal, if it failed. It becomes the cause of the loss if the deadline passes. */
-  #lastFailure: Error | undefined;
+  /**
+   * The error of the latest renewal, if it failed, and the recent failures of the lease's batch. If the deadline passes,
+   * they become the cause of the loss and its text.
+   */
+  #failed: { error: Error; causes: Causes | undefined } | undefined;
 
   constructor(renewer: Renewer, { document, sent, clusterId }: Grant) {
     this.#clusterId = clusterId;
@@ -85,7 +89,7 @@ export class Keeper {
    */
   get ended(): LeaseLostError | undefined {
     // The negated comparison also ends the lease if leftMs is NaN.
-    if (!this.#ended && !(this.term.leftMs > 0)) this.end("deadline", this.#lastFailure);
+    if (!this.#ended && !(this.term.leftMs > 0)) this.end("deadline", this.#failed?.error, this.#failed?.causes?.text || undefined);
     return this.#ended;
   }
 
@@ -130,12 +134,12 @@ export class Keeper {
   extend(ms: number, sent = new Stopwatch()): void {
     if (this.ended) return;
     this.term.extend(ms, sent);
-    this.#lastFailure = undefined;
+    this.#failed = undefined;
   }
 
-  renewalFailed(error: Error): void {
+  renewalFailed(error: Error, causes?: Causes): void {
     if (this.#ended) return;
-    this.#lastFailure = error;
+    this.#failed = { error, causes };
     this.listener?.renewalFailed(error);
   }
 
@@ -143,9 +147,9 @@ export class Keeper {
    * Ends the lease as lost, unless it has ended already, and returns the error that says why it ended. It aborts the
    * work's signal before it notifies the listener, because a logger or a hook may be slow.
    */
-  end(reason: string, cause?: unknown): LeaseLostError {
+  end(reason: string, cause?: unknown, detail?: string): LeaseLostError {
     if (this.#ended) return this.#ended;
-    const loss = lossOf(this.granted.name, this.granted.token, reason, cause);
+    const loss = lossOf(this.granted.name, this.granted.token, reason, cause, detail);
     // #stop runs the work's abort listeners. If one of them calls process.exit, the "exit" handler still reports the
     // loss.
     const report = () => this.listener?.lost(loss);

@@ -8,6 +8,7 @@
 import { randomUUID } from "node:crypto";
 import type { LeaseOptions } from "./acquire.js";
 import { Calendar } from "./calendar.js";
+import { Causes } from "./causes.js";
 import type { Cluster } from "./cluster.js";
 import { describe, FencepostError, NotRecordedError, OutcomeUnknownError, UnavailableError } from "./errors.js";
 import { get, putCall } from "./keys.js";
@@ -153,7 +154,8 @@ class Turn {
    */
   async recordSuccess(lease: Lease, run: Run, signal: AbortSignal | undefined): Promise<void> {
     // Both sends below use this idempotency key. `awaitsRoute` also treats a proxy's 404 as an outage.
-    const call = { ...this.#put(lease, this.#encode(run)), key: randomUUID(), awaitsRoute: true };
+    const causes = new Causes();
+    const call = { ...this.#put(lease, this.#encode(run)), key: randomUUID(), awaitsRoute: true, causes };
     const began = new Stopwatch();
     try {
       await Lease.send(lease, call);
@@ -162,7 +164,8 @@ class Turn {
       if (!outage || this.cluster.settings.patienceGiven || signal?.aborted) throw first;
       await Lease.send(lease, { ...call, patienceMs: MAX_RECORD_MS - began.elapsedMs }, { signal }).catch((second: unknown) => {
         // If the first call may have been applied, the outcome stays unknown, whatever the second error says.
-        throw first instanceof OutcomeUnknownError ? first : second;
+        if (!(first instanceof OutcomeUnknownError)) throw second;
+        throw new OutcomeUnknownError(`${call.what}: outcome unknown: ${causes.text}`, { cause: causes.error });
       });
     }
   }

@@ -1,3 +1,4 @@
+import type { Causes } from "./causes.js";
 import type { Cluster } from "./cluster.js";
 import { describe } from "./errors.js";
 import { now } from "./time.js";
@@ -6,7 +7,7 @@ import { now } from "./time.js";
 const QUIET_MS = 2000;
 
 /**
- * Logs why a call that may retry forever, such as a wait or a watch, can't reach any node (C22). The failure of a
+ * Logs why a call that may retry forever, such as a wait or a watch, keeps failing (C22). The failure of a
  * single node causes no warning: the attempts that fail in a row must outnumber the nodes.
  */
 export class Outage {
@@ -20,17 +21,16 @@ export class Outage {
     this.#what = what;
   }
 
-  /** Records a failed attempt, and logs its cause if the outage has lasted long enough. */
-  failed(error: unknown): void {
+  /** Records a failed attempt, and logs the causes if the outage has lasted long enough. */
+  failed(causes: Causes): void {
     if (this.#failures === 0) this.#began = now();
     this.#failures++;
     const { pool, settings } = this.#cluster;
     if (this.#failures <= pool.nodes.length || now() - this.#began < QUIET_MS) return;
-    const cause = describe(error);
     // log.repeated logs each topic, its first argument, only once in a while. Strip the leading "host:port (IP): " and
     // all numbers from the topic, so that the same error from different nodes is logged once.
-    const atAnyNode = cause.replace(/^\S*[.:]\S+( \(\S+\))?: |[\d.:]+/g, "");
-    settings.log.repeated(atAnyNode, `${this.#what} can't reach the cluster, and keeps trying: ${cause}`);
+    const atAnyNode = describe(causes.error).replace(/^\S*[.:]\S+( \(\S+\))?: |[\d.:]+/g, "");
+    settings.log.repeated(atAnyNode, `${this.#what} is failing, and keeps trying: ${causes.text}`);
   }
 
   /** Records that the cluster has been reached again. */

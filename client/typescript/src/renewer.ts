@@ -1,6 +1,7 @@
 // Renews the leases of a client, and ends those whose deadline passes (C6). Leases with similar TTLs form a batch,
 // which is renewed in one request (C19). Each lease is represented by its Keeper.
 
+import { Causes } from "./causes.js";
 import { ATTEMPT_MS, type Cluster, post } from "./cluster.js";
 import { FencepostError, refusedAs, RefusedError } from "./errors.js";
 import { Hedge } from "./hedge.js";
@@ -91,6 +92,7 @@ class Batch {
   /** Aborts when the batch stops. */
   readonly #life = new Scope();
   readonly #hedge = new Hedge(MAX_OPEN_RENEWALS, this.#life.signal);
+  readonly #causes = new Causes();
   /** An upper bound on the size of the renewal request. */
   #bytes = 0;
   #shortestTtlMs = Infinity;
@@ -193,6 +195,7 @@ class Batch {
         // Accept the answer to a single renewal and to a batch, because it may be that of an earlier attempt.
         expect: (answer) => "expires_in_ms" in answer || answer.results?.[0]?.token !== undefined,
         hedge: this.#hedge,
+        causes: this.#causes,
         // `awaitsRoute` logs a proxy's 404 as a temporary loss of the route to the cluster.
         awaitsRoute: asked.length === 1, // for a batch, a 404 may mean that the proxy lacks only the batch's path
       });
@@ -261,7 +264,7 @@ class Batch {
     const lost = refusedAs(error, "lease_lost") && error.problem?.code === "lease_lost" ? error.problem : undefined;
     for (const keeper of asked) {
       if (lost?.token === keeper.granted.token) keeper.end(lost.reason);
-      else keeper.renewalFailed(error);
+      else keeper.renewalFailed(error, this.#causes);
     }
     if (asked.length < 2 || !(error instanceof RefusedError)) return;
     // After a 413 (too large), halve the batches. After a proxy's other refusals, renew each lease separately.

@@ -1,9 +1,10 @@
 // Keeps a stream of server-sent events open, for a watch or a mirror. A "stream" is one HTTP response from one node.
 // When a stream breaks, the next one is opened at any node. A Subscriber interprets their messages.
 
+import { Causes } from "./causes.js";
 import type { Cluster } from "./cluster.js";
 import { authorization } from "./credentials.js";
-import { describe, RefusedError, UnavailableError } from "./errors.js";
+import { RefusedError, UnavailableError } from "./errors.js";
 import { NetworkError, type Node } from "./node.js";
 import { Outage } from "./outage.js";
 import { Scope } from "./scope.js";
@@ -53,9 +54,10 @@ export async function* subscribe<T>(
   signal: Signal | undefined,
 ): AsyncGenerator<T, never> {
   const began = now();
-  // `outage` logs a warning if no node can be reached for a while. members.follow polls the cluster's members until
+  // `outage` logs a warning if all attempts fail for a while. members.follow polls the cluster's members until
   // `unfollow` is called.
   const outage = new Outage(cluster, `a ${route.what}`);
+  const causes = new Causes();
   const scope = new Scope(signal);
   const unfollow = cluster.members.follow();
   try {
@@ -69,10 +71,14 @@ export async function* subscribe<T>(
       } catch (error) {
         scope.signal.throwIfAborted();
         if (subscriber.messages > before + 1) failures = 1; // the stream worked beyond its first message
+        if (subscriber.messages > before) {
+          causes.clear();
+          outage.end();
+        }
+        causes.note(node, error);
         retry = subscriber.failed(error, node);
-        if (!retry) throwIfFinal(cluster, route, error, subscriber.messages > 0, now() - began);
-        if (subscriber.messages > before) outage.end();
-        outage.failed(error);
+        if (!retry) throwIfFinal(cluster, route, error, causes, subscriber.messages > 0, now() - began);
+        outage.failed(causes);
         // Leave the node, unless the fault is this process's own (`local`). `silent` means that the node timed out.
         const local = error instanceof NetworkError && error.local;
         if (node && !local) cluster.pool.failed(node, error instanceof NetworkError && error.silent);
@@ -86,7 +92,7 @@ export async function* subscribe<T>(
 }
 
 /** Throws if the error ends the subscription. `begun` says whether any stream has delivered a message. */
-function throwIfFinal(cluster: Cluster, route: Route, error: unknown, begun: boolean, elapsedMs: number): void {
+function throwIfFinal(cluster: Cluster, route: Route, error: unknown, causes: Causes, begun: boolean, elapsedMs: number): void {
   if (error instanceof RefusedError && error.status !== 429 && !cluster.awaitsToken(error)) {
     // This refusal is neither a rate limit (429) nor a 401 during a rotation of the auth token (awaitsToken).
     // It is final, except for a proxy's 404 (awaitsRoute) after the first message.
@@ -94,7 +100,7 @@ function throwIfFinal(cluster: Cluster, route: Route, error: unknown, begun: boo
   } else if (!begun && elapsedMs >= route.patienceMs) {
     throw error instanceof RefusedError
       ? error
-      : new UnavailableError(`${route.what}: unavailable: ${describe(error)}`, { cause: error });
+      : new UnavailableError(`${route.what}: unavailable: ${causes.text}`, { cause: causes.error });
   }
 }
 

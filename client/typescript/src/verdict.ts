@@ -21,6 +21,14 @@ const NOT_ACCEPTED: readonly string[] = ["no_leader", "shutting_down", "overload
 /** What a node with TLS answers to plain HTTP. It comes from Go's server, so it has none of our headers. */
 const NEEDS_TLS = "Client sent an HTTP request to an HTTPS server";
 
+/** A node's own error that is not a refusal, such as "no_leader". */
+class NodeError extends Error {}
+
+/** Reports whether an error is a node's own answer, and not a proxy's or a failure on the network. */
+export function isFromNode(error: unknown): boolean {
+  return error instanceof NodeError || (error instanceof RefusedError && error.problem !== undefined);
+}
+
 /**
  * Returns the verdict and the error for an answer that is not the expected success (C1, C2). `what` names the call, and
  * `sentBytes` is the size of the request's body. The error never quotes a page from a proxy or other server, because
@@ -44,7 +52,8 @@ export function judge(
   // - A 5xx. The exception is a node's own 503, which says that the request was not accepted.
   // - "key_expired", which means that the cluster no longer remembers whether it applied the request.
   if (status < 300 || status >= 500 || ours?.code === "key_expired") {
-    return { verdict: ours && status === 503 ? "unavailable" : "unknown", error: new Error(text) };
+    const error = ours ? new NodeError(text) : new Error(text);
+    return { verdict: ours && status === 503 ? "unavailable" : "unknown", error };
   }
   // With these statuses, the cluster has decided on the request itself, which settles earlier attempts, too (C1). Any
   // other, such as a 401 or a proxy's 4xx, says nothing about earlier attempts.

@@ -161,7 +161,7 @@ test("endless waits that reach no node log the cause once, and an error names it
   const stop = new AbortController();
   const client = new Client({ endpoints, logger });
   const waits = ["a", "b", "c"].map((name) => client.withLease(name, { ...forever, signal: stop.signal }, () => assert.fail()));
-  const causes = () => logger.lines.filter((line) => /can't reach the cluster.*does not speak TLS/.test(line));
+  const causes = () => logger.lines.filter((line) => /keeps trying.*does not speak TLS/.test(line));
   await until("the cause is logged", () => causes().length > 0);
   await assert.rejects(new Client({ endpoints, patienceMs: 1000 }).get("k"), { name: "UnavailableError", message: /does not speak TLS/ });
   stop.abort();

@@ -25,6 +25,7 @@ from .._http.messages import Response, Secret
 from .._runtime import clock
 from .._runtime.clock import monotonic
 from .._runtime.descriptors import Priority
+from .causes import Causes
 from .hedge import Attempt, Hedge
 from .nodes import Nodes
 
@@ -75,8 +76,10 @@ class Answer(NamedTuple):
 class Call:
     """One request, and the state of its attempts."""
 
-    def __init__(self, nodes: Nodes, request: Request) -> None:
+    def __init__(self, nodes: Nodes, request: Request, causes: Causes | None = None) -> None:
+        """A caller that retries with one Call after another passes the same causes to each."""
         self.unknown = False  # True if an attempt may have been applied
+        self._causes = causes or Causes(nodes)
         self.address: Address | None = None  # where the latest attempt went
         self._nodes, self._request = nodes, request
         self._name = f"{request.method} {request.path}"
@@ -90,7 +93,6 @@ class Call:
         self._token = Secret("")  # the auth token of the latest attempt
         self._give_up = 0.0  # when the patience ends
         self._reached = False  # a node has answered, and not just a proxy
-        self._failures: dict[str, Exception] = {}  # the latest error of each address, the newest last
         self._unanswered: dict[Address, float] = {}  # when the call was sent to each address that has timed out
         # A waiter's previous attempt. It stays open to keep the place in the queue until the next attempt has reached
         # the queue.
@@ -101,7 +103,7 @@ class Call:
         ends."""
         nodes, request = self._nodes, self._request
         self._give_up = max(monotonic(), request.queue_until) + (nodes.patience if request.patience is None else request.patience)
-        failing_since = monotonic()
+        failing_since = math.inf  # when the current series of failed attempts had its first failure
         try:
             while True:
                 self._may_go_on()
@@ -110,18 +112,19 @@ class Call:
                 if address and (answer := await self._attempt(address)):
                     return answer
                 if self._previous:  # the attempt has not failed: it is waiting in the queue, and is due to be replaced
-                    self._failures = {}
-                    failing_since = monotonic()
+                    self._causes.clear()
+                    failing_since = math.inf
                     continue
+                failing_since = min(failing_since, monotonic())
                 count = len(nodes.all(request.skip))
                 tried_all = self._attempts >= min(count, 5)  # even with little patience, try up to five addresses
                 if monotonic() >= self._give_up and tried_all:
-                    raise self._undecided() from self._last_cause()
+                    raise self.undecided() from self._causes.error()
                 # Back off after each round through all addresses.
                 if not count or self._attempts % count == 0:
                     # Warn if an acquire's wait is not over, and its attempts have failed for longer than one timeout.
                     if failing_since + limits.ATTEMPT_SECONDS < monotonic() < request.queue_until:
-                        nodes.waiters.get().warn(f"{self._name}: still waiting, and no node answers", self._causes())
+                        nodes.waiters.get().warn(f"{self._name}: still waiting, and its attempts fail", str(self._causes))
                     await back_off(nodes, again=self._attempts > 2 * count)
         finally:
             self._close_previous()
@@ -134,7 +137,7 @@ class Call:
             self._request.before()
         except LeaseLost as lost:
             if self.unknown:
-                raise OutcomeUnknown(f"{self._name}: the lease was lost before an answer came: {self._causes()}") from lost
+                raise OutcomeUnknown(f"{self._name}: it may have happened, but the lease was lost before a node said so: {self._causes}") from lost
             raise
 
     async def _attempt(self, address: Address) -> Answer | None:
@@ -188,7 +191,7 @@ class Call:
             if isinstance(e, KeptConnectionClosed) and not self._reconnected:
                 self._reconnected = True
                 self._attempts -= 1
-            self._note(address, e)
+            self._causes.note(address, e)
             self._nodes.broke(address, e)
             # A TLS handshake may have failed because the TLS files have changed. So reread them sooner than usual.
             await credentials.refresh(limits.REREAD_SECONDS / 10)
@@ -227,7 +230,7 @@ class Call:
         the queue. Any other call will retry."""
         if self._request.priority is Priority.WAITER and not self.unknown:
             raise error
-        self._note(address, error)
+        self._causes.note(address, error)
         if not self._previous:  # with a previous attempt, no backoff is needed: closing it frees a descriptor
             await back_off(self._nodes)
 
@@ -274,12 +277,12 @@ class Call:
         """Handles an answer that is not a success. Raises if the answer ends the call, and returns if the call should
         retry."""
         refused, of_proxy = refusal(address, response, self._token)
+        self._causes.note(address, refused, of_node=not of_proxy)
         if not of_proxy and response.status < 500:
             self._nodes.answered_by = response.headers.get("fencepost-cluster", "")
         if _is_decisive(refused, of_proxy):
             self._nodes.answered(address, response)
             raise refused  # these answers are final, even if an earlier attempt had an unknown outcome (C1)
-        self._note(address, refused)
         self._nodes.refused(address)  # switch nodes even after a refusal: another node may know newer permissions
         self._reached = self._reached or not of_proxy
         # After a 5xx, or a 2xx that is not the expected answer, retry. The attempt may have been applied, unless its
@@ -304,33 +307,20 @@ class Call:
         # key_expired means that the cluster can no longer tell whether it has applied an earlier attempt.
         self.unknown = self.unknown or refused.code == "key_expired"
         if self.unknown and self._request.method != "GET":
-            raise self._undecided() from refused
+            raise self.undecided() from refused
         raise refused
-
-    def _note(self, address: Address, error: Exception) -> None:
-        """Records the latest error of an address, for the call's error message. Only the newest addresses are kept."""
-        others = [item for item in self._failures.items() if item[0] != str(address)]
-        self._failures = dict([*others[-limits.MAX_ADDRESSES :], (str(address), error)])
-
-    def _last_cause(self) -> BaseException | None:
-        last = next(reversed(self._failures.values()), None)
-        return last and (last.__cause__ or last)
 
     def _close_previous(self) -> None:
         if self._previous:
             self._previous.close()
             self._previous = None
 
-    def _undecided(self) -> Error:
+    def undecided(self) -> Error:
         """Returns the error for a call that ends without a deciding answer. A read changes nothing, so its outcome is
         never unknown."""
         if self.unknown and self._request.method != "GET":
-            return OutcomeUnknown(f"{self._name}: it may have happened, but no node has said so: {self._causes()}")
-        return Unavailable(f"{self._name}: no node has answered: {self._causes()}")
-
-    def _causes(self) -> str:
-        causes = [f"{address}: {error}" for address, error in sorted(self._failures.items())]
-        return "; ".join(self._nodes.unresolved() + causes)
+            return OutcomeUnknown(f"{self._name}: it may have happened, but no node has said so: {self._causes}")
+        return Unavailable(f"{self._name}: unavailable: {self._causes}")
 
 
 def _is_decisive(refused: Refused, of_proxy: bool) -> bool:

@@ -10,6 +10,7 @@ from .._errors import Error, NetworkError, Refused, TimedOut
 from .._http.connection import Connection
 from .._http.socket import Timeout
 from .._runtime.clock import monotonic
+from .causes import Causes
 from .nodes import Nodes
 
 Message = Mapping[bytes, bytes]  # the fields of one server-sent message, such as b"event", b"data" and b"id"
@@ -22,10 +23,11 @@ class Closed(Exception):
 class Stream:
     """An open stream of server-sent events. It is given up after `silence` seconds without a byte."""
 
-    def __init__(self, nodes: Nodes, connection: Connection, silence: float) -> None:
+    def __init__(self, nodes: Nodes, connection: Connection, silence: float, causes: Causes) -> None:
         self.connection = connection
         self._nodes = nodes
         self._silence = silence
+        self._causes = causes  # the recent failures of the watch or mirror, which outlasts this stream
         self._heard = monotonic()  # when the stream last delivered data
         self._late = 0.0  # the seconds since then in which this process could not run
 
@@ -53,6 +55,8 @@ class Stream:
             self._heard = monotonic()
             self._late = 0.0
         *messages, body[:] = bytes(body).split(b"\n\n")  # an incomplete last message stays in body
+        if messages:
+            self._causes.clear()
         return [_parse(message) for message in messages]
 
     def _is_dead(self) -> bool:
@@ -64,6 +68,7 @@ class Stream:
 
     def blame_node(self, error: NetworkError) -> None:
         """Makes the client switch to another node. After a timeout, it also avoids this one for a while."""
+        self._causes.note(self.connection.address, error)
         self._nodes.failed(self.connection.address, self._silence if isinstance(error, TimedOut) else 0.0)
 
 
@@ -77,7 +82,7 @@ def is_final(error: Error) -> bool:
     return isinstance(error, Refused) and bool(error.code) and error.status != 429
 
 
-async def pause_after(nodes: Nodes, what: str, error: Exception) -> None:
+async def pause_after(nodes: Nodes, what: str, causes: Causes) -> None:
     """Logs why a stream could not be opened, unless a warning was logged recently, and sleeps for about a second."""
-    nodes.waiters.get().warn(what, str(error))
+    nodes.waiters.get().warn(what, str(causes))
     await nodes.driver.sleep(random.uniform(0.5, 1.5) * limits.CONNECT_SECONDS)

@@ -74,7 +74,7 @@ class Waiters:
         self._polled: set[str] = set()  # the leases that may_poll has allowed in the current period of POLL_SECONDS
         self._period_ends = -math.inf
         self._warned_at = -math.inf
-        self._cause = ""  # the cause of the last warning, without its numbers
+        self._cause: set[str] = set()  # the words in the cause of the last warning
 
     def probe(self, address: Address) -> Probe:
         """Returns the shared Probe of an address. If the table has grown too large, it is emptied first."""
@@ -94,7 +94,7 @@ class Waiters:
 
     def warn(self, what: str, cause: str) -> None:
         """Logs why a wait or another retried request makes no progress, unless a warning was logged recently."""
-        kind = re.sub(r"\d+", "", cause)  # ignore numbers, which may differ each time for the same cause
+        kind = set(re.findall(r"[^\W\d]+", cause))  # for the same cause, the numbers and the order of the nodes may differ each time
         pause = _SAME_CAUSE_SECONDS if kind == self._cause else _NEW_CAUSE_SECONDS
         if monotonic() < self._warned_at + pause:
             return

@@ -63,7 +63,11 @@ class Connection:
     async def _connect(self) -> None:
         seconds = min(limits.CONNECT_SECONDS, self.seconds)
         self._socket = Socket(self.address.family, self._priority)
-        await self._socket.connect(self.address.target, Timeout(self.driver, seconds))
+        try:
+            await self._socket.connect(self.address.target, Timeout(self.driver, seconds))
+        except NetworkError as e:
+            e.connecting = True
+            raise
         if self.tls is not None and self.address.endpoint.scheme == "https":
             self._socket.start_tls(self.tls, self.address.endpoint.host)
             await self._shake_hands(seconds)

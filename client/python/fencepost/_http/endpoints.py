@@ -85,8 +85,16 @@ class Address(NamedTuple):
         """Reports whether this address has the port, and has host as its endpoint's name or as its IP address."""
         return port == self.endpoint.port and host.removesuffix(".") in (self.endpoint.host.removesuffix("."), self.target[0])
 
+    def host_and_port(self) -> str:
+        """Returns a short name for a list of nodes in a message."""
+        host = self.endpoint.host
+        return (f"[{host}]" if ":" in host else host) + f":{self.endpoint.port}{self._ip_suffix()}"
+
     def __str__(self) -> str:
-        return self.endpoint.url + ("" if self.target[0] == self.endpoint.host else f" ({self.target[0]})")
+        return self.endpoint.url + self._ip_suffix()
+
+    def _ip_suffix(self) -> str:
+        return "" if self.target[0] == self.endpoint.host else f" ({self.target[0]})"
 
 
 @functools.lru_cache(maxsize=limits.MAX_ADDRESSES)  # the cache makes it warn once per URL

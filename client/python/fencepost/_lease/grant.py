@@ -11,6 +11,7 @@ import os
 from collections.abc import Callable
 
 from .. import _limits as limits
+from .._cluster.causes import Causes
 from .._cluster.nodes import Nodes
 from .._errors import Error, LeaseLost, log
 from .._hooks import HookQueue
@@ -48,6 +49,7 @@ class Grant:
         self.cluster_replaced = False  # a different cluster has answered, where the token may belong to another holder
         self.lease: object = None  # the Lease or AsyncLease that the hooks receive
         self.failure: Error | None = None  # why the latest renewal failed; None after a success
+        self.causes = Causes(nodes)  # the failures of the renewals since the last success
         self.unanswered: dict[Address, float] = {}  # since the last success: when a renewal went to each address that timed out
         self.on_loss: Callable[[], None] = _do_nothing  # called when the lease is lost, in any thread
         self.renewed = sent  # when the newest successful acquire or renewal was sent
@@ -78,6 +80,7 @@ class Grant:
         if self.expire(now):
             return
         self.failure = None
+        self.causes.clear()
         if sent > self.renewed:
             self.renewed_before = self.renewed
             self.renewed = sent
@@ -105,7 +108,8 @@ class Grant:
     def expire(self, now: clock.Instant) -> bool:
         """Ends the grant if its deadline has passed. Returns whether the grant has ended, now or earlier."""
         if not self.ended and clock.until(self.deadline, now) <= 0:
-            self.end("it could not be renewed in time" + (f": {self.failure}" if self.failure else ""))
+            cause = self.causes if self.causes.error() else self.failure  # a renewal can also fail before it has picked a node
+            self.end("it could not be renewed in time" + (f": {cause}" if cause else ""))
         return self.ended
 
     def end(self, why: str) -> None:

@@ -102,6 +102,8 @@ class Renewal:
             self._moved_on(address)
             self.grants[0].end(str(refused))
             return
+        for grant in self.grants:
+            grant.causes.note(address, refused, of_node=not of_proxy)
         nodes.refused(address)
         raise refused
 
@@ -136,10 +138,12 @@ class Renewal:
         return not self._is_overtaken(sent)
 
     def _broke(self, address: Address, error: NetworkError) -> None:
-        """Reports a network error to Nodes. A timeout is also noted in the grants, for the attempt that follows."""
+        """Reports a network error to Nodes and to the grants. They also keep the time of a timeout, for the attempt that
+        follows."""
         self._nodes.broke(address, error)
-        if isinstance(error, TimedOut):
-            for grant in self.grants:
+        for grant in self.grants:
+            grant.causes.note(address, error)
+            if isinstance(error, TimedOut):
                 grant.unanswered = {**grant.unanswered, address: self._began}
 
     def _moved_on(self, address: Address) -> None:
@@ -177,4 +181,4 @@ class Renewal:
         return understood
 
     def _unanswered(self, cause: str) -> Unavailable:
-        return Unavailable(f"POST {self._request.path}: no node has answered: {cause}")
+        return Unavailable(f"POST {self._request.path}: unavailable: {cause}")

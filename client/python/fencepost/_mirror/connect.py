@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from .. import _limits as limits
 from .._cluster.calls import Call, Request
+from .._cluster.causes import Causes
 from .._cluster.nodes import Nodes
 from .._cluster.streams import Stream, is_final, pause_after
 from .._errors import Refused, Unavailable
@@ -14,19 +15,19 @@ from .._http.endpoints import Address
 INTERRUPTED = "a mirror is not current, and keeps trying"  # the beginning of the warning that names the cause
 
 
-async def connect(nodes: Nodes, path: str, check_open: Callable[[], None], begun: bool) -> Stream:
+async def connect(nodes: Nodes, path: str, check_open: Callable[[], None], begun: bool, causes: Causes) -> Stream:
     """Returns a new stream, or raises a Refused that no retry can cure.
 
     check_open is called before each attempt, and raises to stop the retries. begun is true if the mirror has had a
-    stream before."""
+    stream before. causes collects the failures of its attempts."""
     await nodes.await_lookups()
     while True:
         try:
-            return await _connect_to_new_node(nodes, path, check_open)
+            return await _connect_to_new_node(nodes, path, check_open, causes)
         except (Refused, Unavailable) as e:
             if isinstance(e, Refused) and not _is_curable(nodes, e, begun):
                 raise
-            await pause_after(nodes, INTERRUPTED, e)
+            await pause_after(nodes, INTERRUPTED, causes)
 
 
 def _is_curable(nodes: Nodes, refused: Refused, begun: bool) -> bool:
@@ -37,7 +38,7 @@ def _is_curable(nodes: Nodes, refused: Refused, begun: bool) -> bool:
     return refused.status == 429 or begun and not is_final(refused)
 
 
-async def _connect_to_new_node(nodes: Nodes, path: str, check_open: Callable[[], None]) -> Stream:
+async def _connect_to_new_node(nodes: Nodes, path: str, check_open: Callable[[], None], causes: Causes) -> Stream:
     """Opens a stream at a node that is new enough. An older node doesn't know the path, and answers 404."""
     old: set[Address] = set()
     while True:
@@ -52,7 +53,7 @@ async def _connect_to_new_node(nodes: Nodes, path: str, check_open: Callable[[],
             patience=0.0 if old else None,
             max_attempt_seconds=limits.MIRROR_SILENCE_SECONDS / limits.MAX_STRETCH,  # keeps the longest attempt within that silence
         )
-        call = Call(nodes, request)
+        call = Call(nodes, request, causes)
         try:
             answer = await call.run()
         except Refused as e:
@@ -63,4 +64,4 @@ async def _connect_to_new_node(nodes: Nodes, path: str, check_open: Callable[[],
                 detail = f"no node serves mirrors: upgrade the nodes to 0.14.0 or newer ({call.address} says: {e.problem.get('detail')})"
                 raise Refused(e.status, {**e.problem, "detail": detail}) from None
         else:
-            return Stream(nodes, answer.connection, limits.MIRROR_SILENCE_SECONDS)
+            return Stream(nodes, answer.connection, limits.MIRROR_SILENCE_SECONDS, causes)

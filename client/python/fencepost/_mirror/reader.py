@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from .. import _limits as limits
 from .._cluster.calls import back_off
+from .._cluster.causes import Causes
 from .._cluster.nodes import Nodes
 from .._cluster.streams import Closed, Message, Stream
 from .._errors import NetworkError, Refused
@@ -37,6 +38,7 @@ class Reader:
             raise TypeError(f'kind must be "kv", "lease" or None, not {type(kind).__name__}')
         self._path = "/v1/mirror?" + urllib.parse.urlencode({"prefix": prefix, **({"kind": kind} if kind else {})})
         self._nodes = nodes
+        self._causes = Causes(nodes)
         self._driver = type(nodes.driver)()  # a driver of its own, so that closing it cancels only this mirror's task
         self._job: Job | None = None  # the thread or task
         self._pid = 0  # the process that has started it
@@ -120,7 +122,7 @@ class Reader:
         begun = False
         try:
             while True:
-                await self._follow(await connect(self._nodes, self._path, self._check_open, begun))
+                await self._follow(await connect(self._nodes, self._path, self._check_open, begun, self._causes))
                 begun = True
                 self._interrupt()
                 await back_off(self._nodes)
@@ -147,7 +149,7 @@ class Reader:
             self._check_open()  # if stop has ended the connection, the node is not to blame
             stream.blame_node(e)
             if not self._is_current():  # the end of a stream that has worked is routine, as in a failover
-                self._nodes.waiters.get().warn(INTERRUPTED, f"{stream.connection.address}: {e}")
+                self._nodes.waiters.get().warn(INTERRUPTED, str(self._causes))
         finally:
             if connection := self._take_connection():
                 connection.close()

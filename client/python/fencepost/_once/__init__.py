@@ -22,6 +22,7 @@ from .. import _keys
 from .._arguments import check_name, check_seconds
 from .._client.lease import BaseLease
 from .._cluster.calls import Call, Request
+from .._cluster.causes import Causes
 from .._cluster.nodes import Nodes
 from .._errors import Error, LeaseLost, NotRecorded, OutcomeUnknown, Refused, Unavailable
 from .periods import Calendar
@@ -138,8 +139,10 @@ class Turn:
         If extend is true, it keeps retrying after the client's patience has ended, while the lease is held, for up to
         _MAX_RECORD_SECONDS."""
 
+        causes = Causes(self._nodes)
+
         async def write() -> None:
-            await Call(self._nodes, request).run()
+            await Call(self._nodes, request, causes).run()
             self._settled = True
 
         lease.check()
@@ -157,16 +160,17 @@ class Turn:
             except (Unavailable, OutcomeUnknown) as outage:
                 if not extend:
                     raise
-                await self._repeat(request, outage, lease, give_up)
+                await self._repeat(request, outage, causes, lease, give_up)
         except Error as e:
             raise NotRecorded(f"the run of {self._name} may not be recorded, so it may be repeated: {e}") from e
 
-    async def _repeat(self, request: Request, outage: Error, lease: BaseLease, give_up: float) -> None:
+    async def _repeat(self, request: Request, outage: Error, causes: Causes, lease: BaseLease, give_up: float) -> None:
         """Retries the write of the record with the same idempotency key, until the monotonic time give_up, or until the
         lease is lost.
 
-        outage is the error of the first series of attempts. Unlike that series, this one can be cancelled."""
-        call = Call(self._nodes, dataclasses.replace(request, patience=give_up - monotonic(), before=lease.check))
+        outage is the error of the first series of attempts, and causes has their failures. Unlike that series, this one
+        can be cancelled."""
+        call = Call(self._nodes, dataclasses.replace(request, patience=give_up - monotonic(), before=lease.check), causes)
         call.unknown = isinstance(outage, OutcomeUnknown)  # whether an attempt may have been applied
         try:
             await call.run()
@@ -174,9 +178,7 @@ class Turn:
             lost = lease._loss()
             if not lost:
                 raise
-            # The lease is lost. Report an unknown outcome if an attempt may have been applied, and otherwise the
-            # outage.
-            raise (OutcomeUnknown(f"no answer has come: {lost}") if call.unknown else outage) from lost
+            raise call.undecided() from lost
         self._settled = True
 
     @contextlib.contextmanager

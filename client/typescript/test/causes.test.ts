@@ -1,0 +1,94 @@
+// A failure names the most telling cause among its recent attempts (C28).
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { describe, test, type TestContext } from "node:test";
+import { Causes } from "../src/causes.js";
+import { Client } from "../src/index.js";
+import { Lease } from "../src/lease.js";
+import { NetworkError, type Node } from "../src/node.js";
+import { FakeNode, HOUR_MS, recorder, refuse, type Request, until } from "./fakenode.js";
+
+const DEAD = "127.0.0.1:0"; // nobody can listen there
+const EXPECTED = `no_leader: there is no leader; no answer from ${DEAD}`;
+
+function noLeader({ response }: Request): true {
+  return refuse(response, 503, { code: "no_leader", detail: "there is no leader" });
+}
+
+/** Returns a client whose first node answers, and whose second is dead. */
+async function start(t: TestContext) {
+  const node = await FakeNode.start(t);
+  const logger = recorder();
+  return { node, logger, client: new Client({ endpoints: [node.url, DEAD], logger, patienceMs: 500_000 }) };
+}
+
+/** Lets the lease's deadline pass. */
+function expire(t: TestContext, lease: Lease): void {
+  const keeper = Lease.keeperOf(lease);
+  t.mock.getter(keeper.term, "leftMs", () => 0);
+  assert.ok(keeper.ended);
+}
+
+test("a later attempt replaces the failure of its node, and eight nodes are kept", () => {
+  const nodes = [..."abcdefghi"] as unknown as Node[];
+  const causes = new Causes();
+  causes.note(nodes[0], new Error("a proxy's answer"));
+  causes.note(nodes[1], new NetworkError("b: ECONNREFUSED", false, false));
+  assert.equal(causes.text, "a proxy's answer; no answer from b");
+  causes.note(nodes[0], new NetworkError("a: ECONNREFUSED", false, false));
+  assert.equal(causes.text, "a: ECONNREFUSED; no answer from b");
+  for (const node of nodes) causes.note(node, new NetworkError("reset", true, false));
+  assert.equal(causes.text, "reset; no answer from b, c, d, e, f, g, h");
+});
+
+test("an attempt that the caller cuts short leaves its node's answer in the error", async (t) => {
+  const { node, client } = await start(t);
+  const stop = new AbortController();
+  node.override = (request) => {
+    if (request.verb !== "k") return false;
+    if (node.seen("k").length === 1) return noLeader(request);
+    stop.abort(new Error("too late"));
+    return true;
+  };
+  const write = client.withLease("job", { ttlMs: HOUR_MS }, (lease) => lease.put("k", "v", { signal: stop.signal }));
+  await assert.rejects(write, { name: "OutcomeUnknownError", message: `put k: outcome unknown: ${EXPECTED}; then: too late` });
+});
+
+test("a loss names the recent renewals, and not only the last", async (t) => {
+  const node = await FakeNode.start(t);
+  const logger = recorder();
+  const proxy = await FakeNode.start(t);
+  node.dueInMs = 0;
+  node.override = (request) => request.verb === "renew" && noLeader(request);
+  proxy.override = ({ response }) => Boolean(response.writeHead(403).end());
+  let held: Lease | undefined;
+  const renewalFailed = (_: unknown, error: Error) => {
+    if (held && node.seen("renew").length > 0 && /proxy/.test(error.message) && error.name === "RefusedError") expire(t, held);
+  };
+  const client = new Client({ endpoints: [node.url, DEAD, proxy.url], logger });
+  const work = client.withLease("job", { ttlMs: HOUR_MS, hooks: { renewalFailed } }, async (lease, signal) => {
+    held = lease;
+    await once(signal, "abort");
+  });
+  await assert.rejects(work, (error: Error) => error.message.endsWith(`could not be renewed in time (${EXPECTED})`));
+  assert.ok(logger.lines.some((line) => line.includes("lease lost") && line.includes(EXPECTED)));
+});
+
+describe("in an outage", { concurrency: true }, () => {
+  for (const kind of ["wait", "watch", "mirror"] as const) {
+    test(`a ${kind} logs the node's answer`, async (t) => {
+      const { node, logger, client } = await start(t);
+      node.override = noLeader;
+      const stop = new AbortController();
+      const { signal } = stop;
+      const running = {
+        wait: () => client.withLease("job", { waitMs: Infinity, signal }, () => assert.fail()),
+        watch: () => client.watch({ signal }).next(),
+        mirror: () => client.mirror("", { signal }).next(),
+      }[kind]();
+      await until("it logs", () => logger.lines.some((line) => line.endsWith(`is failing, and keeps trying: ${EXPECTED}`)));
+      stop.abort();
+      await assert.rejects(running);
+    });
+  }
+});
