@@ -6,8 +6,10 @@ blocks the thread, or uses asyncio. See _runtime/driver.py.
 A Secret is a str whose repr hides it from tracebacks. A PerProcess holds a value that a forked child creates afresh."""
 
 import dataclasses
+import functools
 import os
 import ssl
+import threading
 import weakref
 from collections.abc import Sequence
 from typing import cast
@@ -116,6 +118,7 @@ class BaseClient:
             # Clear the variable, so that a traceback with local variables doesn't show the auth token.
             kind, auth_token = type(auth_token).__name__, None
             raise TypeError(f"auth_token must be str, not {kind}")
+        _check_interpreter()
         self._hooks = check_hooks(hooks)
         self._mirrors: PerProcess[weakref.WeakSet[Reader]] = PerProcess(weakref.WeakSet)  # those that closing the client ends
         self._patience_given = patience is not None  # if not, once() retries its record of a success for longer
@@ -133,6 +136,7 @@ class BaseClient:
     def _session(self) -> Session:
         """Returns the client's Session. If the client takes its endpoints from the environment, and reread_environment
         has been called since the Session was built, it builds a new one first."""
+        _check_interpreter()  # again, because a pickled client may have come from another interpreter
         if self._arguments and self._environment_version < _environment_version:
             self._current = Session(_connect(self._current.nodes.driver, self._arguments))
             self._environment_version = _environment_version
@@ -176,6 +180,17 @@ def reread_environment() -> None:
     this."""
     global _environment_version
     _environment_version += 1
+
+
+@functools.cache  # each interpreter has its own copy of this module, and an error is not cached
+def _check_interpreter() -> None:
+    """Raises if this interpreter forbids daemon threads, which the client needs for renewals, DNS, files and hooks.
+
+    The subinterpreters of concurrent.interpreters forbid them. Those of an embedding server such as mod_wsgi don't."""
+    try:
+        threading.Thread(daemon=True)
+    except RuntimeError:
+        raise RuntimeError("fencepost needs daemon threads, which this subinterpreter forbids: use it in the main interpreter, or in a process") from None
 
 
 def _connect(driver: Driver, given: _Arguments) -> Nodes:
