@@ -14,7 +14,7 @@ import { randomUUID } from "node:crypto";
 import { Causes } from "./causes.js";
 import { authorization, REREAD_MS } from "./credentials.js";
 import { descriptorLimit, type Purpose } from "./descriptors.js";
-import { describe, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
+import { describe, NetworkDeniedError, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import { Gate } from "./gate.js";
 import { type Attempt, Hedge } from "./hedge.js";
 import { LeaderHints } from "./leader.js";
@@ -305,8 +305,9 @@ export class Cluster {
       }
       return result;
     } catch (error) {
-      if (!(error instanceof NetworkError)) throw error;
+      if (!(error instanceof NetworkError || error instanceof NetworkDeniedError)) throw error;
       if (!signal.aborted) call.causes.note(node, error);
+      if (error instanceof NetworkDeniedError) return { verdict: "rejected", error };
       // If the caller aborted the attempt, the node is not to blame. But an abort by the caller's timeout counts as the
       // node's failure. Otherwise, short timeouts would keep the client at an unresponsive node forever.
       const cancelled = signal.aborted && (signal.reason as Error | null)?.name !== "TimeoutError";

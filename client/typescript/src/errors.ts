@@ -84,6 +84,21 @@ export class NotRecordedError extends FencepostError {
   override name = "NotRecordedError";
 }
 
+/** Node's permission model forbids this process to use the network. No retry can cure that. */
+export class NetworkDeniedError extends FencepostError {
+  constructor(cause: unknown) {
+    super("Node's permission model denies access to the network: run node with --allow-net", { cause });
+  }
+}
+
+/**
+ * Reports whether Node's permission model has caused the error. Asking process.permission in advance would be wrong
+ * under --permission-audit, which reports a missing permission but allows the access.
+ */
+export function isAccessDenied(error: unknown): boolean {
+  return (error as { code?: unknown } | undefined)?.code === "ERR_ACCESS_DENIED";
+}
+
 /** Returns the error for a lease that has ended for this reason. */
 export function lossOf(lease: string, token: number, reason: string, cause?: unknown, detail?: string): LeaseLostError {
   if (reason === "stale_token") return new StaleTokenError(lease, token, cause);

@@ -13,7 +13,7 @@ import { isIP, type Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import type { Credentials } from "./credentials.js";
 import { idleMs, isShared, isShortage, makeRoom, mayConnect, type Purpose, track } from "./descriptors.js";
-import { describe } from "./errors.js";
+import { describe, isAccessDenied, NetworkDeniedError } from "./errors.js";
 import { Scope } from "./scope.js";
 import { now, type Signal, sleep } from "./time.js";
 
@@ -255,6 +255,7 @@ export class Node {
         else socket.once(this.#secure ? "secureConnect" : "connect", connected);
       });
       request.on("error", (error: NodeJS.ErrnoException) => {
+        if (isAccessDenied(error)) return reject(new NetworkDeniedError(error));
         // The process is out of descriptors. makeRoom closes idle and less urgent connections, for the next attempt.
         if (isShortage(error)) {
           if (error.syscall) makeRoom(purpose); // without a syscall, makeRoom closed this request for another one

@@ -1,5 +1,5 @@
 import { Endpoint } from "./endpoint.js";
-import { describe } from "./errors.js";
+import { describe, isAccessDenied, NetworkDeniedError } from "./errors.js";
 import { NetworkError, type Node } from "./node.js";
 import { Scope } from "./scope.js";
 import type { Settings } from "./settings.js";
@@ -125,6 +125,8 @@ export class Pool {
     }
     this.#current = this.#connectedSpare() ?? this.#current ?? this.#inTurn(this.nodes)[0];
     if (this.#current) return this.#current;
+    const denied = this.configured.find(({ error }) => isAccessDenied(error));
+    if (denied) throw new NetworkDeniedError(denied.error);
     const reasons = this.configured.map(({ url, error }) => describe(error ?? `no name server has answered for ${url.hostname}`));
     // The two flags say that nothing was sent, and that this is no timeout.
     throw new NetworkError(reasons.join("; "), false, false);

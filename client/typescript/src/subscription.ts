@@ -4,7 +4,7 @@
 import { Causes } from "./causes.js";
 import type { Cluster } from "./cluster.js";
 import { authorization } from "./credentials.js";
-import { RefusedError, UnavailableError } from "./errors.js";
+import { NetworkDeniedError, RefusedError, UnavailableError } from "./errors.js";
 import { NetworkError, type Node } from "./node.js";
 import { Outage } from "./outage.js";
 import { Scope } from "./scope.js";
@@ -93,6 +93,7 @@ export async function* subscribe<T>(
 
 /** Throws if the error ends the subscription. `begun` says whether any stream has delivered a message. */
 function throwIfFinal(cluster: Cluster, route: Route, error: unknown, causes: Causes, begun: boolean, elapsedMs: number): void {
+  if (error instanceof NetworkDeniedError) throw error;
   if (error instanceof RefusedError && error.status !== 429 && !cluster.awaitsToken(error)) {
     // This refusal is neither a rate limit (429) nor a 401 during a rotation of the auth token (awaitsToken).
     // It is final, except for a proxy's 404 (awaitsRoute) after the first message.

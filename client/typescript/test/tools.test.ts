@@ -73,3 +73,22 @@ test("a loss is logged even if the work exits at once", async (t) => {
     new Promise(() => signal.addEventListener("abort", () => process.exit(0))));`;
   assert.match((await node(["--eval", program], { FENCEPOST_ENDPOINTS: fake.url })).stderr, /lease lost.*expired/);
 });
+
+test("without the permission to use the network, every call fails at once", async (t) => {
+  const fake = await FakeNode.start(t);
+  const program = `const { Client } = require(${JSON.stringify(root)});
+    const logger = { warn: (line) => { console.error(line); process.exit(1); } }; // it has begun to wait out an outage
+    for (const host of ["127.0.0.1", "localhost"]) {
+      const client = new Client({ endpoints: host + ":${fake.port}", logger });
+      const calls = [
+        client.get("k"),
+        client.withLease("job", { waitMs: Infinity }, () => {}),
+        client.lead("job", {}, () => {}),
+        client.watch().next(),
+        client.mirror("").next(),
+      ];
+      for (const call of calls) call.catch((error) => console.log(error.name, error.message));
+    }`;
+  const { stdout } = await node(["--permission", `--allow-fs-read=${root}`, "--eval", program]);
+  assert.equal(stdout.match(/^FencepostError .* run node with --allow-net$/gm)?.length, 10, stdout);
+});
