@@ -74,6 +74,8 @@ export const LINGER_MS = 8000;
 const CERTIFICATE_REFUSED = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA)/;
 // The errors of OpenSSL and BoringSSL when the server doesn't speak TLS. Only an error message depends on this pattern.
 const NOT_TLS = /wrong.version.number|packet.length.too.long/i;
+// The codes for a certificate that no trusted CA has signed. The Raft port has such a one, because it has its own CA.
+const UNKNOWN_ISSUER = /^UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)|SELF_SIGNED_CERT/;
 
 // Before Bun 1.5, its node:http is built on fetch. It reports neither a connection nor an abort, and ignores a TLS
 // context.
@@ -303,6 +305,8 @@ export class Node {
   failure(error: unknown, sent: boolean, signal: Signal): NetworkError {
     let text = describe(signal.aborted ? signal.reason : error).trim();
     if (NOT_TLS.test(text)) text = "the server does not speak TLS: to use it unencrypted, write its endpoint with http://";
+    const code = (error as NodeJS.ErrnoException | undefined)?.code;
+    if (UNKNOWN_ISSUER.test(code ?? "")) text += "; check the CA file, and that this is the API's port, not Raft's";
     return new NetworkError(`${this.toString()}: ${text}`, sent, signal.aborted);
   }
 

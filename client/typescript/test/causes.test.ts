@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test, type TestContext } from "node:test";
 import { Causes } from "../src/causes.js";
+import { Cluster } from "../src/cluster.js";
 import { Client } from "../src/index.js";
 import { Lease } from "../src/lease.js";
 import { NetworkError, type Node } from "../src/node.js";
+import { pem, skip } from "./certificate.js";
 import { FakeNode, HOUR_MS, recorder, refuse, type Request, until } from "./fakenode.js";
 
 const DEAD = "127.0.0.1:0"; // nobody can listen there
@@ -72,6 +74,12 @@ test("a loss names the recent renewals, and not only the last", async (t) => {
   });
   await assert.rejects(work, (error: Error) => error.message.endsWith(`could not be renewed in time (${EXPECTED})`));
   assert.ok(logger.lines.some((line) => line.includes("lease lost") && line.includes(EXPECTED)));
+});
+
+test("a certificate of another CA may be that of the Raft port", { skip }, async (t) => {
+  const node = await FakeNode.start(t, { cert: pem, key: pem });
+  t.mock.method(Cluster.prototype, "attemptMs", () => HOUR_MS);
+  await assert.rejects(new Client({ endpoints: node.url, patienceMs: 0 }).get("k"), /check the CA file, and that this is the API's port/);
 });
 
 describe("in an outage", { concurrency: true }, () => {

@@ -25,6 +25,14 @@ _READ_BYTES = 1 << 16
 _MAX_READS = 16  # the most reads in a row without a wait
 # Suppresses SIGPIPE. A program may have restored that signal's default action, which kills the process.
 _NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
+# OpenSSL's X509_V_ERR_ codes for a certificate that no trusted CA has signed.
+_UNKNOWN_ISSUER = (2, 18, 19, 20, 21)
+# Those for the checks of VERIFY_X509_STRICT, which Python makes by default, and the other clients don't.
+_NOT_STRICT = range(78, 95)
+_STRICT_ADVICE = (
+    "Python verifies certificates strictly: a CA needs the key usage keyCertSign, critical basic constraints and a subject key identifier, "
+    "and a node's certificate an authority key identifier. Issue them again, as in docs/operations/tls.md"
+)
 
 _open: weakref.WeakSet[Socket] = weakref.WeakSet()  # the sockets that a forked child has to close
 
@@ -228,6 +236,12 @@ def _shake_hands(tls: ssl.SSLObject) -> bool:
         tls.do_handshake()
     except ssl.SSLWantReadError:
         return False
+    except ssl.SSLCertVerificationError as e:
+        if e.verify_code in _UNKNOWN_ISSUER:
+            raise NetworkError(f"{e}: check the CA file, and that this is the API's port, not Raft's") from e
+        if e.verify_code in _NOT_STRICT:
+            raise NetworkError(f"{e}: {_STRICT_ADVICE}") from e
+        raise
     return True
 
 
