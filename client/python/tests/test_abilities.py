@@ -26,7 +26,8 @@ class Abilities(unittest.TestCase):
         self.assertFalse(self.client.read_lease(self.name).held)
 
     def test_grace_reaches_the_cluster(self):
-        self.assertRaisesRegex(Refused, "grace_ms", self.lease(grace=60.001).__enter__)
+        self.assertRaisesRegex(Refused, "grace_ms .*, and grace=60.001 is in seconds", self.lease(grace=60.001).__enter__)
+        self.assertRaisesRegex(Refused, "ttl_ms .*, and ttl=300000 is in seconds", Lease("job", ttl=300_000).__enter__)
         with self.lease(grace=60):
             pass
 

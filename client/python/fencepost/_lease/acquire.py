@@ -67,6 +67,14 @@ class Terms:
         }
         return {"holder": self.holder_label(), "ttl_ms": math.ceil(self.ttl * 1000), **{name: value for name, value in optional.items() if value}}
 
+    def raise_in_seconds(self, refused: Refused) -> None:
+        """If the cluster has refused ttl or grace, which it counts in milliseconds, raises that refusal with the seconds
+        that the caller gave."""
+        for name, seconds in ("ttl", self.ttl), ("grace", self.grace):
+            if refused.problem.get("field") == f"{name}_ms":
+                detail = f"{refused.problem.get('detail')}, and {name}={seconds} is in seconds"
+                raise Refused(refused.status, {**refused.problem, "detail": detail}) from None
+
     def cleanup_seconds(self) -> float:
         """Returns how long to retry a release or a cancel. Retrying beyond the TTL gains little, because the lease has
         then expired."""
@@ -108,6 +116,7 @@ class Acquisition:
                 queue = not await self._await_turn(e)  # poll if it is our turn, and otherwise try to queue again
             except Refused as e:
                 self._last = None
+                self._terms.raise_in_seconds(e)
                 # Give up if the refusal is not one that waiting can overcome, or if the wait has timed out.
                 if e.code not in ("cancelled", "lease_lost", *_WOULD_QUEUE) or monotonic() >= self.end:
                     raise
