@@ -10,9 +10,11 @@ import unittest
 import unittest.mock
 
 from fencepost import Client, Lease, LeaseLost, NotRecorded, Unavailable
+from fencepost._cluster.calls import Call, Request
 from fencepost._cluster.causes import Causes
 from fencepost._errors import NetworkError, NoDescriptor, Refused
 from fencepost._runtime import clock
+from fencepost._runtime.blocking import run
 
 from .servers import Raw, be_patient, eventually, reply
 
@@ -79,6 +81,15 @@ class Calls(Case):
         ):
             self.assertEqual(sum(b"/acquire" in seen for seen in node.requests), 2)
 
+    def test_a_wait_forgets_the_failures_from_before_it_has_queued(self) -> None:
+        first = Raw(self, lambda request: NO_LEADER)
+        second = Raw(self, lambda request: WELL)
+        nodes = Client([first.url, second.url])._nodes
+        causes = Causes(nodes)
+        with unittest.mock.patch.object(Call, "_queued", side_effect=[False, True, False]) as queued:
+            run(Call(nodes, Request("POST", "/acquire", queue_until=math.inf), causes).run())
+        self.assertEqual((queued.call_count, str(causes)), (3, ""))
+
 
 class Leases(Case):
     def test_a_loss_names_the_renewals_since_the_last_success(self) -> None:
@@ -118,15 +129,14 @@ class Leases(Case):
 
 class Streams(Case):
     def test_a_mirror_forgets_the_failures_from_before_a_message(self) -> None:
-        stream = b'HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n: heartbeat\n\n'
+        stream = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n: heartbeat\n\n"
         answers = itertools.chain([NO_LEADER], itertools.repeat(stream))
         node = Raw(self, lambda request: next(answers) if b"/v1/mirror" in request else WELL)
         with (
             unittest.mock.patch("fencepost._cluster.waiters.Waiters.warn") as warn,
-            unittest.mock.patch("fencepost._limits.CONNECT_SECONDS", 1),
+            unittest.mock.patch("fencepost._mirror.connect.pause_after"),
             contextlib.closing(self.client(node)) as client,
             client.mirror(),
         ):
-            eventually("a stream has ended", lambda: any(node.url in call.args[1] and "ended" in call.args[1] for call in warn.call_args_list))
-        causes = [call.args[1] for call in warn.call_args_list]
-        self.assertIn(f"{node.url}: the answer has ended", causes)
+            eventually("a stream has ended", lambda: warn.called)
+        self.assertEqual(warn.call_args_list[0].args[1], f"{node.url}: the answer has ended")

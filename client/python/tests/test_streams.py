@@ -9,6 +9,7 @@ import unittest.mock
 
 from fencepost import Client, Unavailable
 from fencepost._cluster.calls import Call, Request
+from fencepost._cluster.causes import Causes
 from fencepost._cluster.streams import Stream
 from fencepost._errors import TimedOut
 from fencepost._lease.grant import Grant
@@ -74,6 +75,6 @@ class Silence(unittest.TestCase):
         # The clock jumps by a minute in the middle of the first read, and later between two reads.
         times = itertools.chain([0, 0, 60, 60], itertools.repeat(120))
         with unittest.mock.patch("fencepost._cluster.streams.monotonic", lambda: next(times)):
-            stream = Stream(self.nodes, connection, 7)
+            stream = Stream(self.nodes, connection, 7, Causes(self.nodes))
             self.assertEqual(run(stream.read()), [])
             self.assertRaises(TimedOut, run, stream.read())

@@ -49,6 +49,12 @@ export class Causes {
     const names = silent.flatMap(({ node }) => node?.toString() ?? []).sort();
     return names.length > 0 ? `${describe(telling)}; no answer from ${names.join(", ")}` : describe(telling);
   }
+
+  /** Describes the error that has ended the attempts, such as a lease's loss. The failures come first, unless it has them. */
+  endedBy(error: unknown): string {
+    const ending = describe(error);
+    return ending.includes(this.text) ? ending : `${this.text}; then: ${ending}`;
+  }
 }
 
 /** Returns how much an error tells. A node's own answer tells most, and a failure to connect least. */

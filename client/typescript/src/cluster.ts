@@ -14,7 +14,7 @@ import { randomUUID } from "node:crypto";
 import { Causes } from "./causes.js";
 import { authorization, REREAD_MS } from "./credentials.js";
 import { descriptorLimit, type Purpose } from "./descriptors.js";
-import { describe, NetworkDeniedError, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
+import { NetworkDeniedError, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import { Gate } from "./gate.js";
 import { type Attempt, Hedge } from "./hedge.js";
 import { LeaderHints } from "./leader.js";
@@ -221,11 +221,7 @@ export class Cluster {
       // without a backoff.
       const untried = ++failures < this.pool.nodes.length && verdict === "unsent";
       if (!untried) await sleep(backoffMs(failures, call.maxPauseMs), signal);
-      if (signal.aborted) {
-        if (!unknown) throw signal.reason;
-        const reason = describe(signal.reason);
-        throw giveUp(signal.reason, causes.text ? `${causes.text}; then: ${reason}` : reason);
-      }
+      if (signal.aborted) throw unknown ? giveUp(signal.reason, causes.endedBy(signal.reason)) : signal.reason;
       // Give up once the patience is used up. Untried nodes still get their attempt, provided that the outcome is not
       // unknown.
       if (began.elapsedMs >= patienceMs && (!untried || unknown)) {

@@ -10,7 +10,7 @@ import type { LeaseOptions } from "./acquire.js";
 import { Calendar } from "./calendar.js";
 import { Causes } from "./causes.js";
 import type { Cluster } from "./cluster.js";
-import { describe, FencepostError, NotRecordedError, OutcomeUnknownError, UnavailableError } from "./errors.js";
+import { FencepostError, NotRecordedError, OutcomeUnknownError, UnavailableError } from "./errors.js";
 import { get, putCall } from "./keys.js";
 import { hold, Lease } from "./lease.js";
 import { find, forgot, MAX_VALUES, parseRecord, rfc3339, type Run, type RunRecord, withRun } from "./record.js";
@@ -150,11 +150,10 @@ class Turn {
   /**
    * Writes the record with the successful run. If an outage outlasts the default patience, it keeps retrying while the
    * lease is held, for up to MAX_RECORD_MS in all. If the user has set a patience, there are no such additional
-   * retries. The signal aborts only the additional retries.
+   * retries. The signal aborts only the additional retries. `causes` collects the failures of the attempts.
    */
-  async recordSuccess(lease: Lease, run: Run, signal: AbortSignal | undefined): Promise<void> {
+  async recordSuccess(lease: Lease, run: Run, causes: Causes, signal: AbortSignal | undefined): Promise<void> {
     // Both sends below use this idempotency key. `awaitsRoute` also treats a proxy's 404 as an outage.
-    const causes = new Causes();
     const call = { ...this.#put(lease, this.#encode(run)), key: randomUUID(), awaitsRoute: true, causes };
     const began = new Stopwatch();
     try {
@@ -218,10 +217,10 @@ export async function once<T>(renewer: Renewer, name: string, options: OnceOptio
         signal.throwIfAborted(); // the job may have returned early because of the abort
         if (run.state === "trying") {
           run = { ...run, state: "done" };
-          await turn.recordSuccess(lease, run, options.signal).catch((cause: unknown) => {
-            throw new NotRecordedError(`the run of ${name} may not be recorded, so it may be repeated: ${describe(cause)}`, {
-              cause,
-            });
+          const causes = new Causes();
+          await turn.recordSuccess(lease, run, causes, options.signal).catch((cause: unknown) => {
+            const why = causes.endedBy(cause);
+            throw new NotRecordedError(`the run of ${name} may not be recorded, so it may be repeated: ${why}`, { cause });
           });
         }
         return (settled = { ran: true, run, result });

@@ -3,10 +3,12 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test, type TestContext } from "node:test";
 import { Causes } from "../src/causes.js";
-import { Cluster } from "../src/cluster.js";
+import { Cluster, post } from "../src/cluster.js";
 import { Client } from "../src/index.js";
 import { Lease } from "../src/lease.js";
 import { NetworkError, type Node } from "../src/node.js";
+import { Outage } from "../src/outage.js";
+import { settings } from "../src/settings.js";
 import { pem, skip } from "./certificate.js";
 import { FakeNode, HOUR_MS, recorder, refuse, type Request, until } from "./fakenode.js";
 
@@ -76,13 +78,73 @@ test("a loss names the recent renewals, and not only the last", async (t) => {
   assert.ok(logger.lines.some((line) => line.includes("lease lost") && line.includes(EXPECTED)));
 });
 
+test("the record of a success names its own failures if the lease is lost meanwhile", async (t) => {
+  const node = await FakeNode.start(t);
+  let running: Lease | undefined;
+  node.override = (request) => {
+    if (request.verb !== "once") return false;
+    if (request.message.method === "GET") return refuse(request.response, 404, { code: "not_found" });
+    return running !== undefined && noLeader(request);
+  };
+  const note = t.mock.method(Causes.prototype, "note");
+  const client = new Client({ endpoints: node.url, logger: recorder() });
+  const ran = client.once("job", { for: "a", ttlMs: HOUR_MS }, (lease) => {
+    running = lease;
+  });
+  const failed = assert.rejects(ran, { name: "NotRecordedError", message: /no_leader: there is no leader; then: lease job .* is lost/ });
+  await until("the write has failed", () => note.mock.calls.some((call) => /no_leader/.test(String(call.arguments[1]))));
+  assert.ok(running);
+  expire(t, running);
+  await failed;
+});
+
+test("a failure is forgotten once an attempt succeeds", async (t) => {
+  const { node, client } = await start(t);
+  node.dueInMs = 0;
+  node.override = (request) => request.verb === "renew" && node.seen("renew").length === 1 && noLeader(request);
+  const note = t.mock.method(Causes.prototype, "note");
+  await client.withLease("job", { ttlMs: HOUR_MS }, async () => {
+    await until("a renewal has failed", () => note.mock.callCount() > 0);
+    await until("its failure is forgotten", () => (note.mock.calls[0]?.this as Causes).text === "");
+  });
+});
+
+test("a wait forgets the failures from before it has queued", async (t) => {
+  const { node } = await start(t);
+  const cluster = new Cluster(settings({ endpoints: node.url }));
+  const causes = new Causes();
+  causes.note(cluster.pool.nodes[0], new Error("an earlier failure"));
+  const stop = new AbortController();
+  const stillQueued = () => Promise.resolve(void stop.abort());
+  const wait = cluster.call({ ...post("/", {}), what: "wait", expect: () => true, causes, signals: [stop.signal], exchange: stillQueued });
+  await assert.rejects(wait);
+  assert.equal(causes.text, "");
+});
+
+test("a watch forgets the failures from before a message", async (t) => {
+  const { node, client } = await start(t);
+  node.override = (request) => {
+    if (request.verb !== "watch") return false;
+    if (node.seen("watch").length === 1) return noLeader(request);
+    return Boolean(request.response.writeHead(200, { "content-type": "text/event-stream" }).end("id: 1\n\n"));
+  };
+  const texts: string[] = [];
+  t.mock.method(Outage.prototype, "failed", (causes: Causes) => texts.push(causes.text));
+  const stop = new AbortController();
+  const watching = assert.rejects(client.watch({ signal: stop.signal }).next());
+  await until("a stream has ended", () => texts.some((text) => text.includes("has ended")));
+  stop.abort();
+  await watching;
+  assert.match(texts.find((text) => text.includes("has ended")) ?? "", /the stream has ended$/);
+});
+
 test("a certificate of another CA may be that of the Raft port", { skip }, async (t) => {
   const node = await FakeNode.start(t, { cert: pem, key: pem });
   t.mock.method(Cluster.prototype, "attemptMs", () => HOUR_MS);
   await assert.rejects(new Client({ endpoints: node.url, patienceMs: 0 }).get("k"), /check the CA file, and that this is the API's port/);
 });
 
-describe("in an outage", { concurrency: true }, () => {
+void describe("in an outage", { concurrency: true }, () => {
   for (const kind of ["wait", "watch", "mirror"] as const) {
     test(`a ${kind} logs the node's answer`, async (t) => {
       const { node, logger, client } = await start(t);
