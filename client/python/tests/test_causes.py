@@ -44,6 +44,10 @@ class Calls(Case):
             self.client(Raw(self, lambda request: NO_LEADER)).get("k")
         self.assertEqual(str(raised.exception), "GET /v1/kv/k: unavailable: " + self.expected)
 
+    def test_a_node_tells_more_than_a_proxy_that_answers_later(self) -> None:
+        client = Client([Raw(self, lambda request: NO_LEADER).url, Raw(self, lambda request: reply(502, b"")).url], patience=0)
+        self.assertRaisesRegex(Unavailable, "unavailable: no_leader: there is no leader$", client.get, "k")
+
     def test_a_broken_connection_tells_more_than_a_refused_one(self) -> None:
         node = Raw(self, lambda request: b"")
         self.assertRaisesRegex(Unavailable, f"unavailable: {node.url}: the connection was closed", self.client(node).get, "k")
