@@ -63,6 +63,22 @@ func TestP7_CommandIsGoneWhenNoNodeAnswers(t *testing.T) {
 	}
 }
 
+func TestC28_LockSaysWhyItCannotRenew(t *testing.T) {
+	t.Parallel()
+	c := testtools.StartNodes(t, 3)
+	l := cli.LockAt(t, c, "job", "--ttl", "15s", "--", "sh", "-c", ticking)
+	l.Lines(3)
+	c.Kill(c.Nodes[0], c.Nodes[2])
+	l.WantExit(cli.ExitLost)
+	_, message, _ := strings.Cut(l.Stderr.String(), "cannot be renewed")
+	message, _, _ = strings.Cut(message, "\n")
+	for _, want := range []string{"no_leader", c.Nodes[0].HTTP, c.Nodes[2].HTTP} {
+		if !strings.Contains(message, want) {
+			t.Errorf("no %q in stderr: %s", want, l.Stderr)
+		}
+	}
+}
+
 // Two hosts, one name: the first is cut off from all nodes. Its command's last
 // output is before the first output of the second's. FENCEPOST_TEST_CUTS sets how
 // many runs there are (such as 50), and shortens the TTL for an idle machine.

@@ -123,18 +123,12 @@ func awaitReplaced(c *nodes.TestCluster, newCluster string, old ...*nodes.Node) 
 	}
 }
 
-// awaitAcquireNamesTheRecovery repeats the acquire command at old nodes until its error names the recovery.
-// One run is not enough: if --timeout expires during an attempt, the error says only "context deadline exceeded".
-func awaitAcquireNamesTheRecovery(c *nodes.TestCluster, old []*nodes.Node) {
+func wantAcquireNamesTheRecovery(c *nodes.TestCluster, old []*nodes.Node) {
 	c.T.Helper()
-	poll.Eventually(c.T, "acquire at the old nodes names the recovery", func() bool {
-		out, code := asAdmin(c, old, "acquire", "other", "--timeout=3s")
-		c.T.Logf("acquire at the old nodes exits with %d: %s", code, out)
-		if code != cli.ExitUnavailable && code != cli.ExitUnknown {
-			c.T.Fatal("the old nodes have decided an acquire")
-		}
-		return strings.Contains(out, replacedCause)
-	})
+	out, code := asAdmin(c, old, "acquire", "other", "--timeout=10s")
+	if code != cli.ExitUnavailable && code != cli.ExitUnknown || !strings.Contains(out, replacedCause) {
+		c.T.Errorf("acquire at the old nodes exits with %d: %s", code, out)
+	}
 }
 
 func TestAnOldMajorityThatBootsStops(t *testing.T) {
@@ -167,7 +161,7 @@ func TestAnOldMajorityThatBootsStops(t *testing.T) {
 			if code != cli.ExitDone || asJSON.ClusterID != newCluster || !strings.HasPrefix(problems, "REPLACED") || !strings.Contains(problems, replacedCause) {
 				t.Errorf("as JSON, it exits with %d: %+v", code, asJSON)
 			}
-			awaitAcquireNamesTheRecovery(c, old)
+			wantAcquireNamesTheRecovery(c, old)
 			awaitMemberProblem(c, old[0], old[0])
 
 			c.Terminate(survivor)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/faultproxy"
@@ -120,6 +121,17 @@ func TestAShellHolderThatIsCutOffEndsItsWork(t *testing.T) {
 	_, err := fmt.Sscanf(holder.Logs(), "got the lease with token %d\npid %d", &token, &pid)
 	check(t, err)
 	cli.WantGone(t, []int{pid})
+}
+
+func TestTheShellHolderNamesTheMostTellingCause(t *testing.T) {
+	t.Parallel()
+	_, proxy, env := nodeBehindProxy(t)
+	dead := testtools.DeadURL(t)
+	env = append(env, "FENCEPOST_ENDPOINTS="+proxy.Fronts()[0].URL()+","+dead)
+	proxy.Inject(faultproxy.PathEndsWith("/renew"), faultproxy.Refuse(wire.CodeNoLeader))
+	holder := startHolder(t, env, 20*time.Second, "1", "sleep", "600")
+	wantExit(t, holder, 1, "lost the lease: 503")
+	wantExit(t, holder, 1, "no answer from "+dead)
 }
 
 func TestAPausedShellHolderStopsAndItsLateWriteIsRefused(t *testing.T) {

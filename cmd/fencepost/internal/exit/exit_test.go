@@ -32,9 +32,10 @@ func TestExplain(t *testing.T) {
 	alert := &net.OpError{Op: "remote error", Err: tls.AlertError(116)}
 	for err, want := range map[error]string{
 		With(9, nil): "^$",
-		UsageError(errors.New("bad --auth-token=secret")):                        `^fencepost: bad --auth-token=\*\*\*\nSee 'get --help'`,
-		&client.OutcomeError{Last: fmt.Errorf("get: %w", alert)}:                 "does not accept your client certificate",
-		&client.OutcomeError{Last: errors.New("remote error: tls: only a text")}: "Check that the nodes are running",
+		UsageError(errors.New("bad --auth-token=secret")):                                            `^fencepost: bad --auth-token=\*\*\*\nSee 'get --help'`,
+		&client.OutcomeError{Last: fmt.Errorf("get: %w", alert)}:                                     "does not accept your client certificate.*API's port",
+		&client.OutcomeError{Last: &tls.CertificateVerificationError{Err: errors.New("unknown CA")}}: "--tls-ca.*API's port",
+		&client.OutcomeError{Last: errors.New("remote error: tls: only a text")}:                     "Check that the nodes are running",
 	} {
 		var got strings.Builder
 		if Explain(&got, &cobra.Command{Use: "get"}, err); !regexp.MustCompile(want).MatchString(got.String()) {

@@ -1,0 +1,132 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"fencepost/scripts/testkit/bubble"
+)
+
+func wantText(t *testing.T, err error, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		if err == nil || !strings.Contains(err.Error(), text) {
+			t.Errorf("%q is missing in: %v", text, err)
+		}
+	}
+}
+
+// answersAfter gives an answer in place of the node, but slowly.
+func answersAfter(d time.Duration, answer http.HandlerFunc) fault {
+	return func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		select {
+		case <-time.After(d):
+			answer(w, r)
+		case <-r.Context().Done():
+		}
+	}
+}
+
+func TestC28_ADeadlineDuringAnAttemptHidesNoAnswer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		net.set(says(noLeader))
+		time.AfterFunc(3*time.Second, func() { net.set(blackHole) })
+
+		_, err := c.Grant(within(t, 4500*time.Millisecond), "a")
+
+		checkOutcome(t, err, ErrUnknown)
+		wantText(t, err, "cause: no_leader", "context deadline exceeded")
+		failure, _ := errors.AsType[*OutcomeError](err)
+		if !errors.As(failure.Last, new(*Error)) || errors.As(err, new(*Error)) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("errors.Is and errors.As find the wrong errors in %#v", failure)
+		}
+	})
+}
+
+func TestC28_AnOverdueAnswerCounts(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes, WithAttemptTimeout(time.Second))
+		l := mustAcquire(t, c, "a", TTL(6*time.Second))
+		net.set(answersAfter(1200*time.Millisecond, noLeader))
+
+		_, err := c.Get(within(t, 5*time.Second), "k")
+		<-l.Lost()
+
+		wantText(t, err, "no_leader")
+		wantText(t, l.Err(), "no_leader")
+	})
+}
+
+func TestC28_ANodeThatWorksOutdatesAllFailures(t *testing.T) {
+	for name, call := range map[string]func(context.Context, *Client) error{
+		"a wait": func(ctx context.Context, c *Client) error {
+			_, err := c.Grant(ctx, "a", Wait(time.Hour))
+			return err
+		},
+		"a watch": func(ctx context.Context, c *Client) (last error) {
+			for _, last = range c.Watch(ctx, Watch{}) {
+			}
+			return last
+		},
+	} {
+		for _, lasts := range []time.Duration{time.Second * 5, time.Second * 30} {
+			bubble.Test(t, func(t *testing.T) {
+				_, nodes := newCluster(t)
+				holder, _ := connect(t, nodes)
+				mustAcquire(t, holder, "a")
+				c, net := connect(t, nodes)
+				net.set(says(noLeader), "n1")
+
+				err := call(within(t, lasts), c)
+
+				if err == nil || strings.Contains(err.Error(), "no_leader") || len(net.requests("", "n1")) == 0 {
+					t.Errorf("%s, after %s at a node that works: %v", name, lasts, err)
+				}
+			})
+		}
+	}
+}
+
+func TestC28_TheHookOfAFailedRenewalWrapsThatRenewalsError(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		failures := make(chan error, 100)
+		c, net := connect(t, nodes, WithHooks(Hooks{RenewFailed: func(_ *Lease, err error) { failures <- err }}))
+		mustAcquire(t, c, "a")
+		net.set(says(noLeader))
+		first := <-failures
+		net.set(blackHole)
+		var second error // the first failure without an answer
+		for second = <-failures; errors.As(second, new(*Error)); second = <-failures {
+		}
+
+		wantText(t, second, "no_leader", "no answer from n")
+		if !errors.As(first, new(*Error)) || !errors.Is(second, context.DeadlineExceeded) {
+			t.Errorf("got %#v and %#v", first, second)
+		}
+		net.set(nil)
+	})
+}
+
+func TestARefusedDurationIsShownAsItWasGiven(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, _ := connect(t, nodes)
+		_, err := c.Acquire(t.Context(), "a", TTL(30000), Grace(time.Second))
+		wantText(t, err, "ttl_ms", "given is 30µs")
+		_, err = c.Grant(t.Context(), "a", TTL(time.Second), Grace(time.Hour))
+		wantText(t, err, "grace_ms", "given is 1h0m0s")
+		_, err = c.Renew(t.Context(), "a", 1, 48*time.Hour)
+		wantText(t, err, "ttl_ms", "given is 48h0m0s")
+		if refusal, ok := errors.AsType[*Error](err); !ok || refusal.Code != CodeInvalidRequest {
+			t.Errorf("got %#v", err)
+		}
+	})
+}
