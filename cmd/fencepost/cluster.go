@@ -52,7 +52,8 @@ The first line says how many more nodes may fail. Only nodes count that are up a
 have caught up with the leader. The command exits with 0 if a majority of the voters
 is ready, and with 3 if not (NO QUORUM, NO LEADER, or STARTING before a new cluster
 has formed), so a script can use it as a health check. REPLACED exits with 3, too,
-unless another endpoint shows a cluster that serves.
+unless another endpoint shows a cluster that serves. So does AT RISK: the Raft
+certificates have expired, and the cluster works only until its connections close.
 
 It begins with ATTENTION instead of OK if a limit is reached, if a certificate or a CA is
 about to expire, or if a node has rejected its changed permissions or TLS files. The next

@@ -170,7 +170,10 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 	quorum = voters > 0 && spareVoters >= 0
 	text = fmt.Sprintf("OK: %d of %d voters are up", healthyVoters, voters)
 	majorityWithoutLeader := !quorum && s.Leader == "" && respondingVoters > voters/2
-	switch {
+	switch withLeader := votersWithLeader(s); {
+	case !quorum && withLeader > voters/2 && raftCertificateExpired(s):
+		text = fmt.Sprintf("AT RISK: %d of %d voters still have a leader, but %d are ready. "+
+			"Don't restart a node before you renew the Raft certificates: it could not reconnect", withLeader, voters, healthyVoters)
 	case majorityWithoutLeader && len(s.Problems) > 0: // a problem may explain it
 		text = fmt.Sprintf("NO LEADER: %d of %d voters answer, but elect none", respondingVoters, voters)
 	case majorityWithoutLeader:
