@@ -2,7 +2,9 @@ package httpapi
 
 import (
 	"encoding/base64"
+	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -229,6 +231,50 @@ func TestAPageOfLargeValuesEndsEarly(t *testing.T) {
 		t.Errorf("got %s", got.raw)
 	}
 	a.do("GET", "/v1/kv", "").is(200, "").has("next", "")
+}
+
+func TestAPageOfLargeLeasesEndsEarly(t *testing.T) {
+	const pageBytes = 32 << 10
+	var manyPairs []string
+	for i := range 60 {
+		manyPairs = append(manyPairs, fmt.Sprintf(`"%d":""`, i))
+	}
+	for name, c := range map[string]struct {
+		leases, holders int
+		metadata        string
+	}{
+		"much metadata":        {5, 3, `"m":"` + strings.Repeat("x", 3000) + `"`},
+		"one holder each":      {10, 1, `"m":"` + strings.Repeat("x", 3000) + `"`},
+		"many pairs":           {10, 10, strings.Join(manyPairs, ",")},
+		"many holders":         {10, 60, ""},
+		"each exceeds a whole": {2, 10, `"m":"` + strings.Repeat("x", 4000) + `"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newAPI(t)
+			a.handler.limits.PageBytes = pageBytes
+			var want, got []string
+			for i := range c.leases {
+				want = append(want, fmt.Sprint("l", i))
+				for range c.holders {
+					a.do("POST", "/v1/leases/"+want[i]+"/acquire", fmt.Sprintf(`{"holder":"h","slots":%d,"metadata":{%s}}`, c.holders, c.metadata)).is(200, "")
+				}
+			}
+			for after, more := "", true; more; more = after != "" {
+				page := a.do("GET", "/v1/leases?after="+after, "").is(200, "")
+				leases := page.body["leases"].([]any)
+				if len(leases) > 1 && len(page.raw) > pageBytes {
+					t.Errorf("a page has %d leases and %d bytes", len(leases), len(page.raw))
+				}
+				for _, lease := range leases {
+					got = append(got, lease.(map[string]any)["name"].(string))
+				}
+				after = page.body["next"].(string)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("got %v, want %v", got, want)
+			}
+		})
+	}
 }
 
 func TestClusterNamesTheLeaseThatKeepsWatermarks(t *testing.T) {

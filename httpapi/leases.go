@@ -165,23 +165,33 @@ func (l leases) get(x *exchange) error {
 	return respond(x, r, err)
 }
 
+// list answers with a page of leases. With all their holders, a full page could take gigabytes. So the page ends before
+// the lease with which it would exceed limits.PageBytes. The first lease is always included.
 func (l leases) list(x *exchange) error {
 	r, err := l.service.ListLeases(x.r.Context(), &x.caller, x.query.list(x.attempt()))
 	x.applyMeta(r.Meta)
 	if err != nil {
 		return err
 	}
-	page := r.Value.Items
+	page, more := r.Value.Items, r.Value.More
+	answerBytes := 64
+	for i, lease := range page {
+		leaseBytes := lease.DocumentBytes()
+		if answerBytes+leaseBytes > x.limits.PageBytes && i > 0 {
+			page, more = page[:i], true
+			break
+		}
+		answerBytes += leaseBytes
+	}
 	answer := &wire.Leases{Leases: make([]wire.Lease, len(page))}
 	for i, lease := range page {
 		x.w.low.YieldAtItem(i)
 		answer.Leases[i] = *lease.Document()
 	}
-	if r.Value.More {
+	if more {
 		answer.Next = page[len(page)-1].Name
 	}
-	estimatedBytes := 384*len(page) + 64
-	return x.ok(answer, estimatedBytes)
+	return x.ok(answer, answerBytes)
 }
 
 // unblock answers POST /v1/unblock. After a restore or recovery, the names of the earlier leases are blocked for a

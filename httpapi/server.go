@@ -14,7 +14,6 @@ import (
 const (
 	readHeaderBound = 10 * time.Second // the timeout for a request's header
 	idleBound       = 2 * time.Minute  // how long an idle connection stays open
-	maxHeaderBytes  = 64 << 10
 	// A body must arrive at an average rate of at least minBytesPerSecond. The first seconds (bodyHeadStart) don't
 	// count towards that average. The body must also never stall for longer than bodyPause.
 	minBytesPerSecond = 1 << 10
@@ -23,13 +22,15 @@ const (
 )
 
 // NewServer returns an http.Server for h that slow or greedy clients can't tie up. A request's header must arrive
-// within 10 s and fit into 64 KiB. Its body must arrive at 1 KiB/s, without a pause of 15 s. Idle connections are
-// closed when there are too many. The server does not clean paths. The caller starts it and shuts it down.
+// within 10 s, and fit into 500 lines and 64 KiB. Its body must arrive at 1 KiB/s, without a pause of 15 s. Idle
+// connections are closed when there are too many. The server does not clean paths. The caller starts it and shuts it
+// down.
 func NewServer(h http.Handler) *http.Server {
 	// The pool tracks the open connections, and closes some if they near the process's limit on open files.
 	pool := connection.NewPool(connection.SystemLimit())
 	s := &http.Server{
-		ConnState: pool.Changed, Handler: paced{h, pool}, ReadHeaderTimeout: readHeaderBound, IdleTimeout: idleBound, MaxHeaderBytes: maxHeaderBytes,
+		ConnState: pool.Changed, Handler: paced{h, pool}, ReadHeaderTimeout: readHeaderBound, IdleTimeout: idleBound,
+		MaxHeaderBytes: maxHeaderBytes + forwardingHeaderBytes, MaxHeaderValueCount: maxHeaderLines + forwardingHeaderLines,
 		ConnContext: connection.With,
 	}
 	if api, ok := h.(*Handler); ok {
@@ -43,8 +44,8 @@ func errorLog(l hclog.Logger) *log.Logger {
 	return l.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})
 }
 
-// paced is middleware that enforces the minimum rate of request bodies. It also tells the connection pool which
-// connections are serving a request.
+// paced is middleware that enforces the minimum rate of request bodies, and the limits on headers. It also tells the
+// connection pool which connections are serving a request.
 type paced struct {
 	next http.Handler
 	pool *connection.Pool
@@ -56,9 +57,13 @@ func (p paced) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		// Set a deadline even if the handler never reads: after a refusal, net/http itself reads the rest of the
 		// body.
 		body.setDeadline()
-		clone := *r // wrap the body in a copy of r, because net/http later checks the type of the original's Body
+		clone := *r // wrap the body in a copy of r, because a handler must not modify its request
 		clone.Body = body
 		r = &clone
+	}
+	if headersTooLarge(r) {
+		refuseHeaders(w)
+		return
 	}
 	// Mark the connection as busy until the handler returns, so that the pool closes idle ones first. c is nil only in
 	// tests.

@@ -383,7 +383,10 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** List leases in name order */
+        /**
+         * List leases in name order
+         * @description A page ends early if its leases have many holders or much metadata. Only an empty `next` marks the last page.
+         */
         get: operations["listLeases"];
         put?: never;
         post?: never;

@@ -28,7 +28,7 @@ type Limits struct {
 	BatchRenewals int // renewals in one POST /v1/renew
 	PageItems     int // items in one page of a list
 	DefaultItems  int // items in a page if the request gives no limit
-	PageBytes     int // total size of the values in a page; the page ends early at this size
+	PageBytes     int // total size of the values or holders in a page; the page ends early at this size
 	MirrorItems   int // keys and holders in a mirror
 	MirrorBytes   int // total size of their names, values, content types, labels and metadata
 

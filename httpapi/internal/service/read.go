@@ -144,6 +144,21 @@ func (l SeenLease) Document() *wire.Lease {
 	}
 }
 
+// DocumentBytes estimates the size of Document as JSON. Escapes can make it up to six times as large.
+func (l SeenLease) DocumentBytes() int {
+	const leaseFields, holderFields, pairSyntax = 224, 128, len(`"":"",`)
+	total, largest := 0, 0
+	for _, h := range l.Holders {
+		bytes := len(h.Holder)
+		for _, p := range h.Metadata {
+			bytes += len(p.Key) + len(p.Value) + pairSyntax
+		}
+		total += holderFields + bytes
+		largest = max(largest, bytes)
+	}
+	return leaseFields + len(l.Name) + total + largest // the lease's own fields repeat those of one holder
+}
+
 func holderDocument(h *fsm.Holder, clockMS uint64) wire.Holder {
 	return wire.Holder{
 		Holder: h.Holder, Token: h.Token, Take: h.Take, TTLMS: h.TTLMS, ExpiresInMS: h.ExpiresInMS(clockMS), Renewals: h.Renewals, Metadata: Metadata(h.Metadata),

@@ -57,7 +57,7 @@ func listRequestLimits(p *markdown.Page, l service.Limits) {
 	p.Row("operations in a transaction", showCount(l.TxnOps), "")
 	p.Row("renewals in a batch", showCount(l.BatchRenewals), "")
 	p.Row("keys in one step of a deletion by prefix", showCount(fsm.MaxDeletionLimit), "clients take as many steps as they need")
-	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values")
+	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values, or of holders and their metadata")
 	p.Row("name of a Terraform state", showBytes(l.StateNameBytes()-len("tf/")), "without `tf/`; its keys can have up to "+showBytes(l.StoredKeyBytes())+", and so can `after` in a list or a deletion by prefix")
 	p.Row("Terraform state", showBytes(terraform.StateBytes), "as uploaded, which fits an encrypted state of 32 MiB; without a Content-Length, a larger one is buffered up to the limit before it is refused")
 	p.Row("Terraform lock", showBytes(l.MetadataBytes), "the whole body of a LOCK or UNLOCK")
@@ -109,7 +109,7 @@ func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
 
 	p.Text("## Connections and buffers")
 	p.Table("what", "limit")
-	p.Row("request headers", showBytes(s.maxHeaderBytes)+", within "+showTime(s.readHeaderBound))
+	p.Row("request headers", showCount(s.maxHeaderLines)+" lines and "+showBytes(s.maxHeaderBytes)+", within "+showTime(s.readHeaderBound)+"; larger ones get 431, in plain text")
 	p.Row("slowest request body", showBytes(s.minBytesPerSecond)+" a second, with no pause of "+showTime(s.bodyPause))
 	p.Row("idle connection", showTime(s.idleBound))
 	p.Row("a watcher or a mirror that reads nothing", showTime(s.watchWriteBound))

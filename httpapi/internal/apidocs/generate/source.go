@@ -142,7 +142,7 @@ func integerConstant(pkg *types.Package, name string) (int64, error) {
 // serverLimits are the constants of these names in package httpapi. They limit the size of a request's headers, and how
 // slow a client may be: in sending headers or a body, between requests, and in reading a watch.
 type serverLimits struct {
-	maxHeaderBytes, minBytesPerSecond                      int64
+	maxHeaderLines, maxHeaderBytes, minBytesPerSecond      int64
 	readHeaderBound, bodyPause, idleBound, watchWriteBound time.Duration
 }
 
@@ -154,6 +154,7 @@ func (s *source) serverLimits() (serverLimits, error) {
 		return n
 	}
 	limits := serverLimits{
+		maxHeaderLines:    number("maxHeaderLines"),
 		maxHeaderBytes:    number("maxHeaderBytes"),
 		minBytesPerSecond: number("minBytesPerSecond"),
 		readHeaderBound:   time.Duration(number("readHeaderBound")),
