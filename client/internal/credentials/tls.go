@@ -131,11 +131,10 @@ func isTruncated(text []byte) bool {
 	}
 }
 
-// validNow reports whether the current time is within the certificate's validity period. A nil certificate counts as
-// valid: tls.Certificate.Leaf is nil if a GODEBUG setting has switched it off.
+// validNow reports whether the current time is within the certificate's validity period.
 func validNow(c *x509.Certificate) bool {
 	now := time.Now()
-	return c == nil || !now.Before(c.NotBefore) && !now.After(c.NotAfter)
+	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
 // Transport returns a transport that behaves like t, but always uses the current TLS files. Without TLS files, it
