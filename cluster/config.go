@@ -233,5 +233,9 @@ func (c *Config) warnOfOpenPort() {
 	if ip := net.ParseIP(host); err != nil || c.RaftTLS != nil || host == "localhost" || ip != nil && ip.IsLoopback() {
 		return
 	}
-	c.Logger.Warn("Raft listens without TLS: whoever reaches this port can change everything; keep it in a network that you trust, or see --raft-tls-cert", "raft", c.RaftAddr)
+	risk := "whoever reaches this port can change everything"
+	if c.RaftSecret != "" || c.RaftSecrets != nil {
+		risk = "the node secret keeps strangers out, but an eavesdropper learns all data, and whoever can alter the traffic can change that data"
+	}
+	c.Logger.Warn("Raft listens without TLS: "+risk+"; keep it in a network that you trust, or see --raft-tls-cert", "raft", c.RaftAddr)
 }

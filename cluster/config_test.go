@@ -7,7 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/transport"
 )
 
 func TestConfigRefusesAddressesThatOthersCannotReach(t *testing.T) {
@@ -50,6 +53,25 @@ func TestTimeoutsThatAreSetAloneStayValid(t *testing.T) {
 		n.identity.id.ID = "id"
 		if err := errors.Join(cfg.Validate(), raft.ValidateConfig(n.raftConfig(nil))); err != nil {
 			t.Errorf("%v: %v", set, err)
+		}
+	}
+}
+
+func TestTheWarningAboutAnOpenRaftPortKnowsOfTheNodeSecret(t *testing.T) {
+	for _, c := range []struct {
+		cfg  Config
+		want string
+	}{
+		{Config{}, "whoever reaches this port"},
+		{Config{RaftSecret: "s"}, "whoever can alter the traffic"},
+		{Config{RaftSecrets: struct{ transport.Keyring }{}}, "whoever can alter the traffic"},
+	} {
+		var log strings.Builder
+		c.cfg.RaftAddr = "10.0.0.1:7101"
+		c.cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
+		c.cfg.warnOfOpenPort()
+		if !strings.Contains(log.String(), c.want) {
+			t.Errorf("got %q, want %q", log.String(), c.want)
 		}
 	}
 }
