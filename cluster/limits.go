@@ -61,8 +61,8 @@ func limitNamed(name string) Limit {
 	)
 	switch name {
 	case limitMemory:
-		return Limit{name, "bytes", "Delete keys (their leases can still be acquired), release leases, or raise --memory-limit " +
-			"(or GOMEMLIMIT, if set) on all nodes. Values are refused at 60% of it, other leases at 75%"}
+		return Limit{name, "bytes", "Delete keys (their leases can still be acquired), release leases (their memory is freed only ten minutes later), " +
+			"or raise --memory-limit (or GOMEMLIMIT, if set) on all nodes. Values are refused at 60% of it, other leases at 75%"}
 	case limitData:
 		return Limit{name, "bytes", "Delete keys, or raise --max-data-bytes on all nodes"}
 	case limitLeases:

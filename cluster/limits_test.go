@@ -93,6 +93,9 @@ func TestP15_AClusterOutOfMemoryCanBeEmptied(t *testing.T) {
 		memory[l.cfg.Name].used.Store(1<<20 + 1)
 		_, err := l.acquire("unrelated", time.Hour, "u")
 		wantFlag(t, err, "--memory-limit")
+		if !strings.Contains(err.Error(), "ten minutes later") || fsm.KeepEndedMS != 600_000 {
+			t.Errorf("the error does not say how long a released lease takes memory: %v", err)
+		}
 		o, err := l.acquire("db", time.Hour, "d")
 		if err != nil {
 			t.Fatal(err)
