@@ -16,9 +16,9 @@ import (
 const (
 	maxHeaderLines = 500
 	maxHeaderBytes = 64 << 10 // includes the request's target
-	// Forwarding adds about a dozen lines, and less than this many bytes.
+	// forwardingHeaderLines is room for the dozen lines that forwarding adds. Their bytes need no such room, because
+	// net/http reads 4 KiB more than Server.MaxHeaderBytes.
 	forwardingHeaderLines = 32
-	forwardingHeaderBytes = 4 << 10
 )
 
 // headersTooLarge reports whether r comes directly from a client, and its headers exceed a limit.

@@ -44,7 +44,7 @@ func TestEveryNodeHasTheSameLimitsOnHeaders(t *testing.T) {
 		{"500 lines, too large for a trunk", lines(497) + long(20<<10), 200},
 		{"just under 64 KiB", long(64<<10 - 100), 200},
 		{"just over 64 KiB", long(64 << 10), 431},
-		{"just under what net/http reads for a limit of 64 KiB", long(68<<10 - 100), 431},
+		{"just under the 68 KiB that net/http reads", long(68<<10 - 100), 431},
 	} {
 		for name, node := range map[string]*detourNode{"leader": c.head, "follower": c.peer, "cut-off": c.cutOff} {
 			if got := acquireWithHeaders(t, node.url, fmt.Sprint(name, i), request.headers); got != request.want {

@@ -30,7 +30,7 @@ func NewServer(h http.Handler) *http.Server {
 	pool := connection.NewPool(connection.SystemLimit())
 	s := &http.Server{
 		ConnState: pool.Changed, Handler: paced{h, pool}, ReadHeaderTimeout: readHeaderBound, IdleTimeout: idleBound,
-		MaxHeaderBytes: maxHeaderBytes + forwardingHeaderBytes, MaxHeaderValueCount: maxHeaderLines + forwardingHeaderLines,
+		MaxHeaderBytes: maxHeaderBytes, MaxHeaderValueCount: maxHeaderLines + forwardingHeaderLines,
 		ConnContext: connection.With,
 	}
 	if api, ok := h.(*Handler); ok {
