@@ -55,3 +55,12 @@ func TestTheHeadlineIsTrueWhileAClusterOutlivesItsRaftCertificates(t *testing.T)
 		}
 	}
 }
+
+func TestOneExpiredRaftCertificateOnlyDegradesACluster(t *testing.T) {
+	ready := wire.Node{Role: wire.RoleVoter, Healthy: true}
+	expired := wire.Node{Role: wire.RoleVoter, AppliedIndex: 7}
+	s := &wire.Cluster{Leader: "n1", Nodes: []wire.Node{ready, ready, expired}, Problems: certificateProblems(t, -time.Minute)}
+	if got, quorum := Health(s); !strings.HasPrefix(got, "DEGRADED") || !quorum {
+		t.Errorf("got %q, quorum %v", got, quorum)
+	}
+}
