@@ -8,6 +8,8 @@
 //	static/known.js      what a view reads for itself, and how well that is known
 //	static/cut.js        the search in a list that is too long for the store
 //	static/actions.js    buttons that change something, and their dialog
+//	static/change.js     the request behind such a button, and its retries
+//	static/doubleclick.js drops the second half of a double click around a dialog
 //	static/focus.js      the keyboard's focus
 //	static/parts.js      what the views share
 //	static/leases.js     the views: leases and one of them, with its history (lease.js),

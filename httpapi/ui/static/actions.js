@@ -4,7 +4,9 @@
 // the holder or waiter that they are about may leave the view at any time.
 
 import { html, useLayoutEffect, useRef, useState } from './preact/htm-preact.js'
+import { Change } from './change.js'
 import { restart } from './connection.js'
+import { dropRepeats } from './doubleclick.js'
 import { focusHeading } from './focus.js'
 import { changed, store } from './store.js'
 
@@ -13,7 +15,10 @@ import { changed, store } from './store.js'
  * @property {string} label of the button
  * @property {unknown} title of the dialog
  * @property {unknown} children its text
- * @property {() => Promise<string | void>} act makes the change, and returns a message if it has had no effect
+ * @property {string} what the change is called in a sentence: the release of db
+ * @property {string} target the path of the request
+ * @property {object} body of the request
+ * @property {(answer: object) => string} [whyNoEffect] returns a message if the answer shows that nothing has changed, and else ''
  */
 
 /**
@@ -22,6 +27,7 @@ import { changed, store } from './store.js'
  */
 export function Action({ why, ...question }) {
 	const ask = e => {
+		dropRepeats(e)
 		store.question = { ...question, button: e.currentTarget }
 		changed()
 	}
@@ -34,42 +40,78 @@ function notify(text) {
 	changed()
 }
 
-/** @param {{question: Question & {button: HTMLElement}}} props */
+/**
+ * whatIsLeft is the message for somebody who leaves the dialog; '' if the change is neither pending nor in doubt.
+ * @param {Change} change
+ * @param {string} what
+ */
+function whatIsLeft(change, what) {
+	if (change.mayBeApplied) return `The outcome of ${what} is unknown. The page has stopped trying, but an attempt that it has already sent may have been applied, or may still be.`
+	return change.pending ? `The page has stopped trying ${what}. Its attempts have changed nothing.` : ''
+}
+
+/**
+ * Progress says that a change is pending, or why it has failed.
+ * @param {{change: Change}} props
+ */
+function Progress({ change: { pending, mayBeApplied, problem } }) {
+	if (pending) return html`<p class="pending" role="status"><strong>Pending…</strong> ${problem && `Last error: ${problem}. `}If you leave, the page stops trying, but it can't take back an attempt that it has sent.</p>`
+	return problem && html`<p class="failed" role="alert">${mayBeApplied && 'The outcome is unknown: it may have happened. Last error: '}${problem}</p>`
+}
+
+/**
+ * Dialog asks, and makes the change. The change is tried only while the dialog is open.
+ * @param {{question: Question & {button: HTMLElement}}} props
+ */
 export function Dialog({ question }) {
-	const [failed, setFailed] = useState('')
-	const [busy, setBusy] = useState(false)
+	const [change] = useState(() => new Change(question.target, question.body))
+	const [viewer] = useState(store.viewer)
 	const dialog = useRef()
-	useLayoutEffect(() => dialog.current.showModal(), [])
+	const leave = () => {
+		if (!dialog.current.open) return
+		// The page may have got another viewer, who must not learn the names that this one could see.
+		const message = whatIsLeft(change, store.viewer === viewer ? question.what : 'the last change')
+		change.stop()
+		dialog.current.close()
+		if (message) notify(message)
+	}
+	useLayoutEffect(() => {
+		dialog.current.showModal()
+		const shown = new AbortController()
+		addEventListener('hashchange', leave, { signal: shown.signal })
+		addEventListener('pagehide', leave, { signal: shown.signal }) // the browser may keep the page, and resume it later
+		return () => {
+			shown.abort()
+			leave()
+		}
+	}, [])
 	const closed = e => {
 		if (store.question === question) store.question = null
-		if (e.target.returnValue !== 'done' && question.button.isConnected) question.button.focus()
-		else if (!document.activeElement.closest('.notice')) focusHeading()
 		changed()
+		if (document.activeElement.closest('.notice')) return
+		if (e.target.returnValue !== 'done' && question.button.isConnected) question.button.focus()
+		else focusHeading()
 	}
 	const go = async () => {
-		if (busy) return
-		const { viewer } = store
-		const tell = text => store.viewer === viewer && notify(text)
-		setBusy(true)
-		setFailed('')
-		try {
-			tell(await question.act() || '')
+		if (change.pending) return
+		const running = change.run()
+		notify('')
+		const answer = await running
+		if (answer) {
+			if (store.viewer === viewer) notify(question.whyNoEffect?.(answer) ?? '')
 			dialog.current?.close('done')
-		} catch (e) {
-			if (dialog.current?.open) setFailed(e.message)
-			else tell(`${question.label}: ${e.message}`)
 		}
-		setBusy(false)
+		changed()
 		if (store.state === 'polling') restart() // no event brings the change
 	}
 	return html`
-		<dialog ref=${dialog} aria-labelledby="ask" onClose=${closed}>
+		<dialog ref=${dialog} aria-labelledby="ask" onCancel=${leave} onClose=${closed}>
 			<h2 id="ask">${question.title}</h2>
 			<div class="why">${question.children}</div>
-			${failed && html`<p class="failed" role="alert">${failed}</p>`}
-			<div class="buttons">
-				<button onClick=${() => dialog.current.close()}>Keep it</button>
-				<button class="main" aria-disabled=${busy} onClick=${go}>${question.label}</button>
+			<${Progress} change=${change} />
+			<div class="buttons" onClick=${dropRepeats}>
+				<button onClick=${leave}>Keep it</button>
+				<button class="main" aria-disabled=${change.pending} onClick=${go}>${question.label}</button>
 			</div>
 		</dialog>`
 }

@@ -131,24 +131,17 @@ export const readLease = (name, query) => read('/v1/leases/' + path(name), query
 // probe says how a node is: 'ready', 'not ready' or 'silent'.
 export const probe = at => send('/readyz', { bound: probeBound }, at).then(() => 'ready', e => (e instanceof Refusal && e.code ? 'not ready' : 'silent'))
 
-// change asks for a change. If the outcome is unknown, it asks again under the same key, which is
-// then applied once or not at all.
-export async function change(target, body) {
-	const key = [...crypto.getRandomValues(new Uint32Array(4))].map(n => n.toString(36)).join('-')
-	for (let attempt = 1, unknown = false; ; attempt++) {
-		try {
-			const answer = await send(target, {
-				method: 'POST', body: JSON.stringify(body), headers: { 'Content-Type': 'application/json', 'Idempotency-Key': key },
-			}, '')
-			return await answer.json()
-		} catch (e) {
-			const status = e instanceof Refusal && e.code ? e.status : 0 // 0: no node has answered
-			if ([404, 409, 412, 422].includes(status)) throw e // these also settle earlier attempts
-			unknown ||= !(e.status < 500 || status === 503)
-			if (attempt === 5 || e.status < 500) throw unknown ? new Error('The outcome is unknown: it may have happened. Last error: ' + e.message) : e
-			await new Promise(again => setTimeout(again, 500 * attempt))
-		}
-	}
+/**
+ * post makes one attempt at a change, at the node that this page came from.
+ * @param {string} target
+ * @param {object} body
+ * @param {string} key the idempotency key
+ * @param {AbortController} stop
+ */
+export async function post(target, body, key, stop) {
+	const headers = { 'Content-Type': 'application/json', 'Idempotency-Key': key }
+	const answer = await send(target, { method: 'POST', body: JSON.stringify(body), headers, stop }, '')
+	return answer.json()
 }
 
 // events yields what a watch brings, some events at a time, and the index up to which that is all.

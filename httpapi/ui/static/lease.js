@@ -2,7 +2,7 @@
 
 import { html } from './preact/htm-preact.js'
 import { Action } from './actions.js'
-import { change, clusterNow, path, read, readLease } from './api.js'
+import { clusterNow, path, read, readLease } from './api.js'
 import { useItem } from './known.js'
 import { Caveat, Detail, Facts, Gaps, Left, Time, count, elapsed, keyOf, link, plural, refusalID, span, whyRefused } from './parts.js'
 import { LastRuns, readJobs } from './runs.js'
@@ -91,10 +91,7 @@ function StorageAdvice({ name, slots, take }) {
 function Holder({ l, h, since, watched, outdated }) {
 	const why = whyNot(l.name)
 	const shared = l.slots > 1
-	const release = async () => {
-		const { released, detail } = await change('/v1/leases/' + path(l.name) + '/release', { token: h.token })
-		if (!released) return `Nothing was released: ${h.holder} (token ${h.token}) no longer held ${l.name}. Somebody else may hold it now.${detail ? ` Note: ${detail}.` : ''}`
-	}
+	const whyNoEffect = ({ released, detail }) => (released ? '' : `Nothing was released: ${h.holder} (token ${h.token}) no longer held ${l.name}. Somebody else may hold it now.${detail ? ` Note: ${detail}.` : ''}`)
 	return html`
 		<div class="holder">
 			<div class="who"><bdi><strong>${h.holder}</strong></bdi><${Left} holder=${h} watched=${watched} outdated=${outdated} /></div>
@@ -102,7 +99,8 @@ function Holder({ l, h, since, watched, outdated }) {
 				['Token', h.token], ['Since', since && html`<${Time} at=${since} />`], ['Renewed', h.renewals > 0 && plural(h.renewals, 'time')], ['Slots', shared && `${h.take} of ${l.slots}`],
 				...Object.entries(h.metadata),
 			].map(([name, value]) => [name, value || null])} />
-			<${Action} label="Release" title=${html`Release <bdi>${l.name}</bdi>?`} why=${why} act=${release}>
+			<${Action} label="Release" title=${html`Release <bdi>${l.name}</bdi>?`} why=${why}
+				what=${'the release of ' + l.name} target=${'/v1/leases/' + path(l.name) + '/release'} body=${{ token: h.token }} whyNoEffect=${whyNoEffect}>
 				<p><strong>${h.holder}</strong> loses the lease at once, but may be at work until it notices. The cluster's keys refuse its token ${h.token} from now on.</p>
 				<${StorageAdvice} name=${l.name} slots=${l.slots} take=${h.take} />
 				${!shared && l.queue_length > 0 && html`<p>The next in the queue gets it.</p>`}
@@ -112,14 +110,12 @@ function Holder({ l, h, since, watched, outdated }) {
 }
 
 function Waiter({ name, w }) {
-	const cancel = async () => {
-		const { cancelled } = await change('/v1/leases/' + path(name) + '/cancel', { ticket: w.ticket })
-		if (!cancelled) return `Nothing was cancelled: ${w.holder} no longer waits for ${name}, and may hold the lease now.`
-	}
+	const whyNoEffect = ({ cancelled }) => (cancelled ? '' : `Nothing was cancelled: ${w.holder} no longer waits for ${name}, and may hold the lease now.`)
 	return html`
 		<li>
 			<span>${w.holder}</span>
-			<${Action} label="Cancel" title=${html`Stop <bdi>${w.holder}</bdi> from waiting?`} why=${whyNot(name)} act=${cancel}>
+			<${Action} label="Cancel" title=${html`Stop <bdi>${w.holder}</bdi> from waiting?`} why=${whyNot(name)}
+				what=${`the removal of ${w.holder} from the queue of ${name}`} target=${'/v1/leases/' + path(name) + '/cancel'} body=${{ ticket: w.ticket }} whyNoEffect=${whyNoEffect}>
 				<p>It is told that <strong>${name}</strong> is held, as if its time were up. Nothing happens if it has got the lease in the meantime.</p>
 			<//>
 		</li>`

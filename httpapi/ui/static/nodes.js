@@ -2,7 +2,6 @@
 
 import { html } from './preact/htm-preact.js'
 import { Action } from './actions.js'
-import { change } from './api.js'
 import { Caveat, Detail, Facts, count, limitName, link, plural, elapsed } from './parts.js'
 import { away, knowledge, pageOf, store } from './store.js'
 
@@ -84,7 +83,7 @@ function Node({ name }) {
 				['API', html`<a href=${pageOf(n)}>${n.http_addr}</a>`], ['Raft', n.raft_addr], ['Version', n.version], ['Permissions', n.permissions],
 				...(c.limits ?? []).filter(l => l.node === name).map(l => [limitName(l), `${count(l.used)} of ${count(l.max)} ${l.unit}`]),
 			].map(([name, value]) => [name, value || null])} />
-			<${Action} label="Make it the leader" title=${`Hand leadership to ${name}?`} why=${why} act=${async () => { await change('/v1/cluster/transfer', { to: name }) }}>
+			<${Action} label="Make it the leader" title=${`Hand leadership to ${name}?`} why=${why} what=${'the transfer of leadership to ' + name} target="/v1/cluster/transfer" body=${{ to: name }}>
 				<p>Leases and waiting clients stay. For a moment, requests take longer.</p>
 			<//>
 			${why && html`<p class="muted">${why}</p>`}
