@@ -33,43 +33,44 @@ async function ask(request, signal) {
 }
 
 /**
- * readJob returns null if the key is gone or is no record.
+ * readJob returns null if the key is gone, and only its name if it is no record.
  *
  * A run may succeed and release its lease between two reads. So it has failed only if
  * its record is still of the same run after the lease was seen without its token.
  * @param {{key: string, lease: string, version: number}} key
  * @param {Record<string, string>} consistency
  * @param {AbortSignal} signal
- * @returns {Promise<Job | null>}
+ * @returns {Promise<Job | {key: string} | null>}
  */
 async function readJob(key, consistency, signal) {
 	const names = jobOf(key)
 	const readRecord = () => ask(() => readValue(key.key, consistency), signal)
 	const judged = (value, holders) => {
-		const verdict = value && judge(value, holders)
-		return verdict && { ...verdict, ...names, key: key.key, version: key.version }
+		if (!value) return null
+		const verdict = judge(value, holders)
+		return verdict ? { ...verdict, ...names, key: key.key, version: key.version } : { key: key.key }
 	}
 	const value = await readRecord()
 	const first = judged(value, null)
-	if (!first || !mayBeRunning(first) || !may('read', names.lease)) return first
+	if (!first?.state || !mayBeRunning(first) || !may('read', names.lease)) return first
 	const holders = await ask(() => readHolders(names.lease, consistency), signal)
 	const job = judged(value, holders)
 	if (job.state === 'running') return job
 	const again = await readRecord()
-	return judged(again, judged(again, null)?.last.token === first.last.token ? holders : null)
+	return judged(again, judged(again, null)?.last?.token === first.last.token ? holders : null)
 }
 
 /**
- * findJobs returns the jobs, and whether there are more than the page takes.
+ * findJobs returns the jobs, the keys that are named like a record but hold none, and whether there are more than the page takes.
  * @param {Job[]} earlier what the last search has found, which is not read again unless it may have changed
  * @param {Record<string, string>} consistency
  * @param {AbortSignal} signal
- * @returns {Promise<{jobs: Job[], more: boolean}>}
+ * @returns {Promise<{jobs: Job[], leftOut: string[], more: boolean}>}
  */
 export async function findJobs(earlier, consistency, signal) {
 	const known = new Map(earlier.filter(job => job.state !== 'running').map(job => [job.key, job]))
 	const readable = [...new Set(store.me.read)]
-	const jobs = []
+	const jobs = [], leftOut = []
 	for (const prefix of readable.filter(p => !readable.some(other => other !== p && p.startsWith(other)))) {
 		let after = ''
 		do {
@@ -77,11 +78,14 @@ export async function findJobs(earlier, consistency, signal) {
 			const records = body.keys.filter(jobOf)
 			while (records.length > 0) {
 				const reads = records.splice(0, readers).map(key => (known.get(key.key)?.version === key.version ? known.get(key.key) : readJob(key, consistency, signal)))
-				jobs.push(...(await Promise.all(reads)).filter(Boolean))
-				if (jobs.length > mostJobs) return { jobs, more: true }
+				for (const found of await Promise.all(reads)) {
+					if (found?.state) jobs.push(found)
+					else if (found) leftOut.push(found.key)
+				}
+				if (jobs.length > mostJobs) return { jobs, leftOut, more: true }
 			}
 			after = body.next
 		} while (after)
 	}
-	return { jobs, more: false }
+	return { jobs, leftOut, more: false }
 }

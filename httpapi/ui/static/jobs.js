@@ -5,7 +5,7 @@ import { clusterNow } from './api.js'
 import { findJobs } from './findjobs.js'
 import { useRead } from './known.js'
 import { Caveat, Detail, Facts, NoMatch, Rows, Search, Time, link, span } from './parts.js'
-import { Late, Run, State, duration, isLate } from './runs.js'
+import { Late, LeftOut, Run, State, duration, isLate } from './runs.js'
 import { may, store } from './store.js'
 
 const order = ['failed', 'running or failed', 'late', 'running', 'started', 'succeeded']
@@ -18,7 +18,7 @@ const titleOf = job => (job.name ? `${job.lease} (${job.name})` : job.lease)
 /** @param {Job} job */
 const rankOf = job => order.indexOf(isLate(job) && !job.state.includes('failed') ? 'late' : job.state)
 
-/** @typedef {import('./known.js').Answer<{jobs: Job[], more: boolean}>} Found */
+/** @typedef {import('./known.js').Answer<{jobs: Job[], leftOut: string[], more: boolean}>} Found */
 
 /** @returns {Found} */
 function useJobs() {
@@ -44,8 +44,9 @@ export function Jobs({ name }) {
 				<${Search} label="Find a job or holder" value=${typed} onInput=${setTyped} />
 			</div>
 			${found.value?.more && html`<p class="failed" role="alert">This list is cut short: there are more jobs than this page takes.</p>`}
+			<${LeftOut} keys=${found.value?.leftOut ?? []} />
 			${shown.length > 0 && html`<p class="note">Ages count from a run's start, and include any wait for the lease.${shown.some(isLate) && ' A job is late once a whole period has passed without a success.'}</p>`}
-			<${Rows} key=${text} label="Jobs" knowledge=${found} items=${shown} head=${head} row=${job => html`<${Row} key=${job.key} job=${job} open=${job.key === name} />`}>
+			<${Rows} key=${text} label="Jobs" knowledge=${found} items=${shown} more=${found.value?.more} head=${head} row=${job => html`<${Row} key=${job.key} job=${job} open=${job.key === name} />`}>
 				${text ? html`<${NoMatch} what="listed job" text=${text} fields="name or last holder" />` : html`<p>No job was found.</p>`}
 				<p class="muted">A job is listed once it has started with <code>fencepost lock --once-per</code></p>
 			<//>
@@ -84,6 +85,7 @@ function JobDetail({ record, found }) {
 		<${Detail} view="jobs" kind="Job" name=${record} title=${job && titleOf(job)}>
 			<${Caveat} of=${knowledge} what="this job" />
 			${!job && knowledge.state === 'known' && html`<p class="muted">This job is not in the list.</p>`}
+			<${LeftOut} keys=${found.value?.leftOut.filter(key => key === record) ?? []} />
 			${job && html`
 				<${Run} title="Last run" job=${job} />
 				<${Facts} of=${[

@@ -7,8 +7,10 @@ const zeroTime = Date.parse('0001-01-01T00:00:00Z') // which Go takes for no tim
 const signals = { 1: 'HUP', 2: 'INT', 3: 'QUIT', 4: 'ILL', 6: 'ABRT', 8: 'FPE', 9: 'KILL', 11: 'SEGV', 13: 'PIPE', 14: 'ALRM', 15: 'TERM' }
 
 const isText = v => typeof v === 'string'
-const isTime = v => isText(v) && rfc3339.test(v) && !Number.isNaN(Date.parse(v))
-const isToken = v => Number.isInteger(v) && v >= 0
+// isOnCalendar refuses 30 February and 24:00, which a browser takes for a later day.
+const isOnCalendar = v => new Date(v.slice(0, 19) + 'Z').getUTCDate() === Number(v.slice(8, 10))
+const isTime = v => isText(v) && rfc3339.test(v) && !Number.isNaN(Date.parse(v)) && isOnCalendar(v)
+const isToken = v => Number.isInteger(v) && v >= 0 && v < 2 ** 64
 
 const runFields = { period: isTime, value: isText, started: isTime, holder: isText, token: isToken, state: isText }
 const detailFields = { began: isTime, ended: isTime, exit_code: Number.isInteger, signal: Number.isInteger, not_started: isText }
@@ -37,10 +39,15 @@ function pick(from, fields) {
 	return Object.fromEntries(set.filter(name => !isZero(name)).map(name => [name, from[name]]))
 }
 
-/** @param {BufferSource} value */
+/**
+ * decode returns null if a value is not JSON. Like the program, it refuses a byte order mark, and spoils a token
+ * that is spelled as 7.0 or 7e0. Old browsers don't give the spelling.
+ * @param {BufferSource} value
+ */
 function decode(value) {
+	const checkSpelling = (name, v, { source = '' } = {}) => (name === 'token' && typeof v === 'number' && /\D/.test(source) ? NaN : v)
 	try {
-		return JSON.parse(new TextDecoder().decode(value))
+		return JSON.parse(new TextDecoder('utf-8', { ignoreBOM: true }).decode(value), checkSpelling)
 	} catch {
 		return null
 	}

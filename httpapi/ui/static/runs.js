@@ -3,10 +3,11 @@
 import { html } from './preact/htm-preact.js'
 import { clusterNow, read, readLease } from './api.js'
 import { durationMS, judge, lateMS } from './judge.js'
-import { Caveat, Facts, Time, elapsed, link, span } from './parts.js'
+import { Caveat, Facts, Time, count, elapsed, link, span } from './parts.js'
 import { may, store } from './store.js'
 
 const mostKeys = 100 // that are read for one prefix
+const mostLeftOut = 10 // keys that a warning names
 const recordKey = /^(.+)\/once(?:\/([A-Za-z0-9][\w.-]{0,63}))?$/s
 
 /**
@@ -26,13 +27,13 @@ export function jobOf(key) {
  * failed, from when the page hears of its release until it has read the record again.
  * @param {string} lease
  * @param {Record<string, string>} consistency
- * @returns {Promise<{records: {key: string, name: string, value: Uint8Array}[], heldBefore: {token: number}[], more: boolean}>}
+ * @returns {Promise<{records: {key: string, name: string, value: Uint8Array}[], leftOut: string[], heldBefore: {token: number}[], more: boolean}>}
  */
 export async function readJobs(lease, consistency) {
 	const base = lease + '/once'
 	const prefixes = may('read', base) ? [base] : (store.me?.read ?? []).filter(p => p.startsWith(base + '/')).sort()
 	const heldBefore = may('read', lease) ? await readHolders(lease, consistency) : []
-	const records = new Map()
+	const records = new Map(), leftOut = new Set()
 	let more = false
 	for (const prefix of prefixes) {
 		const { body } = await read('/v1/kv', { prefix, values: true, limit: mostKeys, ...consistency })
@@ -42,9 +43,10 @@ export async function readJobs(lease, consistency) {
 			if (job?.lease !== lease) continue
 			const value = Uint8Array.from(atob(key.value_base64), c => c.charCodeAt(0))
 			if (judge(value, null)) records.set(key.key, { key: key.key, name: job.name || lease, value })
+			else leftOut.add(key.key)
 		}
 	}
-	return { records: [...records.values()], heldBefore, more }
+	return { records: [...records.values()], leftOut: [...leftOut], heldBefore, more }
 }
 
 /**
@@ -57,14 +59,29 @@ export const readHolders = async (lease, consistency) => (await readLease(lease,
 
 /** @param {{lease: string, runs: import('./known.js').Answer<Awaited<ReturnType<typeof readJobs>>>, holders: {token: number}[]}} props */
 export function LastRuns({ lease, runs, holders }) {
-	const { records = [], heldBefore, more } = runs.value ?? {}
-	if (records.length === 0) return null
+	const { records = [], leftOut = [], heldBefore, more } = runs.value ?? {}
+	if (records.length + leftOut.length === 0) return null
 	const known = may('read', lease) ? [...heldBefore, ...holders] : null
 	return html`
 		<h2>Last runs</h2>
 		<${Caveat} of=${runs} what="its runs" />
+		<${LeftOut} keys=${leftOut} />
 		${records.map(r => html`<${Run} key=${r.key} title=${html`<a href=${link('keys', r.key)}>${r.name}</a>`} job=${judge(r.value, known)} />`)}
 		${more && html`<p class="muted">There may be more jobs than are shown.</p>`}`
+}
+
+/**
+ * LeftOut warns of keys that are named like a job's record, but hold something else.
+ * @param {{keys: string[]}} props
+ */
+export function LeftOut({ keys }) {
+	if (keys.length === 0) return null
+	return html`
+		<div class="left-out" role="alert">
+			${keys.slice(0, mostLeftOut).map(key => html`<p key=${key}><a href=${link('keys', key)}><bdi>${key}</bdi></a> is left out: it is a damaged record, or none.</p>`)}
+			${keys.length > mostLeftOut && html`<p>…and ${count(keys.length - mostLeftOut)} more.</p>`}
+			<p><strong>No machine runs a job whose record is damaged,</strong> until you repair or delete the record.</p>
+		</div>`
 }
 
 /** @typedef {import('./judge.js').Verdict} Verdict */
