@@ -26,12 +26,15 @@ import { changed, store } from './store.js'
  * @param {Question & {why: string}} props why says why it can't be used; '': it can
  */
 export function Action({ why, ...question }) {
+	const button = useRef()
+	// The text of an open dialog follows the cluster for as long as its button is shown: a waiter may come or go.
+	if (store.question && store.question.button === button.current) store.question.children = question.children
 	const ask = e => {
 		dropRepeats(e)
-		store.question = { ...question, button: e.currentTarget }
+		store.question = { ...question, button: button.current }
 		changed()
 	}
-	return html`<span class="action"><button disabled=${why !== ''} title=${why} onClick=${ask}>${question.label}</button></span>`
+	return html`<span class="action"><button ref=${button} disabled=${why !== ''} title=${why} onClick=${ask}>${question.label}</button></span>`
 }
 
 /** @param {string} text '' for none */
@@ -68,7 +71,7 @@ export function Dialog({ question }) {
 	const [viewer] = useState(store.viewer)
 	const dialog = useRef()
 	const leave = () => {
-		if (!dialog.current.open) return
+		if (change.stopped) return
 		// The page may have got another viewer, who must not learn the names that this one could see.
 		const message = whatIsLeft(change, store.viewer === viewer ? question.what : 'the last change')
 		change.stop()
@@ -86,6 +89,7 @@ export function Dialog({ question }) {
 		}
 	}, [])
 	const closed = e => {
+		leave() // a browser may close a dialog without the event cancel
 		if (store.question === question) store.question = null
 		changed()
 		if (document.activeElement.closest('.notice')) return

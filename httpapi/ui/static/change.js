@@ -11,10 +11,10 @@ const newKey = () => [...crypto.getRandomValues(new Uint32Array(4))].map(n => n.
 // A Change is applied at most once: while its outcome is unknown, all attempts have the same idempotency key.
 export class Change {
 	pending = false // run has not ended
+	stopped = false
 	mayBeApplied = false // an attempt is under way, or its outcome is unknown
 	problem = '' // why the last attempt has failed
 	#key = ''
-	#stopped = false
 	#request = new AbortController() // ends the attempt that is under way
 
 	/**
@@ -35,7 +35,7 @@ export class Change {
 		this.pending = true
 		this.problem = ''
 		let answer = null
-		for (let attempt = 1; !this.#stopped; attempt++) {
+		for (let attempt = 1; !this.stopped; attempt++) {
 			try {
 				answer = await this.#attempt()
 				break
@@ -51,7 +51,7 @@ export class Change {
 
 	// stop ends the retries for good. It also aborts the request, since a node may hold that until there is a leader.
 	stop() {
-		this.#stopped = true
+		this.stopped = true
 		this.#request.abort()
 	}
 

@@ -78,13 +78,16 @@ function asArgument(name) {
 /**
  * StorageAdvice says how to stop a released holder's writes to other storage. Its command takes the whole lease, which
  * would shut out the other holders of a shared one. So there is no command for a holder that has only some of the slots.
- * @param {{name: string, slots: number, take: number}} props
+ * Nor is there one if somebody waits: the waiter gets the lease first, and the command would fail.
+ * @param {{name: string, slots: number, take: number, waiters: number}} props
  */
-function StorageAdvice({ name, slots, take }) {
+function StorageAdvice({ name, slots, take, waiters }) {
 	if (take < slots) return html`<p><strong>A database or other storage may still accept its writes.</strong> To stop them, stop the holder.</p>`
+	const rule = html`<strong>A database or other storage refuses it only after it has seen a newer token.</strong>`
+	if (waiters > 0) return html`<p>${rule} The next in the queue gets the lease, so that next holder does the fencing. If it doesn't fence the storage, stop the former holder.</p>`
 	const allSlots = slots > 1 ? ` --slots ${slots} --take ${slots}` : ''
 	return html`
-		<p><strong>A database or other storage refuses it only after it has seen a newer token.</strong> To stop those writes now, run this after the release, with the job's own fence flag and database settings:</p>
+		<p>${rule} To stop those writes now, run this after the release, with the job's own fence flag and database settings:</p>
 		<pre>fencepost lock ${asArgument(name)}${allSlots} --fence-login --wait 0s -- true</pre>`
 }
 
@@ -102,8 +105,7 @@ function Holder({ l, h, since, watched, outdated }) {
 			<${Action} label="Release" title=${html`Release <bdi>${l.name}</bdi>?`} why=${why}
 				what=${'the release of ' + l.name} target=${'/v1/leases/' + path(l.name) + '/release'} body=${{ token: h.token }} whyNoEffect=${whyNoEffect}>
 				<p><strong>${h.holder}</strong> loses the lease at once, but may be at work until it notices. The cluster's keys refuse its token ${h.token} from now on.</p>
-				<${StorageAdvice} name=${l.name} slots=${l.slots} take=${h.take} />
-				${!shared && l.queue_length > 0 && html`<p>The next in the queue gets it.</p>`}
+				<${StorageAdvice} name=${l.name} slots=${l.slots} take=${h.take} waiters=${l.queue_length} />
 			<//>
 			${why && html`<p class="muted">${why}</p>`}
 		</div>`

@@ -72,18 +72,19 @@ func TestTheReleaseDialogKnowsSharedLeases(t *testing.T) {
 	b := browser.Start(t)
 	c := start(t, nodes.Config{Count: 1})
 	p := openPage(b, c.Nodes[0], "")
-	for _, lease := range []struct{ name, claim, want, not string }{
-		{"exclusive", ``, `lock exclusive --fence-login.*The next in the queue gets it`, `--slots`},
-		{"some", `,"slots":4,"take":3`, `may still accept its writes`, `fencepost lock|next in the queue`},
-		{"all", `,"slots":4,"take":4`, `lock all --slots 4 --take 4 --fence-login`, `next in the queue`},
+	for _, lease := range []struct{ name, claim, want, not, withWaiter string }{
+		{"exclusive", ``, `lock exclusive --fence-login`, `--slots|next in the queue`, `next holder does the fencing`},
+		{"some", `,"slots":4,"take":3`, `may still accept its writes`, `fencepost lock|next in the queue`, `may still accept its writes`},
+		{"all", `,"slots":4,"take":4`, `lock all --slots 4 --take 4 --fence-login`, `next in the queue`, `next holder does the fencing`},
 	} {
 		c.hold(lease.name, "batch-1", lease.claim)
-		c.queue(lease.name, "writer")
 		visit(p, "#/leases/"+lease.name)
-		says(p, ".detail", lease.name+`.*batch-1.*writer`)
-		says(p, "tr[aria-current] .pill", `1`)
+		says(p, ".detail", `Lease\s+`+lease.name+`.*batch-1`)
 		press(p, ".holder", "Release")
 		says(p, "dialog[open]", lease.want, lease.not)
+		c.queue(lease.name, "writer")
+		says(p, "tr[aria-current] .pill", `1`)
+		says(p, "dialog[open]", lease.withWaiter, `fencepost lock`)
 		press(p, "dialog[open]", "Keep it")
 	}
 }

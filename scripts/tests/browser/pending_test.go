@@ -104,6 +104,7 @@ func TestLeavingTheDialogEndsItsRetries(t *testing.T) {
 		{"#/leases/db", ".holder", "Release", "the release of db", func() { p.Must(`history.back()`, nil) }},
 		{"#/leases/db", ".holder", "Release", "the release of db", func() { visit(p, "#/keys") }},
 		{"#/leases/db", ".holder", "Release", "the release of db", func() { p.Must(`dispatchEvent(new Event('pagehide'))`, nil) }},
+		{"#/leases/db", ".holder", "Release", "the release of db", func() { p.Must(`document.querySelector('dialog').close()`, nil) }},
 		{"#/leases/db", ".holder", "Release", "the last change", func() { c.auth("remove", "alice") }},
 	} {
 		visit(p, way.place)
