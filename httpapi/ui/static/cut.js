@@ -9,9 +9,10 @@ import { knowledge, sorted, store } from './store.js'
 /**
  * useSearchable returns the items that a search for text has to look through, and how well they are known.
  * They are the store's list and, if that is cut, the first page of the later names that begin with the text.
+ * more is true if the search may miss some, so that their number is no total.
  * @param {'leases' | 'keys'} kind
  * @param {string} text
- * @returns {{items: object[], listed: import('./store.js').Knowledge}}
+ * @returns {{items: object[], listed: import('./store.js').Knowledge, more: boolean}}
  */
 export function useSearchable(kind, text) {
 	const after = store.cutAfter[kind]
@@ -22,6 +23,7 @@ export function useSearchable(kind, text) {
 	return {
 		items: sorted(kind).concat(beyond.value?.items ?? []),
 		listed: asksNode && listed.state === 'known' ? beyond : listed,
+		more: asksNode ? beyond.value?.next !== '' : after !== '',
 	}
 }
 

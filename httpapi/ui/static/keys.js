@@ -12,14 +12,14 @@ import { Value } from './value.js'
 export function Keys({ name }) {
 	const [typed, setTyped] = useState('')
 	const text = typed.trim()
-	const { items, listed } = useSearchable('keys', text)
+	const { items, listed, more } = useSearchable('keys', text)
 	const wanted = text.toLowerCase()
 	const shown = items.filter(k => wanted === '' || k.key.toLowerCase().includes(wanted) || k.lease.toLowerCase().includes(wanted))
 	return html`
 		<section class="list" aria-label="Keys">
 			<div class="tools"><h1 tabindex="-1">Keys</h1><${Search} label="Find a key or its lease" value=${typed} onInput=${setTyped} /></div>
 			<${CutNote} kind="keys" />
-			<${Rows} key=${text} label="Keys" knowledge=${listed} items=${shown} head=${[['Key'], ['Belongs to', 'wide'], ['Watermark', 'figure']]} row=${k => html`
+			<${Rows} key=${text} label="Keys" knowledge=${listed} items=${shown} more=${more} head=${[['Key'], ['Belongs to', 'wide'], ['Watermark', 'figure']]} row=${k => html`
 				<tr key=${k.key} aria-current=${k.key === name ? 'true' : null}>
 					<td class="name"><a class="row" href=${link('keys', k.key)}>${k.key}</a><span class="narrow">${k.lease || 'any lease'}</span></td>
 					<td class="wide">${k.lease || html`<span class="muted">any lease</span>`}</td>
@@ -52,7 +52,7 @@ function Key({ name }) {
 					['Watermark', k.watermark], ['Written with token', k.token], ['Version', k.version], ['Type', k.content_type],
 				]} />
 				<p class="muted">A write with a token below the watermark is refused.</p>
-				<${Value} name=${name} key=${k.version} />`}
+				<${Value} name=${name} version=${k.version} />`}
 			<h2>Refused writes</h2>
 			<${Caveat} of=${history} what="its refused writes" />
 			${refusals.length === 0 && history.state === 'known' && html`<p class="muted">None that is still on record.</p>`}

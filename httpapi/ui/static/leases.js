@@ -17,7 +17,7 @@ export function Leases({ name }) {
 	const [typed, setTyped] = useState('')
 	const text = typed.trim()
 	const [kind, setKind] = useState('all')
-	const { items: all, listed } = useSearchable('leases', text)
+	const { items: all, listed, more } = useSearchable('leases', text)
 	const wanted = text.toLowerCase()
 	const found = l => wanted === '' || l.name.toLowerCase().includes(wanted) || l.holders.some(h => h.holder.toLowerCase().includes(wanted))
 	const shown = all.filter(l => kinds[kind][1](l) && found(l))
@@ -27,12 +27,12 @@ export function Leases({ name }) {
 			<div class="tools">
 				<h1 tabindex="-1">Leases</h1>
 				<div class="choice" role="group" aria-label="Show">${Object.entries(kinds).map(([id, [label, is]]) => html`
-					<button aria-pressed=${id === kind} onClick=${() => setKind(id)}>${label} <span class="number">${listed.state === 'known' && count(all.filter(is).length)}</span></button>`)}
+					<button aria-pressed=${id === kind} onClick=${() => setKind(id)}>${label} <span class="number">${listed.state === 'known' && count(all.filter(is).length) + (store.cutAfter.leases ? '+' : '')}</span></button>`)}
 				</div>
 				<${Search} label="Find a lease or holder" value=${typed} onInput=${setTyped} />
 			</div>
 			<${CutNote} kind="leases" />
-			<${Rows} key=${kind + text} label="Leases" knowledge=${listed} items=${shown} head=${[['Lease'], ['Holder', 'wide'], ['Token', 'figure wide'], ['Waiting', 'figure wide'], ['Time left', 'figure']]} row=${l => html`<${Row} key=${l.name} l=${l} open=${l.name === name} outdated=${listed.state === 'outdated'} />`}>
+			<${Rows} key=${kind + text} label="Leases" knowledge=${listed} items=${shown} more=${more} head=${[['Lease'], ['Holder', 'wide'], ['Token', 'figure wide'], ['Waiting', 'figure wide'], ['Time left', 'figure']]} row=${l => html`<${Row} key=${l.name} l=${l} open=${l.name === name} outdated=${listed.state === 'outdated'} />`}>
 				${!text && (all.length > 0 ? html`<p>There is no ${what}.</p>` : html`<p>No lease${within('leases')} is held, and none has ended in the last ten minutes.</p><p class="muted">Try <code>fencepost lock nightly-job -- sleep 60</code></p>`)}
 				${text && html`
 					<${NoMatch} what=${what} text=${text} fields="name or holder" />

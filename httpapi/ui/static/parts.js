@@ -111,10 +111,20 @@ export function Search({ label, value, onInput }) {
 export const NoMatch = ({ what, text, fields }) => html`<p>No ${what} has “<bdi>${text}</bdi>” in its ${fields}.</p>`
 
 // Rows is a table in pages. Arrow keys go from row to row. The children say that there are no items, so they
-// are shown only if that is known.
-export function Rows({ label, knowledge, head, items, row, children }) {
+// are shown only if that is known. With more, there may be other items than those given.
+export function Rows({ label, knowledge, head, items, more, row, children }) {
 	const [first, setFirst] = useState(0)
 	const start = Math.min(first, Math.max(0, Math.ceil(items.length / pageRows) - 1) * pageRows)
+	const pages = useRef()
+	// The rows of another page can be fewer or taller, which moves the button that has the focus.
+	useLayoutEffect(() => {
+		if (pages.current?.contains(document.activeElement)) pages.current.scrollIntoView({ block: 'nearest' })
+	}, [start])
+	// A button that is disabled would lose the focus, so it only says that it is.
+	const turn = (label, to) => {
+		const exists = to >= 0 && to < items.length
+		return html`<button aria-disabled=${!exists} onClick=${() => exists && setFirst(to)}>${label}</button>`
+	}
 	const step = e => {
 		const go = { ArrowDown: 1, ArrowUp: -1 }[e.key]
 		const links = [...e.currentTarget.querySelectorAll('a.row')]
@@ -132,10 +142,10 @@ export function Rows({ label, knowledge, head, items, row, children }) {
 			<tbody>${items.slice(start, start + pageRows).map(row)}</tbody>
 		</table>
 		${items.length > pageRows && html`
-			<nav class="pages" aria-label="Pages">
-				<button disabled=${start === 0} onClick=${() => setFirst(start - pageRows)}>Previous</button>
-				<span class="number">${count(start + 1)}–${count(Math.min(start + pageRows, items.length))} of ${count(items.length)}</span>
-				<button disabled=${start + pageRows >= items.length} onClick=${() => setFirst(start + pageRows)}>Next</button>
+			<nav class="pages" aria-label="Pages" ref=${pages}>
+				${turn('Previous', start - pageRows)}
+				<span class="number">${count(start + 1)}–${count(Math.min(start + pageRows, items.length))} of ${more && 'at least '}${count(items.length)}</span>
+				${turn('Next', start + pageRows)}
 			</nav>`}`
 }
 

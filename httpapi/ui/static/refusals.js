@@ -16,7 +16,7 @@ export function Refusals({ name }) {
 	return html`
 		<section class="list" aria-label="Refused writes">
 			<div class="tools"><h1 tabindex="-1">Refused writes</h1><${Search} label="Find a key, lease or holder" value=${typed} onInput=${setTyped} /></div>
-			<${Rows} key=${text} label="Refused writes" knowledge=${knowledge('refusals')} items=${shown} head=${[['Key'], ['Writer', 'wide'], ['Its lease', 'wide'], ['Reason', 'wide'], ['When', 'figure']]} row=${r => html`
+			<${Rows} key=${text} label="Refused writes" knowledge=${knowledge('refusals')} items=${shown} more=${store.refusalGaps.some(g => g.reason === 'limit')} head=${[['Key'], ['Writer', 'wide'], ['Its lease', 'wide'], ['Reason', 'wide'], ['When', 'figure']]} row=${r => html`
 				<tr key=${refusalID(r)} aria-current=${r === open ? 'true' : null}>
 					<td class="name"><a class="row" href=${link('refusals', refusalID(r))}>${keyOf(r)}</a><span class="narrow">${[r.holder, r.writer_lease, whyRefused(r)].filter(s => s).join(' · ')}</span></td>
 					<td class="wide">${r.holder ?? r.principal ?? unknown}</td>
@@ -29,6 +29,18 @@ export function Refusals({ name }) {
 			<div class="reach"><${Gaps} of=${store.refusalGaps} /></div>
 		</section>
 		${name !== undefined && html`<${Refusal} id=${name} listed=${open} key=${name} />`}`
+}
+
+/**
+ * HeldThen says who held the writer's lease or, if that is unknown, the key's.
+ * A refusal names only one holder, and doesn't say whether there were others.
+ * @param {{r: {writer_lease?: string, lease?: string, current_holder: string, current_token: number}}} props
+ */
+function HeldThen({ r }) {
+	const lease = r.writer_lease ?? r.lease
+	return html`
+		${r.writer_lease ? "The writer's" : "The key's"} lease <a href=${link('leases', lease)}><bdi>${lease}</bdi></a>, by <bdi>${r.current_holder}</bdi> with token ${r.current_token}.
+		<span class="muted"> If it was shared, it may have had other holders.</span>`
 }
 
 function Refusal({ id, listed }) {
@@ -48,7 +60,7 @@ function Refusal({ id, listed }) {
 			<${Facts} of=${[
 				['When', html`<${Time} at=${r.time} />`], ['Written with token', r.token], ['Writer', r.holder], ['Signed in as', r.principal],
 				['Lease of the writer', r.writer_lease && html`<a href=${link('leases', r.writer_lease)}>${r.writer_lease}</a>`], ['Reason', whyRefused(r)],
-				['Held then by', r.current_token && `${r.current_holder}, token ${r.current_token}`],
+				['Held then', r.current_token && html`<${HeldThen} r=${r} />`],
 				['Watermark of the key', r.watermark], ['Key', r.key && html`<a href=${link('keys', r.key)}>${r.key}</a>`],
 				['It belongs to', r.lease && html`<a href=${link('leases', r.lease)}>${r.lease}</a>`], ['Entry', r.index],
 			]} />

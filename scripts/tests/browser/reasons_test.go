@@ -68,6 +68,29 @@ func TestWebPageGivesTheTrueReasonOfEachRefusal(t *testing.T) {
 	keepPicture(t, p, "restored.png")
 }
 
+func TestARefusalSaysWhichLeaseWasHeld(t *testing.T) {
+	t.Parallel()
+	b := browser.Start(t)
+	c := start(t, nodes.Config{Count: 1})
+	c.API.Put("report", c.hold("db", "owner", ""), "x")
+	shared := c.hold("pool", "a", `,"slots":3`)
+	c.hold("pool", "b", `,"slots":3`)
+	p := openPage(b, c.Nodes[0], "")
+	for token, want := range map[uint64]string{
+		shared: `The writer's lease pool, by a with token \d+\. If it was shared, it may have had other holders`,
+		1:      `The key's lease db, by owner with token`,
+	} {
+		c.refuse("report", token, wire.HeaderFencingGuard, "held")
+		newest := c.API.Do("GET", "/v1/refusals?limit=1", "").List("refusals")[0]
+		visit(p, fmt.Sprintf("#/refusals/%d%%2Freport", nodes.Reply{Body: newest}.Number("index")))
+		says(p, ".detail", want)
+	}
+	for _, barrier := range p.Barriers() {
+		t.Error(barrier)
+	}
+	keepPicture(t, p, "held-then.png")
+}
+
 // keepPicture is for a person who wants to see what a test saw.
 func keepPicture(t *testing.T, p *browser.Page, name string) {
 	if dir := *pictures; dir != "" {

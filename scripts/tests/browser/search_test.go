@@ -84,6 +84,12 @@ func TestASearchFindsKeysBeyondTheCut(t *testing.T) {
 	says(p, ".empty", `No key among the first 20,000 has “z/other”`)
 	search(p, "keys", "a/")
 	says(p, ".pages", `of 20,000`)
+
+	c.API.FillKeys(token, "y/", 1001)
+	search(p, "keys", "y/")
+	says(p, ".pages", `of at least 1,000`)
+	search(p, "keys", "")
+	says(p, ".pages", `of at least 20,000`)
 }
 
 func TestTheNoticeOfACutListGoesWhenAllKeysFit(t *testing.T) {

@@ -25,8 +25,8 @@ func TestValuesAreShownAsTheyAre(t *testing.T) {
 		{"\x08\x01\x10\x02", "08 01 10 02", "4 bytes in hex"},
 		{"caf\xe9", "63 61 66 e9", "4 bytes in hex"},
 		{"A\xe2\x82", "41 e2 82", "3 bytes in hex"},
-		{"\ufeffa", "ef bb bf 61", "4 bytes in hex"},
-		{"\u202eab", "e2 80 ae 61 62", "5 bytes in hex"},
+		{"\ufeffa", "[U+FEFF]a", "4 bytes"},
+		{"\u202e<b>ab\u200e\u00ad", "[U+202E]<b>ab[U+200E U+00AD]", "13 bytes"},
 		{string(random), fmt.Sprintf("% x", random[:256]), "1,000 bytes in hex, of which this is the beginning: the first 256"},
 		{strings.Repeat("€", 2000), strings.Repeat("€", 1365), "6,000 bytes, of which this is the beginning: the first 4,095"},
 		{text, text, fmt.Sprint(len(text), " bytes")},
@@ -39,11 +39,38 @@ func TestValuesAreShownAsTheyAre(t *testing.T) {
 		press(p, ".detail", "Show the value")
 		says(p, ".detail pre + p", `byte`)
 		var got [2]string
-		p.Must(`[...document.querySelectorAll('.detail pre, .detail pre + p')].map(e => e.textContent)`, &got)
+		p.Must(`[...document.querySelectorAll('.detail pre, .detail pre + p')].map(e =>
+			[...e.childNodes].map(n => (n.tagName === 'MARK' ? '[' + n.textContent + ']' : n.textContent)).join(''))`, &got)
 		if want := [2]string{v.shown, v.note}; got != want {
 			t.Errorf("got %.80q, want %.80q", got, want)
 		}
 	}
+}
+
+func TestAValueIsShownWholeOnRequestAndStaysOpen(t *testing.T) {
+	t.Parallel()
+	b := browser.Start(t)
+	c := start(t, nodes.Config{Count: 1})
+	token := c.hold("db", "batch-1", "")
+	long := strings.Repeat("Zu\u00adstand ", 600)
+	c.API.Put("report", token, long+"first")
+	p := openPage(b, c.Nodes[0], "#/keys/report")
+	press(p, ".detail", "Show the value")
+	says(p, ".detail", `the first 4,096`, ` first\n`)
+	for _, barrier := range p.Barriers() {
+		t.Error(barrier)
+	}
+	keepPicture(t, p, "value.png")
+	press(p, ".detail", "Show all of it")
+	says(p, ".detail pre", ` first$`)
+	hasFocus(p, ".detail pre")
+
+	p.Must(`document.querySelector('.search').focus()`, nil)
+	c.API.Put("report", token, long+"second")
+	says(p, ".detail pre", ` second$`)
+	c.API.Put("report", token, strings.Repeat("\x00", 6000)+"\xff")
+	says(p, ".detail pre", `^(00 ){6000}ff$`)
+	hasFocus(p, ".search")
 }
 
 func TestAKeyShowsItsPresentType(t *testing.T) {
@@ -58,14 +85,14 @@ func TestAKeyShowsItsPresentType(t *testing.T) {
 	says(p, ".detail", `application/json`, `text/csv`)
 }
 
-func TestAValueCanBeFetchedAgain(t *testing.T) {
+func TestAValueIsFetchedAgainAfterAFailure(t *testing.T) {
 	t.Parallel()
 	b := browser.Start(t)
 	c := start(t, nodes.Config{Count: 1})
 	c.API.Put("report", c.hold("db", "batch-1", ""), "done")
-	var failedOnce atomic.Bool
+	var works atomic.Bool
 	base := c.front(c.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
-		if r.URL.Path != "/v1/kv/report" || failedOnce.Swap(true) {
+		if r.URL.Path != "/v1/kv/report" || works.Load() {
 			return false
 		}
 		w.WriteHeader(http.StatusBadGateway)
@@ -73,8 +100,8 @@ func TestAValueCanBeFetchedAgain(t *testing.T) {
 	})
 	p := b.Open(base+"/ui/#/keys/report", 1280, 860)
 	press(p, ".detail", "Show the value")
-	says(p, ".detail .failed", `502`)
-	press(p, ".detail", "Show the value")
+	says(p, ".detail", `Could not read the value: status 502`)
+	works.Store(true)
 	says(p, ".detail", `done`, `502`)
 	hasFocus(p, ".detail pre")
 }
