@@ -11,6 +11,7 @@
 //	static/change.js     the request behind such a button, and its retries
 //	static/doubleclick.js drops the second half of a double click around a dialog
 //	static/focus.js      the keyboard's focus
+//	static/scroll.js     the scroll positions of lists and items
 //	static/parts.js      what the views share
 //	static/leases.js     the views: leases and one of them, with its history (lease.js),
 //	static/keys.js       keys (value.js), refusals (refusals.js) and nodes (nodes.js)

@@ -11,6 +11,7 @@ import { Leases } from './leases.js'
 import { Nodes } from './nodes.js'
 import { count, link } from './parts.js'
 import { Refusals } from './refusals.js'
+import { keepScroll } from './scroll.js'
 import { away, awayNode, knowledge, onChange, others, pageOf, scopes, store, whyAway } from './store.js'
 import { Warnings } from './warnings.js'
 
@@ -47,7 +48,7 @@ const badge = {
 	nodes() {
 		if (knowledge('nodes').state !== 'known') return null
 		const all = store.cluster.nodes, up = all.filter(n => n.healthy)
-		return up.length < all.length && html` <span class="pill warn">${up.length} of ${all.length}</span>`
+		return up.length < all.length && html` <span class="pill warn">${up.length} of ${all.length} ready</span>`
 	},
 }
 
@@ -103,7 +104,9 @@ function Me() {
 		<details class="me">
 			<summary>${store.me.principal}</summary>
 			<div>
-				<dl class="facts">${Object.entries(rights).map(([a, label]) => html`<div><dt>May ${label}</dt><dd>${store.me[a].length === 0 ? 'nothing' : store.me[a].includes('') ? 'everything' : store.me[a].map(p => p + '*').join(', ')}</dd></div>`)}
+				<dl class="facts" tabindex="0">
+					<div><dt>Name</dt><dd>${store.me.principal}</dd></div>
+					${Object.entries(rights).map(([a, label]) => html`<div><dt>May ${label}</dt><dd>${store.me[a].length === 0 ? 'nothing' : store.me[a].includes('') ? 'everything' : store.me[a].map(p => p + '*').join(', ')}</dd></div>`)}
 					<div><dt>Admin</dt><dd>${store.me.admin ? 'yes' : 'no'}</dd></div>
 				</dl>
 				${hasToken() && html`<button onClick=${leave}>Sign out</button>`}
@@ -144,7 +147,8 @@ const draw = () => {
 	due = false
 	const [view, name] = place()
 	document.title = (name === undefined ? views[view][0] : name) + ' · fencepost'
-	render(html`<${App} />`, root)
+	keepScroll(() => render(html`<${App} />`, root))
+	root.style.setProperty('--header', root.querySelector('.top').offsetHeight + 'px') // it wraps on a small screen
 	rescueFocus()
 }
 const drawSoon = () => {

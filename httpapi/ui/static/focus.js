@@ -22,6 +22,7 @@ export function rescueFocus() {
  */
 export function focusPlace(left) {
 	const row = !document.querySelector('.detail') && document.querySelector(`a.row[href="${CSS.escape(left)}"]`)
-	if (row) row.focus({ preventScroll: true })
-	else focusHeading()
+	if (!row) return focusHeading()
+	row.focus({ preventScroll: true })
+	if (row.matches(':focus-visible')) row.scrollIntoView({ block: 'nearest' }) // only for those who use the keyboard
 }

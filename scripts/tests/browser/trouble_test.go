@@ -53,6 +53,7 @@ func TestWebPageSaysWhyThereIsNoLeader(t *testing.T) {
 	p := openPage(b, stays, "#/nodes")
 	c.Kill(others...)
 	p.Await("it names the nodes", fmt.Sprintf(`/No leader[^]*%s does not answer/.test(document.body.innerText) && !document.body.innerText.includes('electing')`, others[0].Name))
+	says(p, ".top nav", `0 of 3 ready`)
 	for _, barrier := range p.Barriers() {
 		t.Error(barrier)
 	}
