@@ -85,11 +85,10 @@ export function Dialog({ question }) {
 		addEventListener('pagehide', leave, { signal: shown.signal }) // the browser may keep the page, and resume it later
 		return () => {
 			shown.abort()
-			leave()
+			leave() // for any other end of the dialog, such as the loss of the viewer's login
 		}
 	}, [])
 	const closed = e => {
-		leave() // a browser may close a dialog without the event cancel
 		if (store.question === question) store.question = null
 		changed()
 		if (document.activeElement.closest('.notice')) return

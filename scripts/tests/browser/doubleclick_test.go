@@ -56,7 +56,7 @@ func TestTheSecondHalfOfADoubleClickReachesNothing(t *testing.T) {
 	// A double click on the lease's Release does not confirm, even if the dialog has its Release in the same place.
 	token := c.hold("db", "batch-1", "")
 	visit(p, "#/leases/db")
-	says(p, ".detail", `^.\s*Lease\s+db.*Release`)
+	says(p, ".detail", `^.\s*Lease\s+db.*Since.*Release`, `Loading`) // so the button no longer moves
 	at := p.Middle(".holder button")
 	p.Click(at, 1, after(later))
 	from := p.Middle("dialog[open] .main")

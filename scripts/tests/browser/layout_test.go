@@ -69,19 +69,25 @@ func TestAListKeepsItsPlaceAndItsFocusInSight(t *testing.T) {
 	p := openPage(b, c.Nodes[0], "#/jobs")
 	p.Resize(360, 640)
 	says(p, ".pages", `of 120`)
+	drawn(p)
 
 	const row40 = `document.querySelectorAll('a.row')[40]`
-	for _, leave := range []string{`document.querySelector('.back').click()`, `history.back()`} {
-		var before, after float64
-		p.Must(row40+`.scrollIntoView({ block: 'center' }); `+row40+`.click(); scrollY`, &before)
+	var before, after float64
+	p.Must(row40+`.scrollIntoView({ block: 'center' }); scrollY`, &before)
+	for _, way := range []struct{ open, leave string }{
+		{row40 + `.click()`, `document.querySelector('.back').click()`},
+		{row40 + `.click()`, `history.back()`},
+		{`history.forward()`, `history.back()`},
+	} {
+		p.Must(way.open, nil)
 		says(p, ".detail h1", `040`)
 		keepPicture(t, p, "job-far-down.png")
 		inSight(p, `document.querySelector('.detail h1')`)
-		p.Must(leave, nil)
+		p.Must(way.leave, nil)
 		hasFocus(p, "a.row")
 		p.Must(`scrollY`, &after)
 		if after != before {
-			t.Errorf("after %s, the list is at %v px, want %v", leave, after, before)
+			t.Errorf("after %s, the list is at %v px, want %v", way, after, before)
 		}
 	}
 
