@@ -17,6 +17,7 @@ function verdict(c) {
 	if (!isKnown()) return ['warn', 'The state of the nodes is unknown.']
 	if (c.nodes.length === 0) return ['bad', 'This node has no cluster yet.']
 	const left = spare(c)
+	if (left < 0 && c.leader) return ['bad', 'Most voters are not ready, although this node still has a leader. Find the cause before you restart a node.']
 	if (left < 0) return ['bad', 'This node sees no working majority. Unless it is only cut off from the others, holders keep their leases, but nothing can be granted or written.']
 	if (!c.leader) return ['bad', c.problems ? 'This node knows of no leader. If it is cut off, the others may have one.' : 'The nodes are electing a leader.']
 	if (left === 0) return c.nodes.every(n => n.healthy) ? ['good', 'All nodes are healthy. The cluster needs every voter.'] : ['warn', 'If another voter fails, the cluster stops.']

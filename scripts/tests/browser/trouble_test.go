@@ -1,7 +1,9 @@
 package browser_test
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"os/exec"
 	"path/filepath"
 	"sync"
@@ -59,6 +61,23 @@ func TestWebPageSaysWhyThereIsNoLeader(t *testing.T) {
 	}
 	c.StartAll()
 	p.Await("the warning clears", `!document.body.innerText.includes('No leader')`)
+}
+
+// So it is when all Raft certificates have expired, and the cluster goes on over its open connections.
+func TestWebPageDoesNotCallAClusterWithALeaderStopped(t *testing.T) {
+	t.Parallel()
+	b := browser.Start(t)
+	c := start(t, nodes.Config{Count: 1})
+	status := c.API.Do("GET", "/v1/cluster", "")
+	status.List("nodes")[0]["healthy"] = false
+	base := c.front(c.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path != "/v1/cluster" {
+			return false
+		}
+		w.Header().Set("Content-Type", "application/json")
+		return json.NewEncoder(w).Encode(status.Body) == nil
+	})
+	says(b.Open(base+"/ui/#/nodes", 1280, 860), "main", "still has a leader")
 }
 
 func TestWebPageTellsRefusalsOfOneEntryApart(t *testing.T) {

@@ -99,7 +99,7 @@ func TestHistoryLastsThroughSnapshotsAndRestarts(t *testing.T) {
 	c.run(jobs, n1, 0, "acquire", lease, "--holder", "batch-3", "--ttl", "1h")
 
 	c.expect(c.run(jobs, n2, 0, "watch", "--prefix", "nightly", "--since", "1h", "--no-follow"),
-		`(?s)granted.*expired.*granted.*refused +report .*of "batch-1", of lease nightly.*"batch-2" held it.*released.*granted`, "!warning")
+		`(?s)granted.*expired.*granted.*refused +report .*of "batch-1", of lease nightly.*"batch-2" held lease nightly.*released.*granted`, "!warning")
 	c.expect(c.run(keyOnly, n2, 0, "watch", "--prefix", "report", "--no-follow"), "refused +report", "!nightly|batch")
 
 	c.compact(jobs, n1, n2)

@@ -42,9 +42,9 @@ func whyRefused(e *wire.Event) string {
 	if e.Reason == wire.ReasonNotOnRecord && e.Holder == "" {
 		why = "the token is not on record: its lease had ended, or it never was a token"
 	}
-	// CurrentToken and CurrentHolder say who held the lease at the time of the write.
+	// CurrentToken and CurrentHolder say who held the writer's lease then or, if that is unknown, the key's.
 	if e.CurrentToken != 0 && e.CurrentToken != e.Token {
-		why += fmt.Sprintf("; %q held it, with token %d", e.CurrentHolder, e.CurrentToken)
+		why += fmt.Sprintf("; %q held lease %s, with token %d", e.CurrentHolder, cmp.Or(e.WriterLease, e.Lease), e.CurrentToken)
 	}
 	return why
 }
