@@ -56,7 +56,7 @@ var layers = map[string][]string{
 
 	"client/internal/background":  {},
 	"client/internal/clock":       {},
-	"client/internal/retry":       {},
+	"client/internal/retry":       {"internal/causes"},
 	"client/internal/flatjson":    {},
 	"client/internal/credentials": {"internal/keyfile"},
 	"client/internal/events":      {"httpapi/wire"},
@@ -64,12 +64,13 @@ var layers = map[string][]string{
 	"client/internal/transport":   {"client/internal/clock", "client/internal/credentials"},
 	"client/internal/stream":      {"client/internal/clock", "client/internal/credentials", "client/internal/retry", "httpapi/wire"},
 	"client/internal/endpoints":   {"client/internal/clock", "client/internal/stream", "client/internal/transport", "client/internal/retry", "client/internal/background", "httpapi/wire", "internal/endpointlist"},
-	"client":                      {"client", "httpapi/wire", "internal/endpointlist", "internal/rundetails"},
+	"client":                      {"client", "httpapi/wire", "internal/causes", "internal/endpointlist", "internal/rundetails"},
 	"client/internal/call": {
 		"client/internal/endpoints", "client/internal/stream", "client/internal/transport", "client/internal/idempotency", "client/internal/flatjson",
-		"client/internal/credentials", "client/internal/retry", "client/internal/clock", "client/internal/background", "httpapi/wire", "internal/endpointlist",
+		"client/internal/credentials", "client/internal/retry", "client/internal/clock", "client/internal/background", "httpapi/wire", "internal/causes", "internal/endpointlist",
 	},
 
+	"internal/causes":  {},
 	"internal/fencing": {},
 	"internal/hangup":  {},
 	"internal/keyfile": {},
@@ -83,7 +84,7 @@ var layers = map[string][]string{
 	"examples": {"client"},
 
 	"guard":   {"internal/fencing"},
-	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard", "internal/endpointlist", "internal/keyfile", "internal/noroom", "internal/rundetails", "internal/yamlindent"},
+	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard", "internal/causes", "internal/endpointlist", "internal/keyfile", "internal/noroom", "internal/rundetails", "internal/yamlindent"},
 	"scripts": {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 }
 
