@@ -10,6 +10,7 @@ import (
 	"fencepost/client/internal/clock"
 	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/causes"
 )
 
 // This file acquires a lease and hands it to the keeper, the part of the client that renews leases (keep.go).
@@ -133,7 +134,7 @@ func (c *Client) renewIfNearlyOver(ctx context.Context, l *Lease) {
 		l.extendDeadline(answer.Sent, duration(renewed.ExpiresInMS))
 	case ctx.Err() == nil: // the renewal has failed, and not because the caller gave up
 		l.deadline = c.caller.Now()
-		l.renewal.lastErr = err
+		causes.Set(l, err)
 	}
 }
 

@@ -43,7 +43,7 @@ func TestC28_ADeadlineDuringAnAttemptHidesNoAnswer(t *testing.T) {
 		checkOutcome(t, err, ErrUnknown)
 		wantText(t, err, "cause: no_leader", "context deadline exceeded")
 		failure, _ := errors.AsType[*OutcomeError](err)
-		if !errors.As(failure.Last, new(*Error)) || errors.As(err, new(*Error)) || !errors.Is(err, context.DeadlineExceeded) {
+		if _, isRefusal := failure.Last.(*Error); !isRefusal || errors.As(err, new(*Error)) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("errors.Is and errors.As find the wrong errors in %#v", failure)
 		}
 	})
@@ -61,6 +61,10 @@ func TestC28_AnOverdueAnswerCounts(t *testing.T) {
 
 		wantText(t, err, "no_leader")
 		wantText(t, l.Err(), "no_leader")
+		lost, _ := errors.AsType[*LostError](l.Err())
+		if _, isRefusal := lost.Last.(*Error); !isRefusal {
+			t.Errorf("Last is %#v", lost.Last)
+		}
 	})
 }
 
@@ -92,27 +96,6 @@ func TestC28_ANodeThatWorksOutdatesAllFailures(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestC28_TheHookOfAFailedRenewalWrapsThatRenewalsError(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := newCluster(t)
-		failures := make(chan error, 100)
-		c, net := connect(t, nodes, WithHooks(Hooks{RenewFailed: func(_ *Lease, err error) { failures <- err }}))
-		mustAcquire(t, c, "a")
-		net.set(says(noLeader))
-		first := <-failures
-		net.set(blackHole)
-		var second error // the first failure without an answer
-		for second = <-failures; errors.As(second, new(*Error)); second = <-failures {
-		}
-
-		wantText(t, second, "no_leader", "no answer from n")
-		if !errors.As(first, new(*Error)) || !errors.Is(second, context.DeadlineExceeded) {
-			t.Errorf("got %#v and %#v", first, second)
-		}
-		net.set(nil)
-	})
 }
 
 func TestARefusedDurationIsShownAsItWasGiven(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"fencepost/client/internal/events"
 	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/causes"
 )
 
 // valueKey is the entry of the lease's metadata in which the elected candidate publishes its value.
@@ -132,7 +133,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 			err = o.followAcrossGaps(ctx)
 			// If the cluster gave no answer, and ctx is not done, log why.
 			if failure, ok := errors.AsType[*OutcomeError](err); ok && failure.Last != nil && ctx.Err() == nil {
-				e.c.caller.WarnOfOutage(failure.Last)
+				e.c.caller.WarnOfOutage(causes.Of(failure))
 			}
 			return !e.retriesOutage(err)
 		})

@@ -144,9 +144,11 @@ type OutcomeError struct {
 	// WithIdempotencyKey and this key to complete it, or to learn its result.
 	Key string
 	// Last is the most telling error of the last few attempts: a node's own answer if there was one, and
-	// otherwise a failed connection. Its text also names the other nodes that have not answered.
+	// otherwise a failed connection.
 	// errors.Is and errors.As don't see it, because one attempt does not tell the outcome of the call.
 	Last error
+
+	causeLink // has Last together with what the other attempts have shown
 
 	// outcome is Unknown in more detail: nothing was applied, this call may have been applied, or only an earlier
 	// call with the same idempotency key may have been.
@@ -186,8 +188,8 @@ func (e *OutcomeError) Error() string {
 	if interruption != nil {
 		s = fmt.Sprintf("%v: %s", interruption, s)
 	}
-	if e.Last != nil {
-		s += fmt.Sprintf("; cause: %v", e.Last) // at the end, because it may end in a URL or an id that users copy
+	if cause := cmp.Or(causes.Of(e), e.Last); cause != nil {
+		s += fmt.Sprintf("; cause: %v", cause) // at the end, because it may end in a URL or an id that users copy
 	}
 	return s
 }
@@ -221,16 +223,26 @@ func callError(what string, err error) error {
 
 // newOutcomeError converts the error of a retry loop that has given up. key is the call's idempotency key, or "".
 func newOutcomeError(what string, e *retry.Error, key string) *OutcomeError {
-	return &OutcomeError{
+	failure := &OutcomeError{
 		Call:     what,
 		Unknown:  e.Outcome != retry.NotApplied,
 		Attempts: e.Attempts,
 		Key:      key,
-		Last:     attemptError(e.Last),
 		outcome:  e.Outcome,
 		cause:    e.Cause,
 	}
+	failure.setLast(attemptError(e.Last))
+	return failure
 }
+
+// setLast sets Last, and the cause in the error's text, to a result of causes.Recent.
+func (e *OutcomeError) setLast(cause error) {
+	e.Last = causes.Bare(cause)
+	causes.Set(e, cause)
+}
+
+// causeLink is an alias, so that a type can embed causes.Link without having an exported field.
+type causeLink = causes.Link
 
 // attemptError turns a node's refusal into an *Error. It returns other errors as they are.
 func attemptError(err error) error {

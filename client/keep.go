@@ -6,6 +6,7 @@ import (
 
 	"fencepost/client/internal/call"
 	"fencepost/client/internal/clock"
+	"fencepost/internal/causes"
 )
 
 // This file has the keeper, which tracks the leases that a client holds. It decides when a lease is due for renewal,
@@ -180,7 +181,8 @@ func (k *keeper) endLease(l *Lease, cause error) {
 
 // lostError returns the error for a loss of the lease for this reason. The caller must hold the keeper's mutex.
 func (l *Lease) lostError(reason string) *LostError {
-	return &LostError{Name: l.Name(), Token: l.Token(), Reason: reason, Last: l.renewal.lastErr}
+	cause := causes.Of(l)
+	return &LostError{Name: l.Name(), Token: l.Token(), Reason: reason, Last: causes.Bare(cause), cause: cause}
 }
 
 // release is the local part of Lease.Release: it ends the lease with ErrReleased, unless it has already ended.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ type Lease struct {
 	lost   chan struct{} // is closed when the lease is lost, but not when it is released
 	writes writes        // the writes in flight under the lease
 	waited time.Duration // how long Acquire took
+
+	causeLink // has the most telling error of the failed renewals since the last success
 
 	cluster     string       // the id of the cluster that granted the lease; empty if the answer did not have it
 	lossWarning *lossWarning // the queued log message about the loss; set before lost is closed; nil if none is logged
@@ -203,6 +206,8 @@ type LostError struct {
 	Reason string // LostDeadline, LostClosed, or one of the cluster's, such as ReasonExpired
 	// Last is the most telling error of the last few renewals, if they failed. errors.Is and errors.As don't see it.
 	Last error
+
+	cause error // Last together with what the other renewals have shown
 }
 
 // Error names the lease, and says why it was lost.
@@ -212,8 +217,8 @@ func (e *LostError) Error() string {
 		why = e.Reason
 	}
 	s := fmt.Sprintf("lease %s (token %d) is lost: %s", e.Name, e.Token, why)
-	if e.Last != nil {
-		s += fmt.Sprintf(" (cause: %v)", e.Last)
+	if cause := cmp.Or(e.cause, e.Last); cause != nil {
+		s += fmt.Sprintf(" (cause: %v)", cause)
 	}
 	return s
 }

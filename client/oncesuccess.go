@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fencepost/client/internal/retry"
+	"fencepost/internal/causes"
 )
 
 // This file records the success of a job that runs once (see once.go). If that write fails, the job may run again,
@@ -116,7 +117,7 @@ func (s *onceSuccess) send(ctx context.Context) (decided bool) {
 		if s.err != nil {
 			// Keep the outcome of the earlier calls, but not their cause, which may be minutes old.
 			if earlier, ok := s.err.(*OutcomeError); ok && failure.Attempts > 1 {
-				earlier.Last = failure.Last
+				earlier.setLast(causes.Of(failure))
 			}
 			return false
 		}

@@ -53,20 +53,22 @@ attempt() {
 }
 
 # note_failure keeps the latest failure of each node. An attempt that was cut short by the limit tells nothing new.
+# The pipes keep the body out of the process list, because a proxy's page may show the auth token. The node's URL loses
+# any user and password.
 note_failure() {
   [ "$status" != 'no answer' ] || [ "$(now)" -lt "$limit" ] || return 0
-  failures=$(printf '%s' "$failures" | jq -c --arg node "$node" --arg status "$status" --arg body "$(printf '%.2000s' "$body")" \
-    'map(select(.node != $node)) + [{$node, $status, $body}]')
+  failure=$(printf '%.2000s' "$body" | jq -Rsc --arg node "${node##*@}" --arg status "$status" '{$node, $status, body: .}')
+  failures=$(printf '%s\n%s' "$failures" "$failure" | jq -c 'input as $new | map(select(.node != $new.node)) + [$new]')
 }
 
 # explain_failures sets status and body to the most telling failure: a node's own answer, else a proxy's, else none.
 # It adds the other nodes that have not answered.
 explain_failures() {
   [ "$failures" != '[]' ] || return 0
-  best=$(printf '%s' "$failures" | jq -c 'max_by([(.body | contains("\"code\":")), .status != "no answer"])')
-  status=$(printf '%s' "$best" | jq -r .status)
-  body=$(printf '%s' "$failures" | jq -j --argjson best "$best" \
-    '$best.body, (.[] | select(.status == "no answer" and . != $best) | "; no answer from \(.node)")')
+  best='max_by([(.body | contains("\"code\":")), .status != "no answer"])'
+  status=$(printf '%s' "$failures" | jq -r "$best | .status")
+  body=$(printf '%s' "$failures" | jq -j "($best)"' as $best | $best.body,
+    (.[] | select(.status == "no answer" and . != $best) | "; no answer from \(.node)")')
 }
 
 # call UNTIL PATH CURL_ARGUMENT... tries one node after the other, until one decides or the time is up.

@@ -131,3 +131,10 @@ func IsSlow(err error) bool {
 	s, ok := errors.AsType[*Summary](err)
 	return ok && s.slow
 }
+
+// TimedOut reports whether the caller's deadline has ended the last attempt, or a timeout is all that is known. err
+// is from [Recent.Err].
+func TimedOut(err error) bool {
+	s, ok := errors.AsType[*Summary](err)
+	return errors.Is(err, context.DeadlineExceeded) || ok && (s.slow || s.timedOut)
+}

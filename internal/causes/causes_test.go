@@ -67,6 +67,16 @@ func TestAnAttemptDoesNotOutdateAnAnswerThatCameMeanwhile(t *testing.T) {
 	}
 }
 
+func TestADeadlineAfterAnAnswerIsStillATimeout(t *testing.T) {
+	var r Recent
+	r.Add(answer("a"))
+	before := TimedOut(r.Err())
+	r.Add(cut("a"))
+	if before || !TimedOut(r.Err()) {
+		t.Errorf("got %t before the deadline, and %t after it", before, TimedOut(r.Err()))
+	}
+}
+
 func TestOldFailuresAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var old, crowded Recent

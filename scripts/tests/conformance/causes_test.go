@@ -109,6 +109,7 @@ func oneNodeDownIsNoOutage(s *scene) {
 	a := s.connect()
 	waiter := a.ask(s.name("job"), time.Hour, forever)
 	s.queue(s.name("job"), 1)
+	time.Sleep(3 * time.Second) // longer than an attempt may take, which a client must not count as an outage
 	first := s.proxy.Seen(acquires)[0].Front
 	s.proxy.Close(first)
 	poll.Eventually(s.TB, "the waiter asks another node", func() bool {
@@ -117,7 +118,7 @@ func oneNodeDownIsNoOutage(s *scene) {
 	s.release(s.name("job"), token)
 	waiter.token()
 	waiter.finish()
-	if a.logged("no node") > 0 {
-		s.timed().Fatal("two nodes answer, but the log says that none does")
+	if a.logged(first.Address) > 0 {
+		s.timed().Fatal("two nodes answer, but the log reports an outage")
 	}
 }

@@ -126,8 +126,8 @@ func TestAShellHolderThatIsCutOffEndsItsWork(t *testing.T) {
 func TestTheShellHolderNamesTheMostTellingCause(t *testing.T) {
 	t.Parallel()
 	_, proxy, env := nodeBehindProxy(t)
-	dead := testtools.DeadURL(t)
-	env = append(env, "FENCEPOST_ENDPOINTS="+proxy.Fronts()[0].URL()+","+dead)
+	dead := strings.TrimPrefix(testtools.DeadURL(t), "http://")
+	env = append(env, "FENCEPOST_ENDPOINTS="+proxy.Fronts()[0].URL()+",http://user:secret@"+dead)
 	proxy.Inject(faultproxy.PathEndsWith("/renew"), faultproxy.Refuse(wire.CodeNoLeader))
 	holder := startHolder(t, env, 20*time.Second, "1", "sleep", "600")
 	wantExit(t, holder, 1, "lost the lease: 503")

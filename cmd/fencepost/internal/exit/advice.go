@@ -1,6 +1,7 @@
 package exit
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -48,12 +49,12 @@ func Advice(cmd *cobra.Command, err error) string {
 		return "Another program uses this port. Stop it, or choose another port: see '" + cmd.CommandPath() + " --help'."
 	case errors.As(err, &explicit) && explicit.pointsToHelp:
 		return fmt.Sprintf("See '%s --help'.", cmd.CommandPath())
-	case errors.As(err, &outcome) && outcome.Unknown && causes.IsSlow(outcome.Last):
+	case errors.As(err, &outcome) && outcome.Unknown && causes.IsSlow(causes.Of(outcome)):
 		return adviceOnSlow + "\n" + adviceOnUnknown(cmd, outcome.Key)
 	case errors.As(err, &outcome) && outcome.Unknown: // the change may have been applied
 		return adviceOnUnknown(cmd, outcome.Key)
 	case errors.As(err, &outcome): // it was definitely not applied
-		return adviceOnUnavailable(outcome.Last)
+		return adviceOnUnavailable(cmp.Or(causes.Of(outcome), outcome.Last))
 	case errors.As(err, &refusal):
 		return adviceOnRefusal(cmd, refusal)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/internal/causes"
 )
 
 // A Timeout is the error for work that has run out of time. A subcommand that restarts or extends the time of --timeout
@@ -38,6 +39,7 @@ func ExplainTimeout(ctx context.Context, err error) error {
 	outcome := &client.OutcomeError{Call: call.Call, Unknown: call.Unknown, Attempts: call.Attempts, Key: call.Key}
 	if !cancelled(call.Last) {
 		outcome.Last = call.Last
+		causes.Set(outcome, causes.Of(call))
 	}
 	before, after, _ := strings.Cut(err.Error(), call.Error()) // what the errors that wrap call have added
 	return fmt.Errorf("%s%w: %w%s", before, timeout, outcome, after)

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/internal/causes"
 )
 
 // This file supervises a running job. It forwards signals, and stops the job with TERM and then KILL if the lease
@@ -52,6 +52,7 @@ type heldLease interface {
 	Deadline() time.Time
 	Lost() <-chan struct{}
 	Err() error
+	causes.Linked // tells why the renewals fail
 }
 
 // A supervisor looks after a command that runs under a lease. It is not safe for concurrent use.
@@ -63,8 +64,7 @@ type supervisor struct {
 	// killAfter is the usual delay between TERM and KILL. termLead is how long before the lease's deadline the job
 	// gets TERM.
 	killAfter, termLead time.Duration
-	messages            io.Writer              // where tell prints
-	renewalFailure      *atomic.Pointer[error] // holds why the recent renewals have failed, or nil
+	messages            io.Writer // where tell prints
 
 	// polls counts the polls of the terminal. waitingPolls counts the consecutive ones at which the command was
 	// waiting for the terminal.
@@ -167,11 +167,11 @@ func (sv *supervisor) run() (status syscall.WaitStatus, lost error) {
 
 // whyNotRenewed returns the cause of the failed renewals in parentheses, or "" if none has failed yet.
 func (sv *supervisor) whyNotRenewed() string {
-	failure := sv.renewalFailure.Load()
+	failure := causes.Of(sv.lease)
 	if failure == nil {
 		return ""
 	}
-	return display.Printable(fmt.Sprintf(" (cause: %v)", *failure))
+	return display.Printable(fmt.Sprintf(" (cause: %v)", failure))
 }
 
 // nextDeadlineCheck returns the time until the lease's deadline should be checked again, or 0 if the job must get

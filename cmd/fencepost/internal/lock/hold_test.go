@@ -5,17 +5,18 @@ package lock
 import (
 	"io"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"fencepost/client"
+	"fencepost/internal/causes"
 )
 
 // sleepyLease is a lease of a minute, whose deadline a test moves as a sleep of the machine would.
 type sleepyLease struct {
+	causes.Link
 	lost chan struct{}
 
 	mu       sync.Mutex // guards deadline
@@ -66,7 +67,6 @@ func TestAfterASleepTheJobGetsTermBeforeKill(t *testing.T) {
 				job := &group{exited: make(chan syscall.WaitStatus)}
 				sent := make(map[syscall.Signal]time.Time)
 				h := &supervisor{lease: lease, group: job, killAfter: 3 * time.Second, termLead: 3 * time.Second, messages: io.Discard}
-				h.renewalFailure = new(atomic.Pointer[error])
 				h.send = func(s syscall.Signal) error {
 					if sent[s].IsZero() {
 						sent[s] = time.Now()

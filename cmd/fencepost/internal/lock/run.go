@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -37,8 +36,6 @@ type lock struct {
 	path    string         // the program's path, as found through PATH
 	signals chan os.Signal // the signals that lock receives; set by catchForwardedSignals
 	renewed chan struct{}  // tells the watcher of each renewal; its buffer holds one value
-	// renewalFailure says why the recent renewals have failed. It is nil after a success.
-	renewalFailure atomic.Pointer[error]
 
 	// These fields are only for a job that runs once.
 	periodOrValue string           // what this run is for, as in FENCEPOST_PERIOD
@@ -60,7 +57,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	// There is no connect timeout, because a standby machine may start before the cluster does.
-	hooks := client.WithHooks(client.Hooks{Renewed: k.reportRenewal, RenewFailed: k.noteFailedRenewal})
+	hooks := client.WithHooks(client.Hooks{Renewed: k.reportRenewal})
 	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(newClientLog(k.Stderr)), hooks)
 	if err != nil {
 		return err
@@ -81,14 +78,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 
 // reportRenewal tells the watcher that the lease's deadline has moved. It never blocks.
 func (k *lock) reportRenewal(*client.Lease) {
-	k.renewalFailure.Store(nil)
 	select {
 	case k.renewed <- struct{}{}:
 	default:
 	}
 }
-
-func (k *lock) noteFailedRenewal(_ *client.Lease, err error) { k.renewalFailure.Store(&err) }
 
 // acquire waits for the lease, and prints a message if that takes long. A signal that asks lock to exit interrupts
 // the wait.
@@ -183,7 +177,6 @@ func (k *lock) runCommand(l *client.Lease, recordSuccess func() error) error {
 	}
 	sv := &supervisor{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, termLead: min(k.KillAfter, k.TTL/TermLeadDivisor)}
 	sv.messages = k.Stderr
-	sv.renewalFailure = &k.renewalFailure
 	status, lost := sv.run()
 	k.setDetails(detailsOfExit(began, k.now(), status))
 	exitedByItself := status.Exited() && lost == nil

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,17 +63,17 @@ func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Cl
 	}
 }
 
-// timedOut reports whether a call has failed with no known cause other than a timeout. The client returns an
+// timedOut reports whether a call has ended by a timeout, so that the cluster may only be slow. The client returns an
 // OutcomeError when it gives up on a call. Its field Last is the most telling error of its attempts, or nil.
 func timedOut(err error) bool {
 	failure, ok := errors.AsType[*client.OutcomeError](err)
-	return ok && (failure.Last == nil || errors.Is(failure.Last, context.DeadlineExceeded) || causes.IsSlow(failure.Last))
+	return ok && (failure.Last == nil || causes.TimedOut(causes.Of(failure)))
 }
 
 // lastFailure returns the most telling error of a call's attempts if that is known, and otherwise err.
 func lastFailure(err error) error {
 	if failure, ok := errors.AsType[*client.OutcomeError](err); ok && failure.Last != nil {
-		return failure.Last
+		return cmp.Or(causes.Of(failure), failure.Last)
 	}
 	return err
 }
