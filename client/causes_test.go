@@ -98,6 +98,20 @@ func TestC28_ANodeThatWorksOutdatesAllFailures(t *testing.T) {
 	}
 }
 
+func TestC28_ACallNamesTheNodesThatOtherCallsCouldNotReach(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes, WithoutRetry())
+		net.set(blackHole, "n1", "n2")
+		net.set(says(noLeader), "n3")
+		var err error
+		for range 3 { // each call asks one node
+			_, err = c.Get(t.Context(), "k")
+		}
+		wantText(t, err, "no_leader", "no answer from n1, n2")
+	})
+}
+
 func TestARefusedDurationIsShownAsItWasGiven(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := newCluster(t)

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// maxNodes limits how many nodes a message names.
+	// maxNodes limits how many failures are kept, and how many further nodes a message names.
 	maxNodes = 8
-	// maxAge is for how long a failure counts as recent. A node that is no longer tried, because it has left the cluster,
+	// MaxAge is for how long a failure counts as recent. A node that is no longer tried, because it has left the cluster,
 	// would otherwise be named for ever.
-	maxAge = time.Minute
+	MaxAge = time.Minute
 )
 
 // A Kind says how much a failure tells about its cause. A greater Kind tells more.
@@ -43,6 +43,9 @@ type Failure struct {
 	Err   error
 	// Slow is true if the node has accepted the connection, and the attempt has then run out of time.
 	Slow bool
+	// Unreached has the nodes that the client knows to give no answer. Its calls take turns at the nodes, so one call may
+	// never get to some of them.
+	Unreached []string
 
 	ended time.Time
 }
@@ -51,12 +54,14 @@ type Failure struct {
 type Recent struct {
 	failures    []Failure // oldest first; none is Interrupted
 	interrupted Failure   // zero unless the last attempt was Interrupted
+	unreached   []string  // as in the last Failure
 }
 
 // Add records an attempt that has just failed. It outdates the node's earlier failure, unless it was Interrupted.
 func (r *Recent) Add(f Failure) {
 	f.ended = time.Now()
-	r.failures = slices.DeleteFunc(r.failures, func(old Failure) bool { return f.ended.Sub(old.ended) > maxAge })
+	r.unreached = f.Unreached[:min(len(f.Unreached), maxNodes)]
+	r.failures = slices.DeleteFunc(r.failures, func(old Failure) bool { return f.ended.Sub(old.ended) > MaxAge })
 	if f.Kind == Interrupted {
 		r.interrupted = f
 		return
@@ -92,6 +97,12 @@ func (r *Recent) Err() error {
 		slow = slow || f.Slow
 		if f.Kind <= NoAnswer && f.Node != best.Node {
 			s.unanswered = append(s.unanswered, f.Node)
+		}
+	}
+	for _, node := range r.unreached {
+		tried := node == r.interrupted.Node || slices.ContainsFunc(r.failures, func(f Failure) bool { return f.Node == node })
+		if !tried {
+			s.unanswered = append(s.unanswered, node)
 		}
 	}
 	s.slow = slow && best.Kind <= NoAnswer

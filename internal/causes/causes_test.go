@@ -42,6 +42,7 @@ func TestC28_TheMostTellingFailureIsNamed(t *testing.T) {
 		{[]Failure{down("a"), cut("b")}, "refused" + deadline, true},
 		{[]Failure{cut("a")}, "context deadline exceeded", true},
 		{[]Failure{cut("a"), down("b")}, "refused", false},
+		{[]Failure{down("c"), {Node: "a", Kind: Answer, Err: errNoLeader, Unreached: []string{"a", "b", "c"}}}, "no leader; no answer from b, c", false},
 		{[]Failure{answer("a"), down("a")}, "refused", false},
 		{[]Failure{answer("a"), answer("b"), silent("b")}, "no leader; no answer from b", false},
 	} {
@@ -81,7 +82,7 @@ func TestOldFailuresAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var old, crowded Recent
 		old.Add(answer("a"))
-		time.Sleep(maxAge + time.Second)
+		time.Sleep(MaxAge + time.Second)
 		old.Add(down("b"))
 		crowded.Add(answer("a"))
 		for i := range maxNodes {

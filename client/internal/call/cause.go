@@ -43,7 +43,8 @@ func (c *Caller) noteFailure(ctx context.Context, loop *retry.Loop, node *endpoi
 
 // describe returns the Failure of an attempt at node that has ended with err.
 func (c *Caller) describe(node *endpoints.Endpoint, began time.Time, err error) causes.Failure {
-	return causes.Failure{Node: c.Nodes.Name(node), Began: began, Kind: kindOf(err), Err: err}
+	unreached := c.Nodes.Unreached(time.Now().Add(-causes.MaxAge))
+	return causes.Failure{Node: c.Nodes.Name(node), Began: began, Kind: kindOf(err), Err: err, Unreached: unreached}
 }
 
 func kindOf(err error) causes.Kind {

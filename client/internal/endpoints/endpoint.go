@@ -43,6 +43,7 @@ type Endpoint struct {
 	pinging     bool          // a background ping is in flight
 	failedPings int           // how many pings in a row have failed
 	pingDue     time.Time     // when to ping it next, to keep its connection open while it is a spare
+	unreachedAt time.Time     // when a call or a poll last got no answer from it; zero if one has got an answer since
 	answeredAt  time.Time     // when it last answered a ping or a call
 }
 
@@ -130,6 +131,7 @@ func (e *Endpoint) closeIdle() {
 
 // markHealthy forgets the endpoint's failures, and ends its penalty.
 func (e *Endpoint) markHealthy() {
+	e.unreachedAt = time.Time{}
 	e.failedAt = time.Time{}
 	e.penalty.Reset()
 	e.avoidUntil = time.Time{}

@@ -83,7 +83,7 @@ func adviceOnUnknown(cmd *cobra.Command, idempotencyKey string) string {
 }
 
 const (
-	adviceOnSlow = "A node was connected, but did not answer in time. If the network or the cluster is slow, raise --timeout."
+	adviceOnSlow = "A node was connected, but did not answer in time. If the network or the cluster is slow, raise --timeout. 'fencepost cluster status' shows if a node hangs."
 	// The Raft port speaks TLS, too, but with its own certificates.
 	adviceOnPort = " Also check that each endpoint has the API's port, and not the Raft port."
 )
@@ -109,6 +109,9 @@ func adviceOnUnavailable(lastErr error) string {
 	var e *client.Error
 	if errors.As(lastErr, &e) && e.Code == wire.CodeNoLeader {
 		return "The nodes that answer have no leader: that takes a majority of the members. 'fencepost cluster status' shows which are down or removed."
+	}
+	if errors.As(lastErr, &e) && e.Code == wire.CodeUnauthenticated { // the client has retried it, as during a rotation
+		return "The nodes no longer accept your auth token: its principal may have been removed, or the token replaced."
 	}
 	if errors.As(lastErr, &e) && e.Code != "" { // only a node's answer has a code
 		return "The nodes answer, but cannot do it now. Try again later; 'fencepost cluster status' shows their state."

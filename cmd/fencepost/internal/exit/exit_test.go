@@ -32,6 +32,7 @@ func TestExplain(t *testing.T) {
 	alert := &net.OpError{Op: "remote error", Err: tls.AlertError(116)}
 	for err, want := range map[error]string{
 		With(9, nil): "^$",
+		&client.OutcomeError{Last: &client.Error{Code: client.CodeUnauthenticated}}:                  "no longer accept your auth token",
 		UsageError(errors.New("bad --auth-token=secret")):                                            `^fencepost: bad --auth-token=\*\*\*\nSee 'get --help'`,
 		&client.OutcomeError{Last: fmt.Errorf("get: %w", alert)}:                                     "does not accept your client certificate.*API's port",
 		&client.OutcomeError{Last: &tls.CertificateVerificationError{Err: errors.New("unknown CA")}}: "--tls-ca.*API's port",
