@@ -68,7 +68,7 @@ func (g *copyGuard) twinOf(mb *member, id raft.ServerID, from raft.ServerAddress
 func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) {
 	p, err := g.probe(g.life.closed, mb, server.ID, server.Address)
 	seen := twinCheck{askedBy: askedBy, ended: time.Now()}
-	if err == nil && p.hasBootID() && p.Boot != askedBy {
+	if err == nil && p.Boot != askedBy {
 		seen.twin = &p
 	}
 	g.witness.mu.Lock()

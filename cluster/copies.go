@@ -127,7 +127,7 @@ func (g *copyGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, quest
 		return nil, errors.New("this node is starting")
 	}
 	var note probeNote
-	_ = json.Unmarshal(question, &note) // older nodes send no note
+	_ = json.Unmarshal(question, &note) // Transport.Identify sends no note
 	switch {
 	case note.Copy == g.boot: // the sender has found this process to be a copy
 		g.markCopy(mb, note.Why[:min(len(note.Why), maxReasonBytes)])
@@ -152,8 +152,8 @@ func (g *copyGuard) probe(ctx context.Context, mb *member, id raft.ServerID, at 
 
 // tellCopy tells process p that it is a copy, with why as the evidence. It reports whether p now abstains.
 func (g *copyGuard) tellCopy(ctx context.Context, mb *member, id raft.ServerID, p process, why string) bool {
-	if p.Copy || !p.hasBootID() { // p knows already, or runs a version too old to describe itself
-		return p.Copy
+	if p.Copy { // p knows already
+		return true
 	}
 	// p.at is the address at which p has answered. The check below makes sure that the same process answers again.
 	answer, err := mb.probe(ctx, id, p.at, probeNote{From: g.boot, Copy: p.Boot, Why: why})
@@ -173,11 +173,6 @@ func (g *copyGuard) yieldsToTwin(ctx context.Context, mb *member) bool {
 	}
 	if g.self(mb).outranks(twin) {
 		g.tellCopy(ctx, mb, id, twin, twinEvidence(raft.ServerAddress(g.cfg.advertiseRaft())))
-		return false
-	}
-	// A twin of an old version does not describe its log, so the claims can't be compared. If this process is in
-	// touch with the leader, the leader has chosen it.
-	if !twin.hasBootID() && mb.inTouch() {
 		return false
 	}
 	g.markCopy(mb, twinEvidence(recorded))

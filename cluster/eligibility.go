@@ -121,7 +121,7 @@ func (e *eligibility) whyHandOver(ctx context.Context, mb *member) string {
 func (e *eligibility) followersHaveMajority(ctx context.Context, mb *member) bool {
 	self := e.identity.get().ID
 	answers := func(id raft.ServerID) bool { return mb.answersHeartbeats(string(id)) }
-	guess := mb.majorityWithout(self, answers) // used if no follower can say, as in older versions
+	guess := mb.majorityWithout(self, answers) // used if no follower can say
 	for _, s := range mb.configuration().Servers {
 		if s.Suffrage != raft.Voter || string(s.ID) == self || !answers(s.ID) {
 			continue

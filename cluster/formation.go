@@ -44,7 +44,7 @@ type PeerStatus struct {
 	// LastContactMS is how long ago the node heard from the leader.
 	LastContactMS int64 `json:"last_contact_ms"`
 	// NoLeaderYet is true if the node has heard from no leader since it started. LastContactMS then counts from
-	// the start. Versions up to 0.11.0 never set it.
+	// the start.
 	NoLeaderYet bool `json:"no_leader_yet,omitempty"`
 	// Unfit is true if the node should not lead: its log can't grow, a certificate has expired, its addresses,
 	// its member list or its clock are wrong, or it is a copy.
@@ -54,17 +54,15 @@ type PeerStatus struct {
 	// Permissions is a digest of the permissions in use, by which nodes are compared. It is "" if there are none.
 	Permissions string `json:"permissions,omitempty"`
 	// Condition reports how much of each limit the node uses, and whether it could reload its permissions and TLS
-	// files. Version 0.1.0 leaves it nil.
+	// files.
 	Condition *Condition `json:"condition,omitempty"`
-	// Boot is a random id that is new at each start, and so tells a node from a copy of it. Versions up to 0.2.0
-	// leave it empty.
+	// Boot is a random id that is new at each start, and so tells a node from a copy of it.
 	Boot string `json:"boot,omitempty"`
 	// Problem describes what is wrong with the node, for Member.Problem.
 	Problem string `json:"problem,omitempty"`
 	// LeaderCheck says whether the node reaches its leader's addresses. It is nil until the node has checked them.
 	LeaderCheck *LeaderCheck `json:"leader_check,omitempty"`
 	// Voters are the ids in Members that have a vote, and RaftAddrs maps all ids in Members to their addresses.
-	// Versions up to 0.4.0 leave both nil.
 	Voters    []string          `json:"voters,omitempty"`
 	RaftAddrs map[string]string `json:"raft_addrs,omitempty"`
 	// FormerClusterID and FormerID are set on a recovered node. They are its cluster id and member id from before

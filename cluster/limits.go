@@ -177,7 +177,7 @@ type ReloadedFile struct {
 	Use      string `json:"use"`                // what the file is for: "permissions", "http" or "raft"
 	Rejected string `json:"rejected,omitempty"` // why the node can't load the file on disk; "" if it has loaded it
 	// Digest is a hash of the TLS files in use, by which 'fencepost init push' sees whether the node has loaded new
-	// ones. Versions up to 0.2.0 leave it empty.
+	// ones.
 	Digest string `json:"digest,omitempty"`
 }
 

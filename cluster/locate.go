@@ -154,8 +154,6 @@ func (k knowledge) whyOutdated(p process) string {
 	isKnown := func(at raft.ServerAddress) bool { return at != "" && at != placeholder }
 	missedMove := isKnown(s.Address) && isKnown(p.Recorded) && p.at != s.Address && p.Recorded != s.Address
 	switch {
-	case !p.hasBootID(): // an old version, which does not report its log
-		return ""
 	case p.Copy:
 		return "it was found to be a copy, and has not caught up since"
 	case p.Log.Index < acknowledged:

@@ -96,7 +96,7 @@ func (ms *membership) proveFollowerAddresses(ctx context.Context, mb *member, se
 		return err
 	}
 	if at == server.Address {
-		return ms.checkSameProcess(ctx, node, status, requester)
+		return checkSameProcess(status, requester)
 	}
 	return ms.awaitCatchUp(ctx, node, status)
 }
@@ -120,20 +120,9 @@ func checkDescribes(status PeerStatus, node *fsmpb.Node) error {
 
 // checkSameProcess checks that one and the same process has answered at the node's API (atAPI) and at its Raft address
 // (atRaft). It refuses a copy that advertises the member's Raft address, but has an API address of its own.
-func (ms *membership) checkSameProcess(ctx context.Context, node *fsmpb.Node, atAPI PeerStatus, atRaft process) error {
+func checkSameProcess(atAPI PeerStatus, atRaft process) error {
 	if atAPI.Boot != atRaft.Boot {
 		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(atRaft.at))
-	}
-	recorded := ms.machine.Member(node.Id).GetHttpAddr()
-	// If the process has a boot id, the comparison above is proof. Without one, there is more to check
-	// only if a recorded API address is about to change.
-	if atRaft.hasBootID() || recorded == "" || recorded == node.HttpAddr {
-		return nil
-	}
-	// Older versions have no boot id. So ask at the recorded API address. If a process with this id answers there,
-	// and does not advertise the new address, it is the original, and node is a copy.
-	if other, err := ms.peers.ask(ctx, ms.cfg.url(recorded)); err == nil && other.ID == node.Id && other.HTTPAddr != node.HttpAddr {
-		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(raft.ServerAddress(recorded)))
 	}
 	return nil
 }

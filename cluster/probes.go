@@ -41,8 +41,7 @@ func (m *member) logEnd() logEnd {
 }
 
 // A process is one running program with a member's id, as it describes itself in answer to a probe. If a data
-// directory was copied, several processes have the same id. Versions up to 0.2.0 report only their advertised
-// address.
+// directory was copied, several processes have the same id.
 type process struct {
 	at         raft.ServerAddress // the address that was probed
 	advertised raft.ServerAddress // the Raft address that the process gives as its own
@@ -53,27 +52,18 @@ type process struct {
 	Copy     bool               `json:"copy,omitempty"`     // the process knows that it is a copy
 
 	// HasMajority says whether the process, a follower that can't reach its leader, reaches a majority without that
-	// leader. It is nil if that is unknown, and in versions up to 0.7.0.
+	// leader. It is nil if that is unknown.
 	HasMajority *bool `json:"has_majority,omitempty"`
 
 	Twin *process `json:"twin,omitempty"` // set if the probe asked for the sender's twin (FindTwin), and one was found
 }
 
-// hasBootID reports whether the process has described itself. Versions up to 0.2.0 leave all exported fields empty.
-func (p process) hasBootID() bool { return p.Boot != "" }
-
-// is reports whether two answers came from the same process. Without boot ids, it compares the advertised
-// addresses.
-func (p process) is(other process) bool {
-	return p.Boot == other.Boot && (p.hasBootID() || p.advertised == other.advertised)
-}
+// is reports whether two answers came from the same process.
+func (p process) is(other process) bool { return p.Boot == other.Boot }
 
 // outranks reports whether p has a better claim to the member's id than other: its log is newer, or the logs are
-// equal and only other is known to be a copy. It returns false if either has not described itself.
+// equal and only other is known to be a copy.
 func (p process) outranks(other process) bool {
-	if !p.hasBootID() || !other.hasBootID() {
-		return false
-	}
 	return p.Log.newerThan(other.Log) || p.Log == other.Log && other.Copy && !p.Copy
 }
 
@@ -108,7 +98,7 @@ func (m *member) probe(ctx context.Context, id raft.ServerID, at raft.ServerAddr
 	case <-ctx.Done():
 		return process{}, ctx.Err()
 	}
-	if err == nil && len(answer) > 0 { // old versions send an empty answer
+	if err == nil {
 		err = json.Unmarshal(answer, &p)
 	}
 	return p, err

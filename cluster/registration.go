@@ -65,8 +65,7 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 	case rg.recorded(mb) && mb.inTouch() && copies.Abstains() == nil:
 		rg.rememberOthers()
 		return nil
-	// A twin with a better claim answers at the recorded address, so this node is a copy. It must not ask, because a
-	// leader of an older version would record it.
+	// A twin with a better claim answers at the recorded address, so this node is a copy, and must not ask.
 	case copies.yieldsToTwin(ctx, mb):
 		return ErrNameInUse
 	case rg.report.Status().IsLeader:

@@ -29,7 +29,7 @@ func (e *shortage) Error() string { return e.text }
 func (e *shortage) Unwrap() error { return &e.quota }
 
 // checkRoom refuses a backup if any member lacks the memory, quota or disk space for it. The error lists every
-// shortage. A member that is down, or too old to report its Room, does not prevent a restore.
+// shortage. A member that is down does not prevent a restore.
 func (rs *restores) checkRoom(ctx context.Context, mb *member, s *backup.Spool) error {
 	own := rs.room()
 	own.DiskFree = nil // skip this node's disk: it was checked during the upload, which now takes some of it
@@ -62,11 +62,11 @@ func (rs *restores) checkRoom(ctx context.Context, mb *member, s *backup.Spool) 
 func (rs *restores) roomOf(ctx context.Context, mb *member, m *fsmpb.Node) *Room {
 	for try := 1; ; try++ {
 		status, err := rs.askPeer(ctx, rs.cfg.url(m.HttpAddr))
-		if err == nil && status.ID == m.Id && status.Condition != nil { // old versions send no Condition
+		if err == nil && status.ID == m.Id && status.Condition != nil {
 			return &status.Condition.Room
 		}
 		if err == nil || try == roomAttempts || !mb.answersHeartbeats(m.Id) {
-			rs.cfg.Logger.Warn("cannot check whether the backup fits on a member: it does not answer, or runs an older version", "name", m.Name, "error", err)
+			rs.cfg.Logger.Warn("cannot check whether the backup fits on a member: it does not answer", "name", m.Name, "error", err)
 			return nil
 		}
 	}

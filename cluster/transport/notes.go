@@ -10,19 +10,17 @@ import (
 // space, as in "10.0.0.1:7101 copy". A note is one of the constants below, a candidate's id (see addressWithID), or the
 // text that nodes exchange in a probe.
 const (
-	// copyNote marks the answers of a node that knows that it is a copy. Older leaders ignore it.
+	// copyNote marks the answers of a node that knows that it is a copy.
 	copyNote = "copy"
 	// overlapNote marks an overlapping append.
 	overlapNote = "overlap"
 )
 
 // orderingAnnouncement is what a follower puts into the address field of its answer to a heartbeat, to announce that it
-// puts overlapping appends in order. Older nodes and copies don't announce that, and get one append at a time.
+// puts overlapping appends in order. Copies don't announce that, and get one append at a time.
 //
 // The value reads as the address "ordered" with the note "overlap". No release uses the address in such an answer, so
-// it is free to carry this word. The note has to be exactly "overlap" for the sake of leaders up to version 0.5.0,
-// which look for that note before they overlap appends. Their overlapping appends repeat the earlier entries, and so
-// need no ordering.
+// it is free to carry this word. Released leaders compare the whole value, so it must not change.
 const orderingAnnouncement = "ordered " + overlapNote
 
 // headerWith returns a header with this node's id and address, and with the note unless that is empty.

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"bytes"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -23,7 +22,7 @@ type Identity interface {
 
 // Probe sends a note to the address at, and checks that the node there has the given id. Unlike other messages, a probe
 // is never redirected to a newer address of that member. Probe returns the address that the node advertises, and the
-// note of its answer. Nodes up to version 0.2.0 answer without a note.
+// note of its answer.
 //
 // A probe is a pre-vote request of term 0, which changes nothing in Raft. Its note follows the address in the header.
 func (t *Transport) Probe(id raft.ServerID, at raft.ServerAddress, note []byte) (advertised raft.ServerAddress, answer []byte, err error) {
@@ -38,11 +37,6 @@ func (t *Transport) Probe(id raft.ServerID, at raft.ServerAddress, note []byte) 
 	}
 	if err := r.checkAnsweredBy(id, at, resp.RPCHeader); err != nil {
 		return "", nil, err
-	}
-	// If a node of version 0.2.0 gets a message whose sender has its own id, it answers with that message's header. The
-	// address and note in such an answer are ours, and not the other node's.
-	if bytes.Equal(resp.Addr, question.Addr) {
-		return at, nil, nil
 	}
 	return r.DecodePeer(resp.Addr), noteOf(resp.RPCHeader), nil // the two parts of the header's address field
 }

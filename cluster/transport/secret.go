@@ -25,8 +25,7 @@ import (
 //
 // While the secret is being replaced, a node has several, which are passed as secrets, oldest first. The listener has
 // to choose one before it has seen a proof. So the dialer's challenge ends with a hint (a short HMAC) for each of its
-// secrets, and the listener chooses the newest secret that both have. Nodes of version 0.1.0 know no hints, and send
-// random bytes in their place. For such a dialer, the listener chooses the oldest secret.
+// secrets, and the listener chooses the newest secret that both have. If no hint fits, it chooses the oldest.
 
 const (
 	challengeBytes = 32

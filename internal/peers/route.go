@@ -33,8 +33,7 @@ const (
 // A Route says where a node sends the requests that only the leader can answer. The zero value means no route.
 //
 // A request takes two hops at most: to a relay, and from there to the leader. The first hop is marked with
-// wire.HeaderRelay, and the hop to the leader with wire.HeaderForwarded. A node of version 0.1.0 ignores HeaderRelay,
-// and forwards the request as it would a client's.
+// wire.HeaderRelay, and the hop to the leader with wire.HeaderForwarded.
 type Route struct {
 	URL    string // where to send the request: to the leader, or to a relay
 	Leader string // the leader's URL
