@@ -39,7 +39,7 @@ type PeerStatus struct {
 	RaftAddr  string   `json:"raft_addr"`
 	HTTPAddr  string   `json:"http_addr"`
 	ClusterID string   `json:"cluster_id"`
-	Members   []string `json:"members"` // the ids in the node's Raft configuration
+	Members   []string `json:"members"` // the ids in the node's Raft configuration; sorted once Raft runs
 	Index     uint64   `json:"index"`   // the public index of the last applied entry
 	// LastContactMS is how long ago the node heard from the leader.
 	LastContactMS int64 `json:"last_contact_ms"`
@@ -62,7 +62,7 @@ type PeerStatus struct {
 	Problem string `json:"problem,omitempty"`
 	// LeaderCheck says whether the node reaches its leader's addresses. It is nil until the node has checked them.
 	LeaderCheck *LeaderCheck `json:"leader_check,omitempty"`
-	// Voters are the ids in Members that have a vote, and RaftAddrs maps all ids in Members to their addresses.
+	// Voters are the ids in Members that have a vote, sorted, and RaftAddrs maps all ids in Members to their addresses.
 	Voters    []string          `json:"voters,omitempty"`
 	RaftAddrs map[string]string `json:"raft_addrs,omitempty"`
 	// FormerClusterID and FormerID are set on a recovered node. They are its cluster id and member id from before

@@ -31,8 +31,8 @@ const otherMembersProblem = "it has caught up, but its member list differs from 
 // A memberList is Raft's configuration as one node has it.
 type memberList struct {
 	ids       []string          // sorted
-	voters    []string          // sorted; nil if unknown
-	addresses map[string]string // Raft addresses by id; nil if unknown
+	voters    []string          // sorted
+	addresses map[string]string // Raft addresses by id
 }
 
 func (m *member) memberList() memberList {
@@ -49,23 +49,14 @@ func (m *member) memberList() memberList {
 	return list
 }
 
-// differs reports whether two lists differ. It ignores the parts that are unknown in either list.
+// differs reports whether two lists differ.
 func (l memberList) differs(other memberList) bool {
-	return !slices.Equal(l.ids, other.ids) ||
-		l.voters != nil && other.voters != nil && !slices.Equal(l.voters, other.voters) ||
-		l.addresses != nil && other.addresses != nil && !maps.Equal(l.addresses, other.addresses)
+	return !slices.Equal(l.ids, other.ids) || !slices.Equal(l.voters, other.voters) || !maps.Equal(l.addresses, other.addresses)
 }
 
-// memberListOf returns the member list of the node at url, from that node's answer. Older versions leave the voters
-// out of the answer, so memberListOf asks for them in a second request. It skips that request if the ids already
-// differ from own, this node's list.
-func (p peerAPI) memberListOf(ctx context.Context, url string, answer PeerStatus, own memberList) memberList {
-	list := memberList{ids: slices.Sorted(slices.Values(answer.Members)), voters: answer.Voters, addresses: answer.RaftAddrs}
-	if list.voters == nil && !list.differs(own) {
-		list.voters, _ = p.Voters(ctx, url) // without an answer, they stay unknown
-	}
-	slices.Sort(list.voters)
-	return list
+// memberListIn returns the member list in a node's answer.
+func memberListIn(answer PeerStatus) memberList {
+	return memberList{ids: answer.Members, voters: answer.Voters, addresses: answer.RaftAddrs}
 }
 
 // listFindings records the nodes whose member list was found to differ from the leader's.
@@ -109,11 +100,9 @@ func (ro *roster) followerListMayDiffer(ctx context.Context, mb *member, url str
 	term := mb.raft.CurrentTerm()
 	own := mb.memberList()
 	last := mb.raft.LastIndex()
-	theirs := ro.peers.memberListOf(ctx, url, answer, own)
+	theirs := memberListIn(answer)
 	if !theirs.differs(own) {
-		if theirs.voters != nil { // only a complete list can clear a finding
-			ro.report.rule.differingLists.clear(answer.ID)
-		}
+		ro.report.rule.differingLists.clear(answer.ID)
 		return false
 	}
 	hasWholeLog := func() bool { return mb.transport.Matched(raft.ServerID(answer.ID), term) >= last }
@@ -126,13 +115,12 @@ func (ro *roster) followerListMayDiffer(ctx context.Context, mb *member, url str
 	if err != nil || again.ID != answer.ID {
 		return true
 	}
-	theirsAgain := ro.peers.memberListOf(ctx, url, again, own)
+	theirsAgain := memberListIn(again)
 	// Record a finding only if neither list, nor the leader, has changed between the two answers.
 	if theirsAgain.differs(own) && !theirsAgain.differs(theirs) && !mb.memberList().differs(own) && mb.leads(term) {
 		ro.report.rule.differingLists.set(answer.ID, own)
 	}
-	// The lists may differ if the second answer is incomplete, or differs from this leader's current list.
-	return theirsAgain.voters == nil || theirsAgain.differs(mb.memberList())
+	return theirsAgain.differs(mb.memberList())
 }
 
 // markDifferingLists marks each member that has a finding as unhealthy and unfit to lead, even if it does not answer
@@ -152,8 +140,8 @@ func (ro *roster) markDifferingLists(mb *member, members []Member) {
 }
 
 // checkOwnMemberList compares this node's member list with its leader's, and returns once they are equal. If they still
-// differ after this node has caught up, it records a finding against itself. This matters under a leader of an
-// older version, which compares no lists, but does not hand over to a follower that reports a problem.
+// differ after this node has caught up, it records a finding against itself. The node then refuses to take
+// over, even from a leader that can't ask for its list, such as one whose certificate has expired.
 func (ro *roster) checkOwnMemberList(ctx context.Context, mb *member) {
 	self := ro.identity.get().ID
 	// Check immediately, and then with pauses that grow by 50 ms up to a second.
@@ -164,7 +152,7 @@ func (ro *roster) checkOwnMemberList(ctx context.Context, mb *member) {
 			continue
 		}
 		own := mb.memberList()
-		leaderList, ok := ro.leadersList(ctx, status, own)
+		leaderList, ok := ro.leadersList(ctx, status)
 		if !ok {
 			continue
 		}
@@ -175,7 +163,7 @@ func (ro *roster) checkOwnMemberList(ctx context.Context, mb *member) {
 		if ro.report.rule.differingLists.has(self, own) || !ro.catchUp(ctx) {
 			continue
 		}
-		again, ok := ro.leadersList(ctx, status, own)
+		again, ok := ro.leadersList(ctx, status)
 		// Record a finding only if neither list, nor the term, has changed while this node caught up.
 		if ok && !again.differs(leaderList) && !mb.memberList().differs(own) && mb.raft.CurrentTerm() == status.Term {
 			ro.report.rule.differingLists.set(self, own)
@@ -184,9 +172,8 @@ func (ro *roster) checkOwnMemberList(ctx context.Context, mb *member) {
 	}
 }
 
-// leadersList asks the leader for its member list. ok is false if the leader does not answer. It is also false if the
-// voters are unknown and the rest equals own, because the lists may then differ or not.
-func (ro *roster) leadersList(ctx context.Context, status Status, own memberList) (list memberList, ok bool) {
+// leadersList asks the leader for its member list. ok is false if the leader does not answer.
+func (ro *roster) leadersList(ctx context.Context, status Status) (list memberList, ok bool) {
 	if status.LeaderURL == "" {
 		return list, false
 	}
@@ -194,8 +181,7 @@ func (ro *roster) leadersList(ctx context.Context, status Status, own memberList
 	if err != nil || answer.ID != status.LeaderID {
 		return list, false
 	}
-	list = ro.peers.memberListOf(ctx, status.LeaderURL, answer, own)
-	return list, list.voters != nil || list.differs(own)
+	return memberListIn(answer), true
 }
 
 // catchUp waits until this follower has all entries that the leader has now, and returns false on a timeout. Some

@@ -44,7 +44,7 @@ func TestP9_ANodeWithAnotherMemberListIsNamedAndGetsNoLeadership(t *testing.T) {
 				setUp := func(s *sim) {
 					s.refuses = func(asks, _ *simNode) error {
 						if node := asks.now.Load(); finder == "leader" && (node == nil || !node.Status().IsLeader) {
-							return errors.New("an older follower does not ask")
+							return errors.New("the follower cannot ask")
 						}
 						return nil
 					}

@@ -182,29 +182,6 @@ func (c *Client) readStatus(ctx context.Context, base string) (Status, error) {
 	return s, nil
 }
 
-// Voters returns the ids of the voters in the member list of the node at the URL base. It reads /v1/cluster, because
-// nodes of every version list the voters there.
-func (c *Client) Voters(ctx context.Context, base string) (ids []string, err error) {
-	// With these options, the node answers from its own state, and doesn't probe the other members.
-	resp, body, err := c.get(ctx, base, "/v1/cluster?consistency=stale", http.Header{wire.HeaderPrefer: {wire.PreferMinimal}})
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answered %s", base, resp.Status)
-	}
-	var view wire.Cluster
-	if err := json.Unmarshal(body, &view); err != nil {
-		return nil, err
-	}
-	for _, n := range view.Nodes {
-		if n.Role == wire.RoleVoter {
-			ids = append(ids, n.ID)
-		}
-	}
-	return ids, nil
-}
-
 // hostOf returns the host:port of a URL, or "" if the URL is invalid.
 func hostOf(base string) string {
 	u, err := url.Parse(base)
