@@ -3,11 +3,8 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -60,23 +57,33 @@ func TestP16_AKeyDeletedByPrefixStaysWithItsLiveOwner(t *testing.T) {
 	})
 }
 
-// Format 3 can't keep the owner, so only the deletions that need it wait for the upgrade.
-func TestP16_BesideAnOlderMemberNoDeletionLosesAnOwner(t *testing.T) {
+// All nodes of an old cluster were stopped for the upgrade, and one has not registered since.
+func TestP14_BesideAStaleRecordNewerCommandsAreRefused(t *testing.T) {
+	inMixedSim(t, 1, func(t *testing.T, s *sim, old int) {
+		l := s.leader()
+		token := l.mustAcquire("db", time.Hour).Token
+		_, forced := l.Release(t.Context(), time.Now(), &fsmpb.Release{Name: "db", Token: token, Forced: true})
+		_, unblock := l.Unblock(t.Context(), time.Now(), &fsmpb.Unblock{Names: []string{"db"}, Request: requestUnder("a")})
+		_, backup := l.RecordBackup(t.Context(), time.Now(), &fsmpb.BackupSaved{Request: requestUnder("b")})
+		for _, err := range []error{forced, unblock, backup} {
+			if older, ok := errors.AsType[*NotUnderstoodError](err); !ok || older.Member != s.servers[old].Addr {
+				t.Errorf("got %v, want a refusal that names the member", err)
+			}
+		}
+		if got := l.neededSince(0); got != 1 {
+			t.Errorf("an entry needs format %d", got)
+		}
+	})
+}
+
+// Format 3 has deletions by prefix, but can't keep the owner.
+func TestP16_BesideAStaleRecordNoDeletionLosesAnOwner(t *testing.T) {
 	inMixedSim(t, 3, func(t *testing.T, s *sim, old int) {
 		l := s.leader()
-		l.putWants("current", l.mustAcquire("jobs", time.Hour).Token, fsmpb.Code_CODE_OK)
-		first, err := l.deletePrefix("current", 0, "first")
-		if err != nil || first.Deletion.GetKeys() != 1 {
-			t.Fatalf("a key that its owner's token has written: got %v, %v, want it deleted", first, err)
-		}
-
 		owner := l.putAndAcquireAgain("current2", "db")
-		_, err = l.deletePrefix("current", 0, "second")
-		if older, ok := errors.AsType[*NotUnderstoodError](err); !ok || older.Member != s.servers[old].Addr || !strings.Contains(err.Error(), `"db"`) {
-			t.Fatalf("got %v, want a refusal that names the member and the lease", err)
-		}
-		if again, err := l.deletePrefix("current", 0, "first"); err != nil || !proto.Equal(again, first) {
-			t.Errorf("a retry got %v, %v, want %v", again, err, first)
+		_, err := l.deletePrefix("current", 0, "second")
+		if older, ok := errors.AsType[*NotUnderstoodError](err); !ok || older.Member != s.servers[old].Addr {
+			t.Fatalf("got %v, want a refusal that names the member", err)
 		}
 
 		s.announce(old, fsm.Understands)
@@ -87,22 +94,6 @@ func TestP16_BesideAnOlderMemberNoDeletionLosesAnOwner(t *testing.T) {
 		l.putWants("current2", l.mustAcquire("other", time.Hour).Token, fsmpb.Code_CODE_WRONG_LEASE)
 		l.putWants("current2", owner, fsmpb.Code_CODE_OK)
 		s.sameEverywhere()
-	})
-}
-
-func TestP14_UpkeepBesideAnOlderMemberUsesItsFormat(t *testing.T) {
-	inMixedSim(t, 3, func(t *testing.T, s *sim, _ int) {
-		l := s.leader()
-		from := l.Status().Index
-		if _, err := l.Unblock(t.Context(), time.Now(), &fsmpb.Unblock{Names: []string{"db"}, Principal: "ops", Request: requestUnder("a"), More: true}); err != nil {
-			t.Error(err)
-		}
-		if _, err := l.RecordBackup(t.Context(), time.Now(), &fsmpb.BackupSaved{Principal: "ops", Request: requestUnder("b")}); err != nil {
-			t.Error(err)
-		}
-		if got := l.neededSince(from); got != 3 {
-			t.Errorf("the entries need format %d, want 3", got)
-		}
 	})
 }
 

@@ -60,44 +60,49 @@ func TestP14_TheFormatIsRecordedAfterTheLastUpgrade(t *testing.T) {
 }
 
 func TestP14_ANodeOlderThanTheFormatInUseIsRefused(t *testing.T) {
-	for _, inUse := range []uint32{3, fsm.Understands} {
-		inMixedSim(t, inUse, func(t *testing.T, s *sim, old int) {
-			l := s.leader()
-			from := l.Status().Index
-			if inUse == fsm.Understands {
-				from = 0 // the entry that has recorded the format stops the old member
+	inSim(t, func(t *testing.T, s *sim) {
+		l := s.leader()
+		old := s.followers(l)[0]
+		member := old.recordAs(1)
+		wiped := old.recordAs(1)
+		wiped.Id = "wiped"
+		stranger := &fsmpb.Node{Name: "n4", Id: "id4", RaftAddr: "n4", HttpAddr: "n4:80", Voter: true, Understands: 1}
+		old.crash()
+		time.Sleep(5 * time.Second)
+		for _, err := range []error{l.Join(t.Context(), stranger), l.Join(t.Context(), wiped), l.Correct(t.Context(), member)} {
+			if !errors.Is(err, ErrNotEligible) {
+				t.Errorf("got %v, want a refusal", err)
 			}
-			member := s.nodes[old].recordAs(1)
-			wiped := s.nodes[old].recordAs(1)
-			wiped.Id = "wiped"
-			stranger := &fsmpb.Node{Name: "n4", Id: "id4", RaftAddr: "n4", HttpAddr: "n4:80", Voter: true, Understands: 1}
-			s.nodes[old].crash()
-			time.Sleep(5 * time.Second)
-			for _, err := range []error{l.Join(t.Context(), stranger), l.Join(t.Context(), wiped), l.Correct(t.Context(), member)} {
-				if !errors.Is(err, ErrNotEligible) {
-					t.Errorf("format %d: got %v, want a refusal", inUse, err)
-				}
-			}
-			if !l.AllUnderstand(inUse) || len(l.machine.Members()) != 3 || l.machine.Member(member.Id) == nil {
-				t.Errorf("format %d: the members have changed to %v", inUse, l.machine.Members())
-			}
-			if got := l.neededSince(from); got != inUse {
-				t.Errorf("the old member would exit at an entry of format %d, but the log has only format %d", inUse, got)
-			}
-			if got := strings.Join(l.Problems(), "\n"); !strings.Contains(got, "n4 is refused") {
-				t.Errorf("format %d: the status says %q", inUse, got)
-			}
+		}
+		if !l.AllUnderstand(fsm.Understands) || len(l.machine.Members()) != 3 || l.machine.Member(member.Id) == nil {
+			t.Errorf("the members have changed to %v", l.machine.Members())
+		}
+		if got := l.neededSince(0); got != fsm.Understands {
+			t.Errorf("the old member would not exit: the log has only format %d", got)
+		}
+		if got := strings.Join(l.Problems(), "\n"); !strings.Contains(got, "n4 is refused") {
+			t.Errorf("the status says %q", got)
+		}
 
-			// The member has exited, and asks no more.
-			time.Sleep(time.Minute)
-			if got := l.Problems(); len(got) != 1 || !strings.HasPrefix(got[0], member.Name+" is refused") || !strings.Contains(got[0], "Install") {
-				t.Errorf("format %d: a minute later the status says %q", inUse, got)
-			}
-			s.nodes[old].restart()
-			time.Sleep(time.Minute)
-			if got := l.Problems(); len(got) != 0 {
-				t.Errorf("format %d: after its upgrade the status says %q", inUse, got)
-			}
-		})
-	}
+		// The member has exited, and asks no more.
+		time.Sleep(time.Minute)
+		if got := l.Problems(); len(got) != 1 || !strings.HasPrefix(got[0], member.Name+" is refused") || !strings.Contains(got[0], "Install") {
+			t.Errorf("a minute later the status says %q", got)
+		}
+		old.restart()
+		time.Sleep(time.Minute)
+		if got := l.Problems(); len(got) != 0 {
+			t.Errorf("after its upgrade the status says %q", got)
+		}
+	})
+}
+
+func TestAFounderWithoutARecordHoldsNoCommandBack(t *testing.T) {
+	inBootingSim(t, func(*sim) {}, func(t *testing.T, s *sim) {
+		s.nodes[2].crash()
+		l := s.leader()
+		if _, err := l.deletePrefix("k", 0, "once"); err != nil || l.machine.Member(s.nodes[2].id) != nil {
+			t.Errorf("got %v, with the members %v", err, l.machine.Members())
+		}
+	})
 }

@@ -70,26 +70,9 @@ func (ms *membership) checkFormat(ctx context.Context, node *fsmpb.Node) error {
 	refusal := &tooOldError{version: node.Version, understands: node.Understands, format: format}
 	ms.tooOld.add(node, refusal)
 	if _, isMember := mb.server(node.Id); isMember {
-		ms.stopOlderNodes(ctx, format)
+		ms.recordFormat(ctx) // the member exits at that entry
 	}
 	return refusal
-}
-
-// stopOlderNodes makes sure that the log has an entry at which nodes exit that don't understand format. The entry
-// changes no data. Usually it is the one that records the format.
-func (ms *membership) stopOlderNodes(ctx context.Context, format uint32) {
-	if recorded := ms.recordFormat(ctx); recorded {
-		return
-	}
-	if format < fsm.SinceLargeStates { // too old for the fallback below
-		return
-	}
-	// The command that records a format itself needs format 4, so it can't be used while a member is older. Propose
-	// an Unblock of no lease names instead. It does nothing, but nodes below format 3 exit at it.
-	c := &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: &fsmpb.Unblock{}}}
-	if _, err := ms.propose(ctx, time.Now(), c); err != nil {
-		ms.cfg.Logger.Debug("stopping a node that is too old failed; it will ask again", "error", err)
-	}
 }
 
 // tooOldError refuses a node that doesn't understand the cluster's log format.

@@ -187,8 +187,6 @@ func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release
 		}
 		hasWaiters = s.QueueLength(c.Name) > 0
 	})
-	// Forced only tells the history that the release was forced. Drop it if a member is too old for it.
-	c.Forced = c.Forced && n.proposer.allUnderstand(fsm.SinceForcedRelease)
 	command := &fsmpb.Command{Op: &fsmpb.Command_Release{Release: c}}
 	if hasWaiters || !n.proposer.allUnderstand(fsm.SinceSharedReleases) {
 		return n.proposer.propose(ctx, received, command)

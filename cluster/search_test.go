@@ -152,7 +152,9 @@ func TestP1_AVoteDoesNotPassToTheCandidatesSuccessorAtItsAddress(t *testing.T) {
 			for {
 				select {
 				case probe := <-candidates.Consumer():
-					probe.Respond(&raft.RequestPreVoteResponse{RPCHeader: *there.Load()}, nil)
+					answer := *there.Load()
+					answer.Addr = []byte(`a {"boot":"1"}`) // its address, and its description
+					probe.Respond(&raft.RequestPreVoteResponse{RPCHeader: answer}, nil)
 				case <-t.Context().Done():
 					return
 				}

@@ -14,6 +14,13 @@ import (
 // understand. So each member announces in its record the newest log format that it understands, and the leader
 // proposes only commands that all members understand.
 
+// baseFormat is the log format that a member without a record counts as understanding, such as a founder that has not
+// registered yet. Every release that may share a cluster with this one understands it.
+//
+// A record can show a lower format: if all nodes of an old cluster were stopped for the upgrade, each record is stale
+// until its member has registered again. Meanwhile, a command that needs more is refused.
+const baseFormat = 4
+
 // NotUnderstoodError means that a command was not proposed, because a member runs an older version, and would
 // have to exit at that command. Nothing has changed.
 type NotUnderstoodError struct {
@@ -38,9 +45,6 @@ func ownSchema() schema { return schema{fsm.Understands, fsm.Needs} }
 // *NotUnderstoodError. If an older node joins between this check and the command's entry, it exits at that entry.
 // That is safe, because it never applies the entry wrongly, and it tells its operator why (P14).
 func (pr *proposer) understoodByAll(mb *member, c *fsmpb.Command) error {
-	if pr.schema.newest == 1 {
-		return nil // every member understands the first format
-	}
 	name, lowest := oldestMember(pr.machine, mb)
 	if lowest >= pr.schema.newest {
 		return nil
@@ -64,8 +68,8 @@ func (pr *proposer) allUnderstand(version uint32) bool {
 }
 
 // oldestMember returns the member that understands the lowest log format, and that format. It includes members
-// that are only in Raft's configuration, and names those by their id. A member that has announced no format
-// counts as understanding format 1.
+// that are only in Raft's configuration, and names those by their id. A record without a format counts as
+// format 1.
 func oldestMember(state *machine.Machine, mb *member) (name string, lowest uint32) {
 	lowest = math.MaxUint32
 	consider := func(memberName string, understands uint32) {
@@ -79,7 +83,7 @@ func oldestMember(state *machine.Machine, mb *member) (name string, lowest uint3
 	}
 	for _, s := range mb.configuration().Servers {
 		if !slices.ContainsFunc(members, func(m *fsmpb.Node) bool { return m.Id == string(s.ID) }) {
-			consider(string(s.ID), 1)
+			consider(string(s.ID), baseFormat)
 		}
 	}
 	return name, lowest

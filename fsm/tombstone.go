@@ -38,12 +38,5 @@ func (s *State) newerOwnerToken(k *Key) uint64 {
 	return token
 }
 
-// LosesOwner reports whether deleting k by prefix could remove its tombstone too early, so that the key loses its owner
-// while the owner can still write. That is possible only until the cluster has recorded log format 4, which enables
-// keepTombstoneOwner.
-func (s *State) LosesOwner(k *Key) bool {
-	return s.format < SinceUseFormat && s.newerOwnerToken(k) != 0
-}
-
 // removalFloor returns the value that the floor must reach before the tombstone may be removed.
 func (k *Key) removalFloor() uint64 { return max(k.Watermark, k.ownerToken) }

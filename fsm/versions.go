@@ -17,8 +17,8 @@ import (
 // how to add a format.
 const Understands = 4
 
-// The log formats that introduced optional features. While any member supports only an older format, the leader works
-// without the feature.
+// The log formats that introduced each feature. While a member supports only an older format, the leader works without
+// lanes and shared releases, and refuses the rest.
 const (
 	SinceLanes          = 2 // lanes, which Command.OpenLanes enables
 	SinceSharedReleases = 2 // several releases in one entry (fsmpb.Releases)
@@ -29,13 +29,9 @@ const (
 	SinceUseFormat = 4
 )
 
-// sinceUnblock is the log format that introduced fsmpb.Unblock. While any member supports only an older format, the
-// leader refuses that command.
-const sinceUnblock = 3
-
-// The log formats that introduced the commands DeletePrefix and BackupSaved. While any member supports only an older
-// format, the leader refuses these commands too.
+// The log formats that introduced the commands Unblock, DeletePrefix and BackupSaved.
 const (
+	sinceUnblock      = 3
 	sinceDeletePrefix = 3
 	sinceBackupSaved  = 3
 )
