@@ -100,7 +100,7 @@
 //
 //	upgrade.go           which commands all members understand
 //	logformat.go         keeping out nodes that are older than the cluster's log format
-//	oldnodes.go          reporting the nodes that were refused as too old
+//	oldnodes.go          refusing to start beside an old node; reporting the nodes that were refused as too old
 //
 // Requests:
 //

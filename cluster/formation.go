@@ -248,7 +248,7 @@ func (rg *registrar) PeerURLs() []string {
 	if rg.identity.get().ClusterID == "" || rg.life.stopped() || rg.life.closing.Load() {
 		return nil
 	}
-	urls := rg.rememberedURLs()
+	urls := rg.cfg.rememberedURLs(rg.identity.get())
 	for _, m := range rg.machine.Members() {
 		urls = append(urls, rg.cfg.url(m.HttpAddr))
 	}
@@ -259,11 +259,10 @@ func (rg *registrar) PeerURLs() []string {
 	return slices.DeleteFunc(slices.Compact(urls), func(url string) bool { return url == rg.cfg.httpURL() })
 }
 
-// rememberedURLs returns the configured peers, followed by the members' URLs that are stored in the data
-// directory.
-func (rg *registrar) rememberedURLs() []string {
-	urls := slices.Clone(rg.cfg.Peers)
-	for _, url := range rg.cfg.knownURLs(rg.identity.get()) {
+// rememberedURLs returns the configured peers, followed by the members' URLs that are stored in id.
+func (c *Config) rememberedURLs(id datadir.Identity) []string {
+	urls := slices.Clone(c.Peers)
+	for _, url := range c.knownURLs(id) {
 		if !slices.Contains(urls, url) {
 			urls = append(urls, url)
 		}
@@ -284,7 +283,7 @@ func (c *Config) knownURLs(id datadir.Identity) (urls []string) {
 // members in that order, until one succeeds. A follower forwards the request to the leader, or answers that it
 // can't. The error is ErrRemoved if this node was a member, and has been removed.
 func (rg *registrar) askToJoin(ctx context.Context) error {
-	urls, leader := rg.rememberedURLs(), rg.report.Status().LeaderURL
+	urls, leader := rg.cfg.rememberedURLs(rg.identity.get()), rg.report.Status().LeaderURL
 	if leader != "" { // the remembered URLs may all be outdated
 		urls = slices.Insert(slices.DeleteFunc(urls, func(url string) bool { return url == leader }), 0, leader)
 	}

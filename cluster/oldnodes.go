@@ -1,14 +1,20 @@
 package cluster
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/datadir"
 	"fencepost/fsm/fsmpb"
+	"fencepost/internal/peers"
 )
 
 const (
@@ -73,4 +79,41 @@ func (t *tooOldNodes) problems(mb *member) (problems []string) {
 		}
 	}
 	return problems
+}
+
+// versionCheckTimeout is how long a silent peer can delay a start.
+const versionCheckTimeout = time.Second
+
+// CheckPeerVersions returns an error if a member of this node's cluster is running version 0.5.0 or older, with which
+// this version can't work safely. Call it before Open. It asks the configured peers, and the members that the data
+// directory remembers. It changes no file, and ignores a peer that does not answer.
+func CheckPeerVersions(ctx context.Context, cfg Config) error {
+	id, _ := datadir.ReadIdentity(cfg.DataDir) // a new node has none, and Open reports a damaged one
+	client := peers.NewClient(peers.NewTransport(cfg.HTTPTLS, versionCheckTimeout), cfg.HTTPTLS, cfg.SignRequest, versionCheckTimeout)
+	defer client.CloseIdleConnections()
+	urls := cfg.rememberedURLs(id)
+	refusals := make([]error, len(urls))
+	var asking sync.WaitGroup
+	for i, url := range urls {
+		asking.Go(func() { refusals[i] = checkPeerVersion(ctx, client, url, id.ClusterID) })
+	}
+	asking.Wait()
+	return cmp.Or(refusals...)
+}
+
+// checkPeerVersion is CheckPeerVersions for the node at url. clusterID is "" if this node has no cluster yet.
+func checkPeerVersion(ctx context.Context, client *peers.Client, url, clusterID string) error {
+	list, name, err := client.ListMembers(ctx, url)
+	if err != nil || clusterID != "" && list.ClusterID != clusterID {
+		return nil
+	}
+	tooOld := regexp.MustCompile(`^v?0\.[0-5]\.`)
+	for _, node := range list.Nodes {
+		if node.Name == name && tooOld.MatchString(node.Version) { // the other rows are only stored records
+			return fmt.Errorf("node %.64s at %s runs version %.64s, which is too old to share a cluster with this one. Nothing was changed. "+
+				"Upgrade the nodes to 0.13.0 first, one at a time. Or stop all nodes, and then start them on this version. See docs/operations/upgrades.md",
+				name, url, node.Version)
+		}
+	}
+	return nil
 }

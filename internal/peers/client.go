@@ -182,6 +182,21 @@ func (c *Client) readStatus(ctx context.Context, base string) (Status, error) {
 	return s, nil
 }
 
+// ListMembers returns the members as the node at the URL base knows them, and that node's name. Nodes of every version
+// answer it, and show the version that they run in their own row.
+func (c *Client) ListMembers(ctx context.Context, base string) (list wire.Cluster, name string, err error) {
+	// With these options, the node answers from its own state, and doesn't probe the other members.
+	resp, body, err := c.get(ctx, base, "/v1/cluster?consistency=stale", http.Header{wire.HeaderPrefer: {wire.PreferMinimal}})
+	if err != nil {
+		return list, "", err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return list, "", fmt.Errorf("%s answered %s", base, resp.Status)
+	}
+	err = json.Unmarshal(body, &list)
+	return list, resp.Header.Get(wire.HeaderNode), err
+}
+
 // hostOf returns the host:port of a URL, or "" if the URL is invalid.
 func hostOf(base string) string {
 	u, err := url.Parse(base)

@@ -82,6 +82,10 @@ func Run(ctx context.Context, c Config, writer *logwriter.Writer) error {
 	if err := c.checkJoinOnly(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
+	// This comes before the node listens. Otherwise nodes that start together would wait for each other's answers.
+	if err := cluster.CheckPeerVersions(ctx, c.Node); err != nil {
+		return err
+	}
 	go reloadOnHangup(ctx, c.Hangups, log, c.reloaders(permissions))
 	if c.PprofAddr != "" {
 		stop, err := serveProfiles(c.PprofAddr)
