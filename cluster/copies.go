@@ -34,9 +34,6 @@ type copyGuard struct {
 	notices  *notices // short-lived warnings about members, for the status
 	boot     string   // this process's boot id: random, and new at each start, so it tells twins apart
 	witness  witness  // the results of looking for other members' twins, at their request (clones.go)
-	// hasMajority reports whether this follower reaches a majority without the leader, or nil if that is unknown. Its
-	// result is included in the answers to probes.
-	hasMajority func() *bool
 
 	// storing is a lock, held while evidence is changed and saved. It is a channel, because waiting for a mutex would
 	// stop the simulator's fake clock.
@@ -121,7 +118,8 @@ func (g *copyGuard) self(mb *member) process {
 //   - From is the sender's boot id.
 //   - Copy, if set, is the boot id of a process that the sender has found to be a copy. Why is the evidence.
 //   - FindTwin asks this node to look for a twin of the sender (clones.go).
-func (g *copyGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, question []byte) ([]byte, error) {
+func (e electionGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, question []byte) ([]byte, error) {
+	g := e.copyGuard
 	mb := g.life.member.Load()
 	if mb == nil {
 		return nil, errors.New("this node is starting")
@@ -135,7 +133,7 @@ func (g *copyGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, quest
 		g.notices.set(string(id), copyNotice(from))
 	}
 	answer := g.self(mb)
-	answer.HasMajority = g.hasMajority()
+	answer.HasMajority = e.monitor.HasMajority()
 	if note.FindTwin {
 		answer.Twin = g.twinOf(mb, id, from, note.From)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/election"
+	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/storage"
 	"fencepost/internal/noroom"
 	"fencepost/internal/peers"
@@ -43,6 +44,7 @@ type eligibility struct {
 	cfg       *Config
 	identity  *identity
 	life      *lifecycle
+	machine   *machine.Machine
 	addresses *addresses     // whether the leader refuses to record this node's addresses
 	copies    *copyGuard     // whether this node is a copy; also sends probes
 	monitor   *peers.Monitor // whether the followers reach this node while it leads
@@ -51,7 +53,6 @@ type eligibility struct {
 
 	differingLists listFindings            // nodes whose member list differs from the leader's
 	appendError    atomic.Pointer[error]   // the error of the last append to the log; nil if it succeeded
-	appliedTerm    atomic.Uint64           // the term of the last applied command
 	candidacyTerm  atomic.Uint64           // the last term in which this node asked for votes
 	deposedTerm    atomic.Uint64           // the last term in which this node led, and a follower answered with a later term
 	unreached      atomic.Bool             // no follower reached this node when it last failed, and no vote request has arrived since
@@ -172,7 +173,7 @@ func (e *eligibility) electionFacts(mb *member) electionFacts {
 		sinceFailed:   time.Since(failed.at),
 		isCandidate:   mb.raft.State() == raft.Candidate,
 		currentTerm:   mb.raft.CurrentTerm(),
-		appliedTerm:   e.appliedTerm.Load(),
+		appliedTerm:   e.machine.AppliedTerm.Load(),
 		candidacyTerm: e.candidacyTerm.Load(),
 		idle:          mb.backoff.Idle(), // no leader and no new term for so long that nobody else seems able to win
 		unreached:     e.unreached.Load(),

@@ -93,20 +93,20 @@ func (j firstJump) makeIfDue(ctx context.Context, mb *member, term uint64) error
 //
 // After a restart, the state is empty until the log is replayed, and so looks like a new cluster's. So there is no
 // problem until the node has caught up.
-func (rp *reporter) clockProblem() string {
-	_, err := rp.firstJump.readClock()
-	if err == nil || !rp.caughtUp() || !rp.firstJump.due() {
+func (f *facts) clockProblem() string {
+	_, err := f.firstJump.readClock()
+	if err == nil || !f.caughtUp() || !f.firstJump.due() {
 		return ""
 	}
 	return err.Error()
 }
 
 // logClockProblem logs clockProblem until ctx is done, or the first jump is no longer due.
-func (rp *reporter) logClockProblem(ctx context.Context) {
+func (f *facts) logClockProblem(ctx context.Context) {
 	var log problemLog
-	for rp.firstJump.due() && await.Sleep(ctx, problemsCheckEvery) {
-		if problem := rp.clockProblem(); problem != "" && log.due([]string{problem}) {
-			rp.cfg.Logger.Error("this node cannot lead a new cluster", "problem", problem)
+	for f.firstJump.due() && await.Sleep(ctx, problemsCheckEvery) {
+		if problem := f.clockProblem(); problem != "" && log.due([]string{problem}) {
+			f.cfg.Logger.Error("this node cannot lead a new cluster", "problem", problem)
 		}
 	}
 }

@@ -242,21 +242,21 @@ func (rg *registrar) findClusterOnce(ctx context.Context) (id datadir.Identity, 
 
 // PeerURLs returns the URLs of the other nodes' APIs, as far as this node knows them. It returns nil if this node
 // has no cluster, or has stopped or is stopping.
-func (n *Node) PeerURLs() []string { return n.registrar.PeerURLs() }
+func (n *Node) PeerURLs() []string { return n.report.PeerURLs() }
 
-func (rg *registrar) PeerURLs() []string {
-	if rg.identity.get().ClusterID == "" || rg.life.stopped() || rg.life.closing.Load() {
+func (f *facts) PeerURLs() []string {
+	if f.identity.get().ClusterID == "" || f.life.stopped() || f.life.closing.Load() {
 		return nil
 	}
-	urls := rg.cfg.rememberedURLs(rg.identity.get())
-	for _, m := range rg.machine.Members() {
-		urls = append(urls, rg.cfg.url(m.HttpAddr))
+	urls := f.cfg.rememberedURLs(f.identity.get())
+	for _, m := range f.machine.Members() {
+		urls = append(urls, f.cfg.url(m.HttpAddr))
 	}
 	for i, url := range urls {
 		urls[i] = strings.TrimSuffix(url, "/")
 	}
 	slices.Sort(urls)
-	return slices.DeleteFunc(slices.Compact(urls), func(url string) bool { return url == rg.cfg.httpURL() })
+	return slices.DeleteFunc(slices.Compact(urls), func(url string) bool { return url == f.cfg.httpURL() })
 }
 
 // rememberedURLs returns the configured peers, followed by the members' URLs that are stored in id.

@@ -51,7 +51,7 @@ type leaderWork struct {
 	lead            *leadership
 	rule            *eligibility
 	proposer        *proposer
-	firstJump       firstJump
+	facts           *facts
 	waits           *waits.Waits                   // tracks the acquires in progress, and cancels abandoned ones
 	maintainMembers func(context.Context, *member) // the loop that finishes removals and promotions of members
 
@@ -99,7 +99,7 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 	w.waits.Begin()
 	var wg sync.WaitGroup
 	wg.Go(func() { w.maintainMembers(ctx, mb) })
-	wg.Go(func() { w.waits.CancelAbandoned(ctx) })
+	wg.Go(func() { w.waits.CancelAbandoned(ctx, w.proposer.log()) })
 	w.keepTime(ctx, mb, pauses)
 	wg.Wait()
 }
@@ -113,7 +113,7 @@ func (w *leaderWork) becomeReady(ctx context.Context, mb *member) bool {
 		return false
 	}
 	// Each barrier is a log entry, so don't retry one until the first jump can succeed.
-	w.awaitsWallClock.Store(w.rule.clockProblem() != "")
+	w.awaitsWallClock.Store(w.facts.clockProblem() != "")
 	if w.awaitsWallClock.Load() {
 		return false
 	}
@@ -121,7 +121,7 @@ func (w *leaderWork) becomeReady(ctx context.Context, mb *member) bool {
 	if err != nil || mb.raft.CurrentTerm() != term {
 		return false
 	}
-	if err := w.firstJump.makeIfDue(ctx, mb, term); err != nil {
+	if err := w.facts.firstJump.makeIfDue(ctx, mb, term); err != nil {
 		return false
 	}
 	if r := w.lead.clockReading.Load(); r == nil || r.Term != term { // the clock was not started in this term yet

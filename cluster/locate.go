@@ -259,6 +259,7 @@ func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, don
 type electionGuard struct {
 	*copyGuard
 	*locator
+	monitor *peers.Monitor // tells whether this follower reaches a majority without its leader, for the answers to probes
 }
 
 // speaksAt returns nil if the speaker is the process that advertises this address, and otherwise the reason why

@@ -119,31 +119,39 @@ func Open(cfg Config) (*Node, error) {
 }
 
 // newNode creates a node and wires its parts, but starts nothing. The node calls the other nodes' APIs through
-// network.
+// network. Each part gets only parts that were created before it.
 func newNode(settings Config, network http.RoundTripper) *Node {
 	settings.Logger = logpace.New(settings.Logger)
 	n := &Node{cfg: settings.withFittedTimeouts(), metrics: newMetrics(), identity: &identity{}, life: &lifecycle{}}
-	cfg, id, life := &n.cfg, n.identity, n.life
-	life.closed, n.close = context.WithCancel(context.Background())
-	life.serving, life.stopServing = context.WithCancel(life.closed)
+	n.life.closed, n.close = context.WithCancel(context.Background())
+	n.life.serving, n.life.stopServing = context.WithCancel(n.life.closed)
 	n.closeOnce = sync.OnceValue(n.shutDown)
+	n.createRequestParts()
+	n.createMembershipParts(network)
+	n.restores = &restores{
+		cfg: &n.cfg, identity: n.identity, life: n.life, machine: n.machine, lead: n.lead, propose: n.proposer.propose, room: n.quotas.room, askPeer: n.peers.ask,
+		backups: make(chan struct{}, backupsAtOnce),
+	}
+	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages), n.machine.LeaseTimes)
+	return n
+}
+
+// createRequestParts creates the state machine, and the parts that serve clients' requests.
+func (n *Node) createRequestParts() {
+	cfg, life := &n.cfg, n.life
 	lead := newLeadership(life, cfg.LeaderLease)
-	// waiting is set below, because it needs the state machine and the proposer, which both call it.
-	var waiting *waits.Waits
+	waiting := waits.New(cfg.WaiterGrace)
 	// The state machine calls this function as it applies each command, and learns from the result whether this node
 	// leads in the command's term. grant is set if the command granted a lease to a request with an idempotency key.
 	// The leader notes such a grant, so that it can cancel it if no client receives it.
 	m := machine.New(func(term uint64, grant *machine.Grant) bool {
-		n.rule.appliedTerm.Store(term)
 		led := lead.committed(term) // on the leader, this also keeps the cluster clock going
 		if led && grant != nil {
 			waiting.NoteGrant(grant.Cancel, grant.Token, grant.Waited)
 		}
 		return led
 	}, cfg.fatal, feed.New(cfg.WatchHistory, cfg.MaxWatchers), n.newHistory())
-	p := &proposer{cfg: cfg, life: life, machine: m, lead: lead, gate: gate.New(gate.Slots), schema: ownSchema(), commitSeconds: n.metrics.commit}
-	waiting = waits.New(cfg.WaiterGrace, m.View, p.submit)
-	p.noteDecisions = waiting.NoteDecisions
+	p := &proposer{cfg: cfg, life: life, machine: m, lead: lead, gate: gate.New(gate.Slots), schema: ownSchema(), waits: waiting, commitSeconds: n.metrics.commit}
 	n.machine, n.lead, n.proposer, n.waits = m, lead, p, waiting
 
 	// The first argument is the batcher's priority at the gate. Renewals share the highest one with the leader's
@@ -154,42 +162,38 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.reader = &reader{life: life, machine: m, lead: lead, timeout: cfg.peerTimeout()}
 	n.mirrors = mirror.NewSource(m, mirror.PieceItems)
 	n.quotas = &quotas{cfg: cfg, machine: m}
+}
+
+// createMembershipParts creates the parts that manage membership and leadership, and the reporter.
+func (n *Node) createMembershipParts(network http.RoundTripper) {
+	cfg, id, life, m := &n.cfg, n.identity, n.life, n.machine
+	own := &facts{cfg: cfg, identity: id, life: life, machine: m, lead: n.lead, firstJump: firstJump{cfg: cfg, machine: m}, started: time.Now()}
 	notices := new(notices)
 	n.addresses = new(addresses)
 	n.copies = newCopyGuard(cfg, id, life, notices)
-	n.report = &reporter{
-		cfg: cfg, identity: id, life: life, machine: m, lead: lead, copies: n.copies, addresses: n.addresses,
-		condition: n.quotas.condition, started: time.Now(), files: &lostFiles{life: life, log: cfg.Logger},
-		firstJump: firstJump{cfg: cfg, machine: m},
-	}
-	n.rule = &eligibility{cfg: cfg, identity: id, life: life, addresses: n.addresses, copies: n.copies, clockProblem: n.report.clockProblem}
-	n.report.rule = n.rule
 	n.locator = newLocator(cfg, life, n.copies)
-	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout())}
-	n.peers.OnStatus = n.report.stopServingIfReplaced
+	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout(), own.stopServingIfReplaced)}
 	n.monitor = peers.NewMonitor(peers.Config{
-		Client: n.peers.Client, View: n.report.peerView, URLs: n.PeerURLs, Log: cfg.Logger,
+		Client: n.peers.Client, View: own.peerView, URLs: own.PeerURLs, Log: cfg.Logger,
 		Probe: n.locator.probeMember, ProbeVoter: n.locator.probeVoter, Locate: n.locator.locateMember,
 	})
-	n.rule.monitor = n.monitor
-	n.copies.hasMajority = n.monitor.HasMajority
-	n.report.monitor = n.monitor
+	n.rule = &eligibility{
+		cfg: cfg, identity: id, life: life, machine: m, addresses: n.addresses, copies: n.copies, monitor: n.monitor, clockProblem: own.clockProblem,
+	}
+	n.report = &reporter{
+		facts: own, copies: n.copies, addresses: n.addresses, monitor: n.monitor, rule: n.rule,
+		condition: n.quotas.condition, files: &lostFiles{life: life, log: cfg.Logger},
+	}
 	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: n.monitor.URLOf}
-	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, rule: n.rule, atRaft: p.atRaft.Load}
+	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: n.lead, roster: n.roster, rule: n.rule, atRaft: n.proposer.atRaft.Load}
 	n.members = &membership{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
-		locator: n.locator, notices: notices, propose: p.propose, read: n.reader.read, changing: make(chan struct{}, 1),
+		locator: n.locator, notices: notices, propose: n.proposer.propose, read: n.reader.read, changing: make(chan struct{}, 1),
 	}
 	n.registrar = &registrar{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report,
 		copies: n.copies, addresses: n.addresses, join: n.members.Join,
 	}
-	n.restores = &restores{
-		cfg: cfg, identity: id, life: life, machine: m, lead: lead, propose: p.propose, room: n.quotas.room, askPeer: n.peers.ask,
-		backups: make(chan struct{}, backupsAtOnce),
-	}
-	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages), m.LeaseTimes)
-	return n
 }
 
 // startLoopsBeforeRaft starts the background goroutines that can run before Raft does.
@@ -293,7 +297,7 @@ func (n *Node) startRaftOn(p *parts) error {
 	}
 	n.copies.load(p.store)
 	raftTransport := transport.New(n.life.closed, p.transport, transport.Node{
-		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.copies, n.locator},
+		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.copies, n.locator, n.monitor},
 		// CommitLimit keeps the leader from announcing a commit that depends on its own unfinished write.
 		// HandleHeartbeat lets a heartbeat bypass Raft's main goroutine when that is safe.
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: runningRaft.Load, SnapshotIdle: n.cfg.raftTimeout(),
@@ -337,7 +341,7 @@ func (n *Node) startRaftOn(p *parts) error {
 func (n *Node) startLeadingLoops(mb *member) {
 	work := &leaderWork{
 		cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits,
-		firstJump: n.report.firstJump, maintainMembers: n.members.maintainMembers,
+		facts: n.report.facts, maintainMembers: n.members.maintainMembers,
 	}
 	n.wg.Go(func() { mb.backoff.Run(n.life.serving) })
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })

@@ -89,7 +89,7 @@ const versionCheckTimeout = time.Second
 // directory remembers. It changes no file, and ignores a peer that does not answer.
 func CheckPeerVersions(ctx context.Context, cfg Config) error {
 	id, _ := datadir.ReadIdentity(cfg.DataDir) // a new node has none, and Open reports a damaged one
-	client := peers.NewClient(peers.NewTransport(cfg.HTTPTLS, versionCheckTimeout), cfg.HTTPTLS, cfg.SignRequest, versionCheckTimeout)
+	client := peers.NewClient(peers.NewTransport(cfg.HTTPTLS, versionCheckTimeout), cfg.HTTPTLS, cfg.SignRequest, versionCheckTimeout, nil)
 	defer client.CloseIdleConnections()
 	urls := cfg.rememberedURLs(id)
 	refusals := make([]error, len(urls))

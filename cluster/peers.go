@@ -26,40 +26,31 @@ func (n *Node) PeerMonitor() *peers.Monitor { return n.monitor }
 
 // peerView returns what the monitor needs to know about this node, its leader and the members. The view is empty
 // once the node has stopped or is closing.
-func (rp *reporter) peerView() peers.View {
-	if rp.life.stopped() || rp.life.closing.Load() {
+func (f *facts) peerView() peers.View {
+	if f.life.stopped() || f.life.closing.Load() {
 		return peers.View{}
 	}
-	s := rp.Status()
+	s := f.status()
 	view := peers.View{Name: s.Name, ID: s.ID, ClusterID: s.ClusterID}
-	mb := rp.life.member.Load()
+	mb := f.life.member.Load()
 	if mb == nil {
 		return view
 	}
 	if s.LeaderID != "" {
 		server, _ := mb.server(s.LeaderID)
-		view.Leader = peers.Leader{ID: s.LeaderID, Term: s.Term, URL: rp.recordedURL(s.LeaderID), RaftAddr: string(server.Address), IsSelf: s.IsLeader}
+		view.Leader = peers.Leader{ID: s.LeaderID, Term: s.Term, URL: f.recordedURL(s.LeaderID), RaftAddr: string(server.Address), IsSelf: s.IsLeader}
 	}
 	routes, _ := mb.transport.Routes()
 	for _, server := range mb.configuration().Servers {
 		id := string(server.ID)
 		view.Members = append(view.Members, peers.Member{
-			ID: id, Name: cmp.Or(rp.machine.Member(id).GetName(), id), URL: rp.recordedURL(id), RaftAddr: string(server.Address),
+			ID: id, Name: cmp.Or(f.machine.Member(id).GetName(), id), URL: f.recordedURL(id), RaftAddr: string(server.Address),
 			// A member is missing from its recorded address if it has a route to another, or this leader's heartbeats
 			// to it fail.
 			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != noRoute || !mb.answersHeartbeats(id),
 		})
 	}
 	return view
-}
-
-// recordedURL returns the URL of a member's API according to its member record, or "" if it has no record.
-func (rp *reporter) recordedURL(id string) string {
-	address := rp.machine.Member(id).GetHttpAddr()
-	if address == "" {
-		return ""
-	}
-	return rp.cfg.url(address)
 }
 
 // probeMember returns nil if a process with this member id answers at the Raft address. It implements

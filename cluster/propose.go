@@ -15,6 +15,7 @@ import (
 	"fencepost/cluster/internal/batch"
 	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/internal/machine"
+	"fencepost/cluster/internal/waits"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -32,8 +33,8 @@ type proposer struct {
 	machine       *machine.Machine
 	lead          *leadership
 	gate          *gate.Gate
-	schema        schema                                                        // which log format each command needs
-	noteDecisions func(decided []fsm.Decision, index uint64, stamped time.Time) // answers the waiters whose wait an entry has ended
+	schema        schema       // which log format each command needs
+	waits         *waits.Waits // answers the waiters whose wait an entry has ended
 	commitSeconds prometheus.Observer
 
 	inFlightBytes atomic.Int64  // the size of the commands that wait at the gate, or for Raft's answer
@@ -160,7 +161,7 @@ func (pr *proposer) passToRaft(c *fsmpb.Command, ended func(batch.Verdict)) {
 			return
 		}
 		if len(applied.Decided) > 0 {
-			pr.noteDecisions(applied.Decided, applied.Index, stamped)
+			pr.waits.NoteDecisions(applied.Decided, applied.Index, stamped)
 		}
 		pr.commitSeconds.Observe(time.Since(stamped).Seconds())
 		end(batch.Verdict{Outcome: applied.Outcome, Index: applied.Index, Stamped: stamped})
@@ -265,3 +266,6 @@ func (pr *proposer) submit(ctx context.Context, c *fsmpb.Command) error {
 	_, err := pr.propose(ctx, time.Now(), c)
 	return err
 }
+
+// log returns the means by which package waits cancels an acquire.
+func (pr *proposer) log() waits.Log { return waits.Log{View: pr.machine.View, Propose: pr.submit} }

@@ -94,10 +94,10 @@ func readRecoveryReport(path string) (report recoveryReport, err error) {
 
 // stopServingIfReplaced is called with each status that this node fetches from a peer at url. If the answer
 // proves that a recovery has replaced this node's cluster, it makes the node stop serving. It does not block.
-func (rp *reporter) stopServingIfReplaced(url string, answer peers.Status) {
-	id := rp.identity.get()
-	mb := rp.life.member.Load()
-	if mb == nil || rp.life.stopped() || answer.FormerClusterID != id.ClusterID {
+func (f *facts) stopServingIfReplaced(url string, answer peers.Status) {
+	id := f.identity.get()
+	mb := f.life.member.Load()
+	if mb == nil || f.life.stopped() || answer.FormerClusterID != id.ClusterID {
 		return
 	}
 	// Only a voter stops. A joining node replays outdated member lists, against which the address can't be checked.
@@ -106,23 +106,23 @@ func (rp *reporter) stopServingIfReplaced(url string, answer peers.Status) {
 	if !mb.votes(id.ID) {
 		return
 	}
-	if !rp.isAtFormerAddress(mb, strings.TrimSuffix(url, "/"), answer) {
+	if !f.isAtFormerAddress(mb, strings.TrimSuffix(url, "/"), answer) {
 		return
 	}
 	why := &replacedError{node: id.Name, member: answer.Name, cluster: answer.ClusterID, url: url}
-	rp.life.replaced.CompareAndSwap(nil, why)
-	rp.life.stopServing() // cancels life.serving, which wakes stopRaftIfReplaced
+	f.life.replaced.CompareAndSwap(nil, why)
+	f.life.stopServing() // cancels life.serving, which wakes stopRaftIfReplaced
 }
 
 // isAtFormerAddress reports whether the recovered node that gave answer at url is at the recorded address of the
 // member that it used to be.
-func (rp *reporter) isAtFormerAddress(mb *member, url string, answer peers.Status) bool {
+func (f *facts) isAtFormerAddress(mb *member, url string, answer peers.Status) bool {
 	server, isMember := mb.server(answer.FormerID)
 	if !isMember {
 		return false
 	}
-	if rp.caughtUp() { // the node has replayed its log since its start, so its member records are current
-		if recorded := rp.recordedURL(answer.FormerID); recorded != "" { // a newly formed cluster has no records yet
+	if f.caughtUp() { // the node has replayed its log since its start, so its member records are current
+		if recorded := f.recordedURL(answer.FormerID); recorded != "" { // a newly formed cluster has no records yet
 			return url == recorded
 		}
 	}
@@ -132,11 +132,11 @@ func (rp *reporter) isAtFormerAddress(mb *member, url string, answer peers.Statu
 	if answer.RaftAddr != string(server.Address) {
 		return false
 	}
-	known := rp.cfg.knownURLs(rp.identity.get())
+	known := f.cfg.knownURLs(f.identity.get())
 	// If this node was killed before it could store all other members' URLs, only require that the answer came from
 	// the URL that the recovered node advertises.
 	if len(known) < len(mb.configuration().Servers)-1 {
-		return url == rp.cfg.url(answer.HTTPAddr)
+		return url == f.cfg.url(answer.HTTPAddr)
 	}
 	return slices.Contains(known, url)
 }

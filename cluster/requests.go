@@ -146,14 +146,14 @@ func (n *Node) Withdraw(ctx context.Context, c *fsmpb.Cancel) (none Reply[*fsmpb
 	if c.Request == nil {
 		return none, fmt.Errorf("%w: an acquire without an idempotency key can't be cancelled", ErrOutcomeUnknown)
 	}
-	n.waits.Withdraw(ctx, c)
+	n.waits.Withdraw(ctx, n.proposer.log(), c)
 	var applied bool
 	n.machine.View(func(s *fsm.State) { applied = s.Remembers(c.Principal, c.Request) })
 	if !applied { // the acquire may still be in flight; if so, it is applied before this Tick
 		if err := n.proposer.submit(ctx, n.machine.Tick()); err != nil {
 			return none, err
 		}
-		n.waits.Withdraw(ctx, c)
+		n.waits.Withdraw(ctx, n.proposer.log(), c)
 	}
 	var remains bool // the acquire is still queued or granted
 	n.machine.View(func(s *fsm.State) { _, _, remains = s.Attempt(c.Principal, c.Request) })

@@ -7,32 +7,23 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"fencepost/cluster/internal/clock"
-	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/internal/noroom"
 	"fencepost/internal/peers"
 )
 
-// reporter works out this node's status, readiness, lag and problems from the node's other parts.
+// reporter works out this node's status, readiness, lag and problems from the facts, and from the findings of the
+// node's other parts. None of those parts reads the reporter.
 type reporter struct {
-	cfg       *Config
-	identity  *identity
-	life      *lifecycle
-	machine   *machine.Machine
-	lead      *leadership
+	*facts
 	condition func() *Condition // the use of each limit, and the state of the permissions and TLS files
-	started   time.Time
 	copies    *copyGuard
 	addresses *addresses
 	monitor   *peers.Monitor
 	rule      *eligibility // whether this node may lead
 	files     *lostFiles   // whether files of the data directory were deleted
-	firstJump firstJump
 
-	hasCaughtUp  atomic.Bool            // caughtUp has returned true, which it then always does
 	resolveError atomic.Pointer[error]  // why one of the node's own host names is not usable yet; nil unless it waits for one
 	whyNoCluster atomic.Pointer[string] // nil until it has asked its peers
 }
@@ -103,28 +94,11 @@ type ReadInfo struct {
 func (n *Node) Status() Status { return n.report.Status() }
 
 func (rp *reporter) Status() Status {
-	id := rp.identity.get()
-	s := Status{Name: id.Name, ID: id.ID, ClusterID: id.ClusterID, Index: rp.machine.Index.Load(), ClockMS: rp.machine.Clock.Load(), Watchers: rp.machine.Feed.Watchers()}
-	mb := rp.life.member.Load()
-	s.Removed = rp.life.removed.Load()
-	if why := rp.life.replaced.Load(); why != nil {
-		s.ReplacedBy = why.cluster
+	s := rp.status()
+	if !s.IsLeader && s.LeaderID != "" {
+		// If the leader's recorded URL does not answer, the monitor may have found another that does.
+		s.LeaderURL = cmp.Or(rp.monitor.LeaderURL(s.LeaderID, s.Term), rp.recordedURL(s.LeaderID))
 	}
-	if s.Removed || s.ReplacedBy != "" || mb == nil {
-		s.LastContact = time.Since(rp.started)
-		return s
-	}
-	s.IsLeader = mb.raft.State() == raft.Leader
-	s.Term = mb.raft.CurrentTerm()
-	if s.IsLeader {
-		s.LeaderID, s.LeaderURL = s.ID, rp.cfg.httpURL()
-		return s
-	}
-	_, leader := mb.raft.LeaderWithID()
-	s.LeaderID = string(leader)
-	// If the leader's recorded URL does not answer, the monitor may have found another that does.
-	s.LeaderURL = cmp.Or(rp.monitor.LeaderURL(s.LeaderID, s.Term), rp.recordedURL(s.LeaderID))
-	s.LastContact = time.Since(cmp.Or(mb.raft.LastContact(), rp.started)) // counts from the start if no leader was heard yet
 	return s
 }
 
@@ -165,77 +139,6 @@ func (n *Node) Live() error {
 		return errors.New("an entry of the log could not be applied")
 	}
 	return nil
-}
-
-// ErrCatchingUp means that this node has not applied all that the cluster has committed.
-var ErrCatchingUp = errors.New("this node is still catching up with the log")
-
-// caughtUp reports whether this node has applied everything that was committed when it first heard from a leader
-// after its start. Until then, its state may be older than what it served before the restart.
-func (rp *reporter) caughtUp() bool {
-	if rp.hasCaughtUp.Load() {
-		return true
-	}
-	mb := rp.life.member.Load()
-	if mb == nil {
-		return false
-	}
-	own := mb.raft.CommitIndex()             // used if no other leader has announced one, because this node leads
-	first, _ := mb.transport.LeaderCommits() // the first commit index that a leader has announced, or 0
-	target := cmp.Or(first, own)
-	if target == 0 || !rp.hasApplied(mb, target) {
-		return false
-	}
-	rp.hasCaughtUp.Store(true)
-	return true
-}
-
-// unknownLag, about 32 years, is the lag that a node reports until it has caught up after its start. Until then,
-// its state may be of any age.
-const unknownLag = 1e12 * time.Millisecond
-
-// lag returns the time since this node last had everything that the leader had committed.
-func (rp *reporter) lag() time.Duration {
-	current := rp.currentAt()
-	if current.IsZero() {
-		return unknownLag
-	}
-	return time.Since(current)
-}
-
-// currentAt returns when this node last had everything that the leader had committed. It returns the zero time if
-// that has not been so since the node started.
-func (rp *reporter) currentAt() time.Time {
-	mb := rp.life.member.Load()
-	if mb == nil {
-		return time.Time{}
-	}
-	// The transport knows when each commit index was current. ready.term is 0 unless this node is a ready leader.
-	return mb.transport.CurrentAt(rp.lead.ready.term(), func(index uint64) bool { return rp.hasApplied(mb, index) })
-}
-
-// hasApplied reports whether the state includes all commands up to a Raft index. Raft's own applied index can't
-// tell, because it also counts entries that are only queued for the state machine.
-func (rp *reporter) hasApplied(mb *member, index uint64) bool {
-	if mb.raft.AppliedIndex() < index {
-		return false
-	}
-	// Raft's own entries, such as changes of members, never reach the state machine. So step back over them to the
-	// last command, and check whether the state includes that.
-	for ; index > 0; index-- {
-		applied := false
-		rp.machine.View(func(s *fsm.State) { applied = s.PublicIndex(index) <= s.Index() })
-		if applied {
-			return true
-		}
-		var entry raft.Log
-		// If this entry is a command, the state does not include it yet. If the entry is no longer in the log, a
-		// snapshot covers it, so it has been applied.
-		if err := mb.store.GetLog(index, &entry); err != nil || entry.Type == raft.LogCommand {
-			return errors.Is(err, raft.ErrLogNotFound) // false for a command, and for any other error
-		}
-	}
-	return true
 }
 
 // entriesBehind returns how many committed entries this node has yet to receive or apply.

@@ -56,7 +56,7 @@ func withBurstFollower(t *testing.T, run func(t *testing.T, f *burstFollower)) {
 			time.Sleep(5 * time.Millisecond)
 			return listener.dial(ctx, network, address)
 		}
-		f.monitor = peers.NewMonitor(peers.Config{Client: peers.NewClient(transport, nil, nil, time.Second)})
+		f.monitor = peers.NewMonitor(peers.Config{Client: peers.NewClient(transport, nil, nil, time.Second, nil)})
 		node := newMemory("n2")
 		node.status.IsLeader = false
 		node.status.LeaderURL = "http://n1.test"

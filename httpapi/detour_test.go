@@ -57,7 +57,7 @@ func runMonitor(t *testing.T, node Node, transport http.RoundTripper, urls func(
 		s := node.Status()
 		return peers.View{Name: s.Name, ClusterID: s.ClusterID, Leader: peers.Leader{URL: s.LeaderURL, IsSelf: s.IsLeader}}
 	}
-	client := peers.NewClient(transport, nil, nil, timeout)
+	client := peers.NewClient(transport, nil, nil, timeout, nil)
 	monitor := peers.NewMonitor(peers.Config{Client: client, View: view, URLs: urls, Log: hclog.NewNullLogger()})
 	var running sync.WaitGroup
 	running.Go(func() { monitor.Run(t.Context()) })

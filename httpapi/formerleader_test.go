@@ -34,7 +34,7 @@ func withFormerLeader(t *testing.T, successorURL string, successor http.Handler,
 		}
 		handOver := time.Now().Add(time.Second)
 		monitor := peers.NewMonitor(peers.Config{
-			Client: peers.NewClient(transport, nil, nil, time.Second), Log: hclog.NewNullLogger(), URLs: func() []string { return nil },
+			Client: peers.NewClient(transport, nil, nil, time.Second, nil), Log: hclog.NewNullLogger(), URLs: func() []string { return nil },
 			View: func() peers.View { return peers.View{Leader: peers.Leader{IsSelf: time.Now().Before(handOver)}} },
 		})
 		go monitor.Run(t.Context())

@@ -33,12 +33,10 @@ const (
 // It is safe for concurrent use.
 type Client struct {
 	*pool // the connections, kept separately for each host
-	// OnStatus, if not nil, is called with each successful result of Status. It must be set before the Client is used,
-	// and must not block.
-	OnStatus func(url string, s Status)
 
-	sign    func(*http.Request) // adds this node's credentials to a request; may be nil
-	timeout time.Duration
+	onStatus func(url string, s Status) // may be nil
+	sign     func(*http.Request)        // adds this node's credentials to a request; may be nil
+	timeout  time.Duration
 
 	mu        sync.Mutex            // guards latencies
 	latencies map[string]latencyLog // by host:port
@@ -53,9 +51,9 @@ const failedLatency time.Duration = 0
 
 // NewClient returns a Client that gives each host its own copy of transport. If secure is not nil, new connections are
 // made whenever its certificate files are reloaded. If sign is not nil, it is called to add this node's credentials to
-// the requests of Send.
-func NewClient(transport http.RoundTripper, secure *certs.Source, sign func(*http.Request), timeout time.Duration) *Client {
-	return &Client{pool: &pool{template: transport, secure: secure}, sign: sign, timeout: timeout, latencies: map[string]latencyLog{}}
+// the requests of Send. If onStatus is not nil, it is called with each successful result of Status, and must not block.
+func NewClient(transport http.RoundTripper, secure *certs.Source, sign func(*http.Request), timeout time.Duration, onStatus func(url string, s Status)) *Client {
+	return &Client{pool: &pool{template: transport, secure: secure}, onStatus: onStatus, sign: sign, timeout: timeout, latencies: map[string]latencyLog{}}
 }
 
 // Timeout returns how long a node may take to answer before it counts as unresponsive.
@@ -147,8 +145,8 @@ func (c *Client) Status(ctx context.Context, base string) (Status, error) {
 	switch {
 	case err == nil:
 		c.noteLatency(host, time.Since(began))
-		if c.OnStatus != nil {
-			c.OnStatus(base, s)
+		if c.onStatus != nil {
+			c.onStatus(base, s)
 		}
 	case ctx.Err() != nil: // the caller has cancelled or timed out, which says nothing about the node
 		return s, err

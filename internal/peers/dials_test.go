@@ -21,7 +21,7 @@ func TestHandshakesWithAnotherNodeStartAFewAtATime(t *testing.T) {
 		c := NewClient(&http.Transport{DialTLSContext: func(context.Context, string, string) (net.Conn, error) {
 			dials.Add(1)
 			return nil, errors.New("refused")
-		}}, nil, nil, time.Minute)
+		}}, nil, nil, time.Minute, nil)
 		var burst sync.WaitGroup
 		for range 100 {
 			burst.Go(func() { _, _ = c.RoundTrip(httptest.NewRequest(http.MethodGet, "https://n1/", nil)) })
@@ -44,7 +44,7 @@ func TestASilentNodeKeepsItsConnectionsWhileItAnswersForwardedRequests(t *testin
 				}
 				return statusOf(host)
 			}}
-			c := NewClient(network, nil, nil, time.Minute)
+			c := NewClient(network, nil, nil, time.Minute, nil)
 			silent.Store(true)
 			var asking sync.WaitGroup
 			asking.Go(func() { _, _ = c.Status(t.Context(), "http://n1") })

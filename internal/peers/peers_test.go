@@ -43,7 +43,7 @@ func statusOf(name string) *Status {
 func startMonitor(t *testing.T, view View, describe func(host string) *Status) *Monitor {
 	view.ClusterID = "c"
 	m := NewMonitor(Config{
-		Client: NewClient(&fakeNetwork{describe: describe}, nil, nil, 2*time.Second),
+		Client: NewClient(&fakeNetwork{describe: describe}, nil, nil, 2*time.Second, nil),
 		View:   func() View { return view },
 		URLs:   func() []string { return []string{"http://n1", "http://n2"} },
 		Log:    hclog.NewNullLogger(),
@@ -113,7 +113,7 @@ func TestOverloadMakesNoLeaderUnreachable(t *testing.T) {
 func TestDerivedConnectionsAreDroppedWithTheOthers(t *testing.T) {
 	answers := "n1"
 	describe := func(string) *Status { return statusOf(answers) }
-	c := NewClient(&fakeNetwork{describe: describe}, nil, nil, time.Minute)
+	c := NewClient(&fakeNetwork{describe: describe}, nil, nil, time.Minute, nil)
 	var built []*fakeNetwork
 	derived := c.Derive(func(http.RoundTripper) http.RoundTripper {
 		built = append(built, &fakeNetwork{describe: describe})
@@ -136,7 +136,7 @@ func TestDerivedConnectionsAreDroppedWithTheOthers(t *testing.T) {
 func TestConnectionsThatLeadToTheWrongNodeAreDropped(t *testing.T) {
 	answers := "n1"
 	network := &fakeNetwork{describe: func(string) *Status { return statusOf(answers) }}
-	c := NewClient(network, nil, nil, time.Minute)
+	c := NewClient(network, nil, nil, time.Minute, nil)
 	ask := func() { _, _ = c.Status(t.Context(), "http://n1") }
 	forward := func() {
 		_, _, _ = c.get(t.Context(), "http://n1", "/v1/kv/k", http.Header{wire.HeaderForwarded: {"n3"}})

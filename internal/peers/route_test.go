@@ -42,7 +42,7 @@ func TestARequestWaitsForAnElectionOnlyAmongAMajority(t *testing.T) {
 					urls = append(urls, "http://"+id)
 				}
 				m := NewMonitor(Config{
-					Client: NewClient(test.answering, nil, nil, time.Second),
+					Client: NewClient(test.answering, nil, nil, time.Second, nil),
 					View:   func() View { return view },
 					URLs:   func() []string { return urls[1:] },
 					Locate: func(context.Context, string, []string) error { return nil },

@@ -48,6 +48,7 @@ type Machine struct {
 	hasDeadline bool   // whether anything had a deadline then; only Apply and Restore use it
 
 	AppliedEntries    atomic.Uint64 // how many entries were applied since the node started
+	AppliedTerm       atomic.Uint64 // the term of the last applied command
 	LastSnapshotBytes atomic.Uint64 // the size of the last Raft snapshot that was taken or loaded
 
 	SnapshotsLoaded atomic.Uint64 // how many Raft snapshots were loaded since the node started
@@ -117,6 +118,7 @@ func (m *Machine) apply(l *raft.Log) (Applied, error) {
 	}
 	index := m.replica.Index()
 	decided := decisions(events)
+	m.AppliedTerm.Store(l.Term)
 	led := m.committed(l.Term, grantOf(index, c, o, decided))
 	m.LeaseTimes.Record(index, m.replica.ClockMS(), events, led)
 	m.noteDeadlines()

@@ -14,7 +14,7 @@ import (
 
 // A renewal that was accepted beside the Cancel could commit first, and be taken back.
 func TestP7_ARefusedRepeatDoesNotHideTheCancelOfAnInheritedWaiter(t *testing.T) {
-	q, c := New(time.Second, nil, nil), acquireOf("k")
+	q, c := New(time.Second), acquireOf("k")
 	inherited := q.adopt(c)
 	if !q.mayCancel(inherited, 1, true) {
 		t.Fatal("the waiter may not be cancelled")
@@ -31,7 +31,7 @@ func TestP7_ARefusedRepeatDoesNotHideTheCancelOfAnInheritedWaiter(t *testing.T) 
 
 func TestP12_AGrantBesideARefusedRepeatIsCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := New(time.Second, nil, nil)
+		q := New(time.Second)
 		repeat, _ := q.Attach(acquireOf("k"))
 
 		q.NoteGrant(repeat.cancel, 7, true)
@@ -44,19 +44,19 @@ func TestP12_AGrantBesideARefusedRepeatIsCancelled(t *testing.T) {
 // The entry of an abandoned acquire commits just after the leader has found nothing to cancel.
 func TestP12_AGrantAtTheEndOfTheGraceIsCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := New(time.Second, nil, nil)
+		q := New(time.Second)
 		w, _ := q.Attach(acquireOf("k"))
 		q.Detach(w, Unanswered)
 		time.Sleep(q.grace)
 		if up, _ := q.expired(); len(up) != 1 {
 			t.Fatalf("%d graces have ended, want 1", len(up))
 		}
-		q.view = func(see func(*fsm.State)) {
+		view := func(see func(*fsm.State)) {
 			see(fsm.New())
 			q.NoteGrant(w.cancel, 7, false)
 		}
 
-		q.cancelAcquire(context.Background(), w)
+		q.cancelAcquire(context.Background(), Log{View: view}, w)
 
 		wantCancelledAfterTheGrace(t, q)
 	})
@@ -73,7 +73,8 @@ func TestP12_ACancelThatALateRepeatHasOvertakenIsRepeated(t *testing.T) {
 		acquire := &fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: acquireOf("k")}}
 		lateRepeat := sync.OnceValue(func() error { return apply(acquire) })
 		view := func(see func(*fsm.State)) { see(state) }
-		q := New(time.Second, view, func(_ context.Context, c *fsmpb.Command) error { return errors.Join(lateRepeat(), apply(c)) })
+		propose := func(_ context.Context, c *fsmpb.Command) error { return errors.Join(lateRepeat(), apply(c)) }
+		q := New(time.Second)
 		w, _ := q.Attach(acquireOf("k"))
 		if err := apply(acquire); err != nil {
 			t.Fatal(err)
@@ -83,7 +84,7 @@ func TestP12_ACancelThatALateRepeatHasOvertakenIsRepeated(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		q.CancelAbandoned(ctx)
+		q.CancelAbandoned(ctx, Log{view, propose})
 
 		if l, _ := state.Lease("db"); l.HasHolders() || len(q.byKey) != 0 {
 			t.Errorf("%d hold the lease and %d requests are remembered, want none", len(l.Holders), len(q.byKey))

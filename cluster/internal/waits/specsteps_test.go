@@ -57,7 +57,7 @@ func specAcquire(client string) *fsmpb.Acquire {
 
 func newDelivery() tlc.System[deliveryState, deliveryStep] {
 	d := &delivery{state: fsm.New(), leader: "n1", cancels: map[string]*specCancel{}}
-	d.nodes = map[string]*Waits{"n1": New(0, d.view, d.propose), "n2": New(0, d.view, d.propose)}
+	d.nodes = map[string]*Waits{"n1": New(0), "n2": New(0)}
 	d.apply(&fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: &fsmpb.Acquire{Name: specLease, Holder: "other", TtlMs: 1000}}})
 	return d
 }
@@ -215,7 +215,7 @@ func (d *delivery) beginCancel(client string, w *Wait) {
 	c := &specCancel{wait: w, stage: "due"}
 	resume, stop := iter.Pull(func(pause func(string) bool) {
 		c.pause = pause
-		q.cancelAcquire(ctx, w)
+		q.cancelAcquire(ctx, Log{d.view, d.propose}, w)
 	})
 	c.resume = resume
 	c.stop = func() {

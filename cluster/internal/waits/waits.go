@@ -41,9 +41,7 @@ const maxConcurrentCancels = 64
 // cancelled, unless its grant was delivered. The contents belong to one term: only the queue itself is replicated, and
 // the next leader starts afresh.
 type Waits struct {
-	grace   time.Duration
-	view    func(func(*fsm.State))                      // calls a function with the replicated state
-	propose func(context.Context, *fsmpb.Command) error // proposes a command, and waits until it is committed
+	grace time.Duration
 
 	mu         sync.Mutex       // guards what follows
 	byKey      map[string]*Wait // by waitKey
@@ -88,9 +86,15 @@ type Decision struct {
 	Stamped time.Time // when the leader stamped that entry with the cluster clock
 }
 
-// New returns an empty Waits, which reads the state with view, and commits Cancels with propose.
-func New(grace time.Duration, view func(func(*fsm.State)), propose func(context.Context, *fsmpb.Command) error) *Waits {
-	return &Waits{grace: grace, view: view, propose: propose, byKey: map[string]*Wait{}, byToken: map[uint64]*Wait{}, ended: make(chan struct{}), wake: make(chan struct{}, 1)}
+// A Log is what Waits needs to cancel an acquire.
+type Log struct {
+	View    func(func(*fsm.State))                      // calls a function with the replicated state
+	Propose func(context.Context, *fsmpb.Command) error // proposes a command, and waits until it is committed
+}
+
+// New returns an empty Waits.
+func New(grace time.Duration) *Waits {
+	return &Waits{grace: grace, byKey: map[string]*Wait{}, byToken: map[uint64]*Wait{}, ended: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
 // Reset is called when this node's term as leader ends. Attached attempts learn that their outcome is unknown, and
@@ -369,7 +373,7 @@ func (q *Waits) forget(w *Wait) {
 
 // CancelAbandoned cancels the acquires whose grace has ended, until ctx is done. It runs for one term of leadership.
 // Once, after clients have had the time to find this leader, it also cancels the abandoned waiters of earlier leaders.
-func (q *Waits) CancelAbandoned(ctx context.Context) {
+func (q *Waits) CancelAbandoned(ctx context.Context, log Log) {
 	inherited := time.NewTimer(max(NewLeaderGrace, q.grace)) // fires once, for the waiters of earlier leaders
 	defer inherited.Stop()
 	timer := time.NewTimer(0)
@@ -381,17 +385,17 @@ func (q *Waits) CancelAbandoned(ctx context.Context) {
 		case <-q.wake:
 		case <-timer.C:
 		case <-inherited.C:
-			q.cancelAll(ctx, q.orphans())
+			q.cancelAll(ctx, log, q.orphans(log))
 		}
 		due, next := q.expired()
-		q.cancelAll(ctx, due)
+		q.cancelAll(ctx, log, due)
 		timer.Reset(max(next, time.Millisecond))
 	}
 }
 
 // orphans adopts and returns the waiters of earlier leaders whose clients have not retried here.
-func (q *Waits) orphans() (ws []*Wait) {
-	q.view(func(s *fsm.State) {
+func (q *Waits) orphans(log Log) (ws []*Wait) {
+	log.View(func(s *fsm.State) {
 		s.AllWaiters(func(w *fsm.Waiter) bool {
 			if w := q.adopt(w.Acquire); w != nil {
 				ws = append(ws, w)
@@ -404,14 +408,14 @@ func (q *Waits) orphans() (ws []*Wait) {
 
 // Withdraw cancels an acquire without the grace, as soon as no attempt is attached to it. It returns when the Cancel is
 // committed, or ctx is done. It does not cancel a delivered grant.
-func (q *Waits) Withdraw(ctx context.Context, c *fsmpb.Cancel) {
+func (q *Waits) Withdraw(ctx context.Context, log Log, c *fsmpb.Cancel) {
 	for {
 		q.mu.Lock()
 		w := q.byKey[waitKey(c.Principal, c.Request)]
 		attached := w != nil && w.attached > 0
 		q.mu.Unlock()
 		if w != nil && !attached {
-			q.cancelAcquire(ctx, w)
+			q.cancelAcquire(ctx, log, w)
 		}
 		if !attached || !await.Sleep(ctx, detachPollEvery) {
 			return
@@ -420,13 +424,13 @@ func (q *Waits) Withdraw(ctx context.Context, c *fsmpb.Cancel) {
 }
 
 // cancelAll cancels acquires concurrently, and returns when the Cancels are committed or the term is over.
-func (q *Waits) cancelAll(ctx context.Context, due []*Wait) {
+func (q *Waits) cancelAll(ctx context.Context, log Log, due []*Wait) {
 	semaphore := make(chan struct{}, maxConcurrentCancels)
 	var wg sync.WaitGroup
 	for _, w := range due {
 		semaphore <- struct{}{}
 		wg.Go(func() {
-			q.cancelAcquire(ctx, w)
+			q.cancelAcquire(ctx, log, w)
 			<-semaphore
 		})
 	}
@@ -436,19 +440,19 @@ func (q *Waits) cancelAll(ctx context.Context, due []*Wait) {
 // cancelAcquire cancels an acquire's waiter or grant, if mayCancel allows it, and retries until the Cancel is committed
 // or ctx is done. The order of its checks matters: it first reads the latest attempt's number, and then checks that no
 // attempt is attached. An attempt that attaches after that gets a greater number, so the Cancel does nothing to it.
-func (q *Waits) cancelAcquire(ctx context.Context, w *Wait) {
+func (q *Waits) cancelAcquire(ctx context.Context, log Log, w *Wait) {
 	defer q.forget(w)
 	for {
 		var attempt uint64
 		var queued, queuedOrGranted bool
-		q.view(func(s *fsm.State) { attempt, queued, queuedOrGranted = s.Attempt(w.cancel.Principal, w.cancel.Request) })
+		log.View(func(s *fsm.State) { attempt, queued, queuedOrGranted = s.Attempt(w.cancel.Principal, w.cancel.Request) })
 		if !queuedOrGranted || !q.mayCancel(w, attempt, queued) {
 			return
 		}
 		c := &fsmpb.Cancel{Name: w.cancel.Name, Principal: w.cancel.Principal, Request: w.cancel.Request, Attempt: attempt}
-		err := q.propose(ctx, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
+		err := log.Propose(ctx, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
 		if err == nil {
-			q.repeatIfOvertaken(w, attempt)
+			q.repeatIfOvertaken(log, w, attempt)
 			return
 		}
 		if !await.Sleep(ctx, cancelRetry) {
@@ -460,10 +464,10 @@ func (q *Waits) cancelAcquire(ctx context.Context, w *Wait) {
 // repeatIfOvertaken restarts the grace if a Cancel did nothing. That happens as follows: a client retries and
 // disconnects, and the grace ends while the retry's entry is still in flight. The Cancel then names the attempt before
 // the retry, but is applied after the retry.
-func (q *Waits) repeatIfOvertaken(w *Wait, cancelledAttempt uint64) {
+func (q *Waits) repeatIfOvertaken(log Log, w *Wait, cancelledAttempt uint64) {
 	var latest uint64
 	var queuedOrGranted bool
-	q.view(func(s *fsm.State) { latest, _, queuedOrGranted = s.Attempt(w.cancel.Principal, w.cancel.Request) })
+	log.View(func(s *fsm.State) { latest, _, queuedOrGranted = s.Attempt(w.cancel.Principal, w.cancel.Request) })
 	if !queuedOrGranted || latest == cancelledAttempt {
 		return
 	}

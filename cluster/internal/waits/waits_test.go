@@ -17,7 +17,7 @@ func acquireOf(key string) *fsmpb.Acquire {
 
 // While a Cancel of an attempt is under way, only a later attempt can claim the lease.
 func TestP7_AClaimAndACancelExcludeEachOther(t *testing.T) {
-	q, c := New(time.Second, nil, nil), acquireOf("k")
+	q, c := New(time.Second), acquireOf("k")
 	w, _ := q.Attach(c)
 	q.NoteGrant(w.cancel, 7, true)
 	if !q.Detach(w, PassedOn) || !q.mayCancel(w, 1, false) {
@@ -36,7 +36,7 @@ func TestP7_AClaimAndACancelExcludeEachOther(t *testing.T) {
 
 // An attempt that began under an earlier term is answered in this one, with a lease that was granted in between.
 func TestP7_AnAttemptFromAnEarlierTermCountsAsDelivery(t *testing.T) {
-	q, c := New(time.Second, nil, nil), acquireOf("k")
+	q, c := New(time.Second), acquireOf("k")
 	w, _ := q.Attach(c)
 	q.Reset()
 	q.NoteGrant(w.cancel, 7, true)
@@ -55,7 +55,7 @@ func TestP7_AnAttemptFromAnEarlierTermCountsAsDelivery(t *testing.T) {
 
 // Another leader may have delivered the lease since.
 func TestP7_AGrantOfAnEarlierTermIsNotCancelled(t *testing.T) {
-	q, c := New(time.Second, nil, nil), acquireOf("k")
+	q, c := New(time.Second), acquireOf("k")
 	w, _ := q.Attach(c)
 	q.NoteGrant(w.cancel, 7, false)
 	q.Reset()
@@ -69,7 +69,7 @@ func TestP7_AGrantOfAnEarlierTermIsNotCancelled(t *testing.T) {
 func TestP7_ARenewalAndACancelExcludeEachOther(t *testing.T) {
 	renewal := []*fsmpb.Renewal{{Name: "db", Token: 7}}
 	abandoned := func() (*Waits, *Wait) {
-		q := New(time.Second, nil, nil)
+		q := New(time.Second)
 		w, _ := q.Attach(acquireOf("k"))
 		q.NoteGrant(w.cancel, 7, false)
 		q.Detach(w, Unanswered)
@@ -103,11 +103,11 @@ func TestInheritedWaitersAreCancelledAndForgotten(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		q := New(time.Second, view, propose)
+		q := New(time.Second)
 		q.Attach(acquireOf("alive"))
 		ctx, cancel := context.WithTimeout(t.Context(), 2*NewLeaderGrace)
 		defer cancel()
-		q.CancelAbandoned(ctx)
+		q.CancelAbandoned(ctx, Log{view, propose})
 		if ws := state.Waiters("db", 3); len(ws) != 1 || ws[0].Acquire.Holder != "alive" || len(q.byKey) != 1 {
 			t.Errorf("%v wait and %d requests are remembered, want only the one that came back", ws, len(q.byKey))
 		}

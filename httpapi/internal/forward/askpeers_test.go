@@ -25,7 +25,7 @@ type onePeer struct{}
 
 func (onePeer) PeerMonitor() *peers.Monitor {
 	return peers.NewMonitor(peers.Config{
-		Client: peers.NewClient(silentNetwork{}, nil, nil, defaultTimeout),
+		Client: peers.NewClient(silentNetwork{}, nil, nil, defaultTimeout, nil),
 		URLs:   func() []string { return []string{"http://n2"} },
 	})
 }
