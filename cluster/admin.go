@@ -43,7 +43,7 @@ func (n *Node) checkOwnersAreKept(ctx context.Context) error {
 	if n.members.recordedFormat() >= fsm.SinceUseFormat || n.members.recordFormat(ctx) {
 		return nil
 	}
-	name, lowest := oldestMember(n.machine, n.life.member.Load())
+	name, lowest := oldestMember(n.machine, n.life.Member())
 	if lowest >= fsm.SinceUseFormat {
 		return ErrNoLeader // no member is too old, so the proposal to record the format has failed
 	}

@@ -66,7 +66,7 @@ func (g *copyGuard) twinOf(mb *member, id raft.ServerID, from raft.ServerAddress
 
 // lookForTwin probes a member's recorded address, and stores the result for twinOf.
 func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) {
-	p, err := g.probe(g.life.closed, mb, server.ID, server.Address)
+	p, err := g.probe(g.life.Closed, mb, server.ID, server.Address)
 	seen := twinCheck{askedBy: askedBy, ended: time.Now()}
 	if err == nil && p.Boot != askedBy {
 		seen.twin = &p
@@ -79,7 +79,7 @@ func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) 
 // watchForTwin runs until ctx is done or the node is removed. Every memberCheckEvery, if this node neither leads
 // nor has heard from the leader in that time, it asks all other members to look for a twin at its address.
 func (g *copyGuard) watchForTwin(ctx context.Context, mb *member, timeout func() time.Duration) {
-	for await.Sleep(ctx, memberCheckEvery) && !g.life.removed.Load() {
+	for await.Sleep(ctx, memberCheckEvery) && !g.life.Removed() {
 		if mb.inTouch() {
 			continue
 		}
@@ -98,7 +98,7 @@ func (g *copyGuard) watchForTwin(ctx context.Context, mb *member, timeout func()
 // askWitness asks member s to look for a twin. If s has found one, this node marks itself as a copy, unless it
 // has the better claim to the id.
 func (g *copyGuard) askWitness(ctx context.Context, mb *member, s raft.Server) {
-	answer, err := mb.probe(ctx, s.ID, s.Address, probeNote{From: g.boot, FindTwin: true})
+	answer, err := sendProbe(ctx, mb, s.ID, s.Address, probeNote{From: g.boot, FindTwin: true})
 	if err != nil || answer.Twin == nil {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/datadir"
 	"fencepost/cluster/transport"
 )
 
@@ -49,8 +50,8 @@ func TestTimeoutsThatAreSetAloneStayValid(t *testing.T) {
 		cfg.Election = cmp.Or(set.election, cfg.Election)
 		cfg.LeaderLease = cmp.Or(set.lease, cfg.LeaderLease)
 		n := newNode(cfg, noPeers{})
-		n.close()
-		n.identity.id.ID = "id"
+		n.life.Close()
+		n.identity.set(datadir.Identity{ID: "id"})
 		if err := errors.Join(cfg.Validate(), raft.ValidateConfig(n.raftConfig(nil))); err != nil {
 			t.Errorf("%v: %v", set, err)
 		}

@@ -110,7 +110,7 @@ func (g *copyGuard) markMember(mb *member) {
 // self returns the description that this process gives in answer to a probe.
 func (g *copyGuard) self(mb *member) process {
 	server, _ := mb.server(g.identity.get().ID)
-	return process{Boot: g.boot, Log: mb.logEnd(), Recorded: server.Address, Copy: g.evidence.Load() != nil}
+	return process{Boot: g.boot, Log: ownLogEnd(mb), Recorded: server.Address, Copy: g.evidence.Load() != nil}
 }
 
 // AnswerProbe returns the description of this process, as JSON. id and from are the sender's member id and advertised
@@ -120,7 +120,7 @@ func (g *copyGuard) self(mb *member) process {
 //   - FindTwin asks this node to look for a twin of the sender (clones.go).
 func (e electionGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, question []byte) ([]byte, error) {
 	g := e.copyGuard
-	mb := g.life.member.Load()
+	mb := g.life.Member()
 	if mb == nil {
 		return nil, errors.New("this node is starting")
 	}
@@ -145,7 +145,7 @@ func (e electionGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, qu
 
 // probe asks the process at an address to describe itself. It fails unless that process has this member id.
 func (g *copyGuard) probe(ctx context.Context, mb *member, id raft.ServerID, at raft.ServerAddress) (process, error) {
-	return mb.probe(ctx, id, at, probeNote{From: g.boot})
+	return sendProbe(ctx, mb, id, at, probeNote{From: g.boot})
 }
 
 // tellCopy tells process p that it is a copy, with why as the evidence. It reports whether p now abstains.
@@ -154,7 +154,7 @@ func (g *copyGuard) tellCopy(ctx context.Context, mb *member, id raft.ServerID, 
 		return true
 	}
 	// p.at is the address at which p has answered. The check below makes sure that the same process answers again.
-	answer, err := mb.probe(ctx, id, p.at, probeNote{From: g.boot, Copy: p.Boot, Why: why})
+	answer, err := sendProbe(ctx, mb, id, p.at, probeNote{From: g.boot, Copy: p.Boot, Why: why})
 	return err == nil && answer.is(p) && answer.Copy
 }
 

@@ -141,7 +141,7 @@ func (e *eligibility) followersHaveMajority(ctx context.Context, mb *member) boo
 
 // facts returns the facts that are known without asking other nodes. It leaves out muchSlower and voteNeeded.
 func (e *eligibility) facts() leadFacts {
-	mb := e.life.member.Load()
+	mb := e.life.Member()
 	f := leadFacts{
 		appendFails:     e.appendProblem(),
 		otherMemberList: e.refusesHandOver(),
@@ -182,8 +182,8 @@ func (e *eligibility) electionFacts(mb *member) electionFacts {
 
 // refusesHandOver reports whether this node must not lead even if it is chosen, because its member list differs.
 func (e *eligibility) refusesHandOver() bool {
-	mb := e.life.member.Load()
-	return mb != nil && e.differingLists.has(e.identity.get().ID, mb.memberList())
+	mb := e.life.Member()
+	return mb != nil && e.differingLists.has(e.identity.get().ID, ownMemberList(mb))
 }
 
 // appendProblem describes why the last append to the log failed. It returns "" if the append succeeded. It also

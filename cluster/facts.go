@@ -31,9 +31,9 @@ type facts struct {
 func (f *facts) status() Status {
 	id := f.identity.get()
 	s := Status{Name: id.Name, ID: id.ID, ClusterID: id.ClusterID, Index: f.machine.Index.Load(), ClockMS: f.machine.Clock.Load(), Watchers: f.machine.Feed.Watchers()}
-	mb := f.life.member.Load()
-	s.Removed = f.life.removed.Load()
-	if why := f.life.replaced.Load(); why != nil {
+	mb := f.life.Member()
+	s.Removed = f.life.Removed()
+	if why, ok := f.life.Replaced().(*replacedError); ok {
 		s.ReplacedBy = why.cluster
 	}
 	if s.Removed || s.ReplacedBy != "" || mb == nil {
@@ -61,7 +61,7 @@ func (f *facts) caughtUp() bool {
 	if f.hasCaughtUp.Load() {
 		return true
 	}
-	mb := f.life.member.Load()
+	mb := f.life.Member()
 	if mb == nil {
 		return false
 	}
@@ -91,7 +91,7 @@ func (f *facts) lag() time.Duration {
 // currentAt returns when this node last had everything that the leader had committed. It returns the zero time if
 // that has not been so since the node started.
 func (f *facts) currentAt() time.Time {
-	mb := f.life.member.Load()
+	mb := f.life.Member()
 	if mb == nil {
 		return time.Time{}
 	}

@@ -106,7 +106,7 @@ func (rp *reporter) PeerStatus() PeerStatus {
 		return status
 	}
 	status.Boot, status.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
-	mb := rp.life.member.Load()
+	mb := rp.life.Member()
 	// Raft keeps its commit index only in memory, so a value above 0 must have come from a leader since the
 	// start.
 	status.NoLeaderYet = s.LeaderID == "" && (mb == nil || mb.raft.CommitIndex() == 0)
@@ -122,7 +122,7 @@ func (rp *reporter) PeerStatus() PeerStatus {
 		status.Members = append(status.Members, m.ID)
 	}
 	if mb != nil {
-		list := mb.memberList()
+		list := ownMemberList(mb)
 		status.Members = list.ids
 		status.Voters = list.voters
 		status.RaftAddrs = list.addresses
@@ -245,7 +245,7 @@ func (rg *registrar) findClusterOnce(ctx context.Context) (id datadir.Identity, 
 func (n *Node) PeerURLs() []string { return n.report.PeerURLs() }
 
 func (f *facts) PeerURLs() []string {
-	if f.identity.get().ClusterID == "" || f.life.stopped() || f.life.closing.Load() {
+	if f.identity.get().ClusterID == "" || f.life.stopped() || f.life.Closing() {
 		return nil
 	}
 	urls := f.cfg.rememberedURLs(f.identity.get())

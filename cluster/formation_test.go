@@ -63,8 +63,8 @@ func TestP9_Formation(t *testing.T) {
 			cfg := DefaultConfig()
 			cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = tt.self, tt.self+":1", tt.self+":2", tt.expect
 			n := newNode(cfg, http.DefaultTransport)
-			defer n.close()
-			n.identity.id = datadir.Identity{Name: tt.self, ID: tt.self + "-id"}
+			defer n.life.Close()
+			n.identity.set(datadir.Identity{Name: tt.self, ID: tt.self + "-id"})
 			var joined []string
 			n.cfg.Peers = []string{peer(t, n.PeerStatus(), &joined)} // itself, as others see it
 			for _, f := range tt.peers {
@@ -85,7 +85,7 @@ func TestP9_Formation(t *testing.T) {
 			if !strings.Contains(why, tt.why) {
 				t.Fatalf("waits for %q, want %q", why, tt.why)
 			}
-			if tt.joins != (len(joined) == 1 && joined[0] == n.identity.id.ID) {
+			if tt.joins != (len(joined) == 1 && joined[0] == n.identity.get().ID) {
 				t.Fatalf("asked to join: %v", joined)
 			}
 		})
@@ -101,8 +101,8 @@ func TestANodeThatCannotReachItselfSaysSo(t *testing.T) {
 		cfg.HTTPAddr = advertised
 		cfg.Peers = []string{"http://" + own, peer(t, PeerStatus{Name: "b", ID: "b-id"}, new([]string))}
 		n := newNode(cfg, http.DefaultTransport)
-		defer n.close()
-		n.identity.id = datadir.Identity{Name: "a", ID: "a-id"}
+		defer n.life.Close()
+		n.identity.set(datadir.Identity{Name: "a", ID: "a-id"})
 
 		id, why := n.registrar.findClusterOnce(t.Context())
 
@@ -135,8 +135,8 @@ func TestNobodyFormsASecondCluster(t *testing.T) {
 			cfg := DefaultConfig()
 			cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = "a", "a:1", "a:2", 1
 			n := newNode(cfg, http.DefaultTransport)
-			defer n.close()
-			n.identity.id = datadir.Identity{Name: "a", ID: "a-id"}
+			defer n.life.Close()
+			n.identity.set(datadir.Identity{Name: "a", ID: "a-id"})
 			n.cfg.Peers = append(peers, peer(t, n.PeerStatus(), &joined))
 			id, why := n.registrar.findClusterOnce(t.Context())
 			if len(id.Bootstrap) > 0 || id.ClusterID != "" && id.ClusterID != "X" {
@@ -218,7 +218,7 @@ func TestRestartsAsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer n.Close()
-	if n.life.member.Load() != nil {
+	if n.life.Member() != nil {
 		t.Fatal("it runs Raft")
 	}
 	if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "removed") {
@@ -248,7 +248,7 @@ func TestAJoinWithoutALeaderFailsInPlainWords(t *testing.T) {
 	}))
 	defer member.Close()
 	n := newNode(DefaultConfig(), http.DefaultTransport)
-	defer n.close()
+	defer n.life.Close()
 
 	err := n.registrar.askOneToJoin(t.Context(), member.URL)
 

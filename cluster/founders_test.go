@@ -47,7 +47,7 @@ func TestTheStatusNamesAFounderWhoseNameIsTaken(t *testing.T) {
 func TestAMemberRegistersThoughAnUnrecordedFounderHasItsName(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		mb := l.life.member.Load()
+		mb := l.life.Member()
 		member := s.followers(l)[0]
 		founder := member.cfg.Name + "-founder"
 		if err := awaitRaft(t.Context(), mb.raft.AddNonvoter(raft.ServerID(founder), "n4", 0, 0)); err != nil {

@@ -105,7 +105,7 @@ func (l *leadership) awaitReady(ctx context.Context) (term uint64, err error) {
 		if term != 0 {
 			return term, nil
 		}
-		mb := l.life.member.Load()
+		mb := l.life.Member()
 		if mb.raft.State() != raft.Leader {
 			return 0, ErrNoLeader
 		}
@@ -113,7 +113,7 @@ func (l *leadership) awaitReady(ctx context.Context) (term uint64, err error) {
 		case <-changed:
 		case <-ctx.Done():
 			return 0, ErrNoLeader
-		case <-l.life.closed.Done(): // the node is being closed
+		case <-l.life.Closed.Done(): // the node is being closed
 			return 0, ErrShuttingDown
 		}
 	}

@@ -141,7 +141,7 @@ type knowledge struct {
 }
 
 func knowledgeOf(mb *member, id raft.ServerID) (k knowledge) {
-	k.ownLog = mb.logEnd()
+	k.ownLog = ownLogEnd(mb)
 	k.server, _ = mb.server(string(id))
 	k.acknowledged = min(mb.raft.CommitIndex(), mb.transport.Matched(id, mb.raft.CurrentTerm()))
 	return k
@@ -225,7 +225,7 @@ func (lo *locator) forgetOutdatedLocations(ctx context.Context, mb *member) {
 // A candidate that is neither at its recorded address nor the known speaker is located first, in the background.
 // Only one such check runs for each member at a time.
 func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, done func(error)) {
-	mb := lo.life.member.Load()
+	mb := lo.life.Member()
 	if mb == nil {
 		done(errors.New("this node is starting"))
 		return
@@ -245,7 +245,7 @@ func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, don
 		done(fmt.Errorf("its address %s is being checked", from))
 	default:
 		go func() { // returns at the latest when the node is closed
-			err := lo.locate(lo.life.closed, mb, s, from).speaksAt(from)
+			err := lo.locate(lo.life.Closed, mb, s, from).speaksAt(from)
 			lo.mu.Lock()
 			delete(lo.checking, id)
 			lo.mu.Unlock()

@@ -36,7 +36,7 @@ func (ms *membership) recordFormat(ctx context.Context) bool {
 	if ms.recordedFormat() == fsm.Understands {
 		return true
 	}
-	mb := ms.life.member.Load()
+	mb := ms.life.Member()
 	if mb == nil || ms.formatInUse(mb) < fsm.Understands {
 		return false
 	}
@@ -55,7 +55,7 @@ func (ms *membership) recordFormat(ctx context.Context) bool {
 // node.Understands to the format in use. Otherwise the node would count as understanding only format 1, and would
 // keep the cluster from using newer commands.
 func (ms *membership) checkFormat(ctx context.Context, node *fsmpb.Node) error {
-	mb := ms.life.member.Load()
+	mb := ms.life.Member()
 	if mb == nil {
 		return ErrNoLeader
 	}

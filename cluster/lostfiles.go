@@ -30,7 +30,7 @@ func (l *lostFiles) watch(ctx context.Context, mb *member) {
 	for await.Sleep(ctx, filesCheckEvery) {
 		files, snapshotLost := mb.store.Missing()
 		problem := lostFilesProblem(files, snapshotLost)
-		if l.life.removed.Load() { // a removed node's directory is meant to be emptied
+		if l.life.Removed() { // a removed node's directory is meant to be emptied
 			return
 		}
 		before := l.problem()

@@ -11,7 +11,7 @@ import (
 // cutLog takes a snapshot, and keeps only one entry.
 func (n *simNode) cutLog() {
 	n.s.t.Helper()
-	mb := n.life.member.Load()
+	mb := n.life.Member()
 	if err := mb.backoff.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = 1 }); err != nil {
 		n.s.t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestAnIdleClusterReplacesDeletedSnapshots(t *testing.T) {
 		for _, n := range s.nodes {
 			n.cutLog()
 		}
-		if err := l.life.member.Load().raft.AddVoter("id1", "n1", 0, 0).Error(); err != nil {
+		if err := l.life.Member().raft.AddVoter("id1", "n1", 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 
@@ -80,7 +80,7 @@ func TestARemovedNodeMayLoseItsFiles(t *testing.T) {
 		n := s.followers(s.leader())[0]
 		time.Sleep(time.Second)
 		n.cutLog()
-		n.life.removed.Store(true)
+		n.life.MarkRemoved()
 
 		n.snaps.deleteAll()
 

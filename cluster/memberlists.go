@@ -35,7 +35,8 @@ type memberList struct {
 	addresses map[string]string // Raft addresses by id
 }
 
-func (m *member) memberList() memberList {
+// ownMemberList returns the member list of this node.
+func ownMemberList(m *member) memberList {
 	list := memberList{addresses: map[string]string{}}
 	for _, s := range m.configuration().Servers {
 		list.ids = append(list.ids, string(s.ID))
@@ -98,7 +99,7 @@ func (f *listFindings) has(id string, own memberList) bool {
 // the follower has received all entries that the leader has now.
 func (ro *roster) followerListMayDiffer(ctx context.Context, mb *member, url string, answer PeerStatus) (mayDiffer bool) {
 	term := mb.raft.CurrentTerm()
-	own := mb.memberList()
+	own := ownMemberList(mb)
 	last := mb.raft.LastIndex()
 	theirs := memberListIn(answer)
 	if !theirs.differs(own) {
@@ -117,10 +118,10 @@ func (ro *roster) followerListMayDiffer(ctx context.Context, mb *member, url str
 	}
 	theirsAgain := memberListIn(again)
 	// Record a finding only if neither list, nor the leader, has changed between the two answers.
-	if theirsAgain.differs(own) && !theirsAgain.differs(theirs) && !mb.memberList().differs(own) && mb.leads(term) {
+	if theirsAgain.differs(own) && !theirsAgain.differs(theirs) && !ownMemberList(mb).differs(own) && mb.leads(term) {
 		ro.report.rule.differingLists.set(answer.ID, own)
 	}
-	return theirsAgain.differs(mb.memberList())
+	return theirsAgain.differs(ownMemberList(mb))
 }
 
 // markDifferingLists marks each member that has a finding as unhealthy and unfit to lead, even if it does not answer
@@ -129,7 +130,7 @@ func (ro *roster) markDifferingLists(mb *member, members []Member) {
 	if mb.raft.State() != raft.Leader {
 		return
 	}
-	own := mb.memberList()
+	own := ownMemberList(mb)
 	for i := range members {
 		if m := &members[i]; ro.report.rule.differingLists.has(m.ID, own) {
 			m.Healthy = false
@@ -151,7 +152,7 @@ func (ro *roster) checkOwnMemberList(ctx context.Context, mb *member) {
 			ro.report.rule.differingLists.clear(self)
 			continue
 		}
-		own := mb.memberList()
+		own := ownMemberList(mb)
 		leaderList, ok := ro.leadersList(ctx, status)
 		if !ok {
 			continue
@@ -165,7 +166,7 @@ func (ro *roster) checkOwnMemberList(ctx context.Context, mb *member) {
 		}
 		again, ok := ro.leadersList(ctx, status)
 		// Record a finding only if neither list, nor the term, has changed while this node caught up.
-		if ok && !again.differs(leaderList) && !mb.memberList().differs(own) && mb.raft.CurrentTerm() == status.Term {
+		if ok && !again.differs(leaderList) && !ownMemberList(mb).differs(own) && mb.raft.CurrentTerm() == status.Term {
 			ro.report.rule.differingLists.set(self, own)
 			ro.cfg.Logger.Error("this node needs a repair: "+otherMembersProblem, "voters", own.voters)
 		}

@@ -15,7 +15,7 @@ import (
 
 // restartWithList gives a node a snapshot of the present state, with other members.
 func (n *simNode) restartWithList(change func(servers []raft.Server) []raft.Server) {
-	if err := n.life.member.Load().raft.Snapshot().Error(); err != nil {
+	if err := n.life.Member().raft.Snapshot().Error(); err != nil {
 		n.s.t.Fatal(err)
 	}
 	n.crash()
@@ -71,7 +71,7 @@ func TestP9_ANodeWithAnotherMemberListIsNamedAndGetsNoLeadership(t *testing.T) {
 					defer wrong.setDown(false)
 					sound.crash()
 					time.Sleep(3 * time.Second)
-					if to, ok := l.transfers.successor(t.Context(), l.life.member.Load(), nil); ok {
+					if to, ok := l.transfers.successor(t.Context(), l.life.Member(), nil); ok {
 						t.Errorf("a stopping leader would hand over to %s", to.ID)
 					}
 				})
@@ -93,7 +93,7 @@ func TestP9_ANodeWithAnotherMemberListRefusesTheHandOverOfALeaderThatCannotAsk(t
 	}
 	inSimOn(t, setUp, func(t *testing.T, s *sim) {
 		l := s.leader()
-		mb := l.life.member.Load()
+		mb := l.life.Member()
 		place := slices.Index(s.nodes, l)
 		wrong := s.nodes[(place+1)%3]
 		sound := s.nodes[(place+2)%3]
@@ -121,7 +121,7 @@ func TestAChangeOfMembersInProgressIsNoProblem(t *testing.T) {
 		slow := s.followers(l)[0]
 		time.Sleep(time.Second)
 		defer slow.store.stall()()
-		if err := l.life.member.Load().raft.AddNonvoter("id4", "n4", 0, 0).Error(); err != nil {
+		if err := l.life.Member().raft.AddNonvoter("id4", "n4", 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		if len(slow.PeerStatus().Members) != 3 {
@@ -141,7 +141,7 @@ func TestALateJoinOfAFormerIdentityEvictsNoVoter(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		cfg := restarting.cfg
 		err := l.Join(t.Context(), &fsmpb.Node{Name: cfg.Name, Id: "former", RaftAddr: cfg.RaftAddr, HttpAddr: cfg.HTTPAddr, Voter: true, Understands: fsm.Understands})
-		if votes := l.life.member.Load().votes(restarting.id); !errors.Is(err, ErrUnproven) || !votes {
+		if votes := l.life.Member().votes(restarting.id); !errors.Is(err, ErrUnproven) || !votes {
 			t.Errorf("got %v, and the member has its vote: %t", err, votes)
 		}
 	})

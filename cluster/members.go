@@ -27,9 +27,6 @@ import (
 const (
 	// anyConfiguration makes Raft apply a change of members to whichever configuration is current.
 	anyConfiguration = 0
-	// memberCheckEvery is the interval of the periodic membership checks: the leader looks for members to promote, and
-	// each node checks that its own record is correct.
-	memberCheckEvery = time.Second
 	// activeWithin is how recently a member must have answered an append to count as running, and not as just
 	// crashed.
 	activeWithin = 250 * time.Millisecond
@@ -102,7 +99,7 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 		return err
 	}
 	defer ms.recordFormat(ctx) // node may be the last member to be upgraded
-	return change(ctx, ms.life.member.Load(), node)
+	return change(ctx, ms.life.Member(), node)
 }
 
 // awaitRecords confirms with an empty linearizable read that this node leads, and has applied the member records
@@ -332,7 +329,7 @@ func WithoutProbes(ctx context.Context) context.Context {
 func (n *Node) Members(ctx context.Context) ([]Member, error) { return n.roster.Members(ctx), nil }
 
 func (ro *roster) Members(ctx context.Context) []Member {
-	mb := ro.life.member.Load()
+	mb := ro.life.Member()
 	if mb == nil {
 		return nil
 	}

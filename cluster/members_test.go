@@ -54,7 +54,7 @@ func TestP9_AMemberMovesOnlyToWhereItAnswers(t *testing.T) {
 		l := s.leader()
 		n := s.followers(l)[0]
 		at := func() string {
-			server, _ := l.life.member.Load().server(n.id)
+			server, _ := l.life.Member().server(n.id)
 			return string(server.Address)
 		}
 		move := func(advertised string, change func(*Config)) error {
@@ -106,10 +106,10 @@ func TestJoinOfAWipedNode(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s cannot come back: %v", n.Id, err)
 			}
-			if _, ok := l.life.member.Load().server(n.Id); !ok {
+			if _, ok := l.life.Member().server(n.Id); !ok {
 				t.Fatalf("%s is not in Raft's configuration", n.Id)
 			}
-			if _, ok := l.life.member.Load().server(gone); ok {
+			if _, ok := l.life.Member().server(gone); ok {
 				t.Fatalf("%s is still in Raft's configuration", gone)
 			}
 			for _, m := range l.machine.Members() {
@@ -128,19 +128,19 @@ func TestJoinOfAWipedNode(t *testing.T) {
 		set(record("n9", "ghost", "n9"))
 		joined(record("n9", "id9", "n9"), "ghost")
 		joined(record("other-name", "id10", "n9"), "id9")
-		if err := awaitRaft(t.Context(), l.life.member.Load().raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
+		if err := awaitRaft(t.Context(), l.life.Member().raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
 			t.Fatal(err)
 		}
 		joined(record("n11", "id11", "n11"), "unrecorded")
 
 		synctest.Wait() // the last join has committed, but may not be applied yet
-		before := l.life.member.Load().raft.LastIndex()
+		before := l.life.Member().raft.LastIndex()
 		for _, n := range []*fsmpb.Node{record(l.cfg.Name, "id8", "n8"), record("n8", "id8", l.cfg.RaftAddr)} {
 			if err := l.Join(t.Context(), n); err != ErrNameInUse {
 				t.Errorf("join of %v: %v", n, err)
 			}
 		}
-		if synctest.Wait(); l.life.member.Load().raft.LastIndex() != before {
+		if synctest.Wait(); l.life.Member().raft.LastIndex() != before {
 			t.Error("a refused join left an entry")
 		}
 	})
@@ -177,7 +177,7 @@ func TestAJoinWaitsUntilANewLeaderHasAppliedItsLog(t *testing.T) {
 		if err := l.Join(t.Context(), record("wiped")); err != nil {
 			t.Fatal(err)
 		}
-		if _, member := l.life.member.Load().server("former"); member {
+		if _, member := l.life.Member().server("former"); member {
 			t.Error("the former self is still a member")
 		}
 	})

@@ -71,7 +71,7 @@ func gaugeNow(name, help string, v float64, labels prometheus.Labels) prometheus
 // collect sends the gauges that are measured at each scrape: spare voters, free disk space, rejected files and
 // the expiry of certificates.
 func (rp *reporter) collect(ch chan<- prometheus.Metric) {
-	if mb := rp.life.member.Load(); mb != nil && mb.raft.State() == raft.Leader {
+	if mb := rp.life.Member(); mb != nil && mb.raft.State() == raft.Leader {
 		ch <- gaugeNow("fencepost_spare_voters", "How many more voters may fail before the cluster stops. Only the leader tells it.", float64(rp.spareVoters(mb)), nil)
 	}
 	if free, known := backup.DiskFree(rp.cfg.DataDir); known {

@@ -41,7 +41,7 @@ var ErrUnproven = errors.New("the member itself does not answer at these address
 // It is called on the leader, before the lock for changes of members is taken, because a probe of a dead address may
 // take long to time out.
 func (ms *membership) proveAddresses(ctx context.Context, node *fsmpb.Node) error {
-	mb := ms.life.member.Load()
+	mb := ms.life.Member()
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return ErrNoLeader
 	}

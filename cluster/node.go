@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -68,9 +67,8 @@ type Node struct {
 	locator   *locator       // finds moved members, and chooses each member's speaker
 	rule      *eligibility   // decides whether this node may lead
 
-	close     context.CancelFunc // cancels life.closed
-	wg        sync.WaitGroup     // the background goroutines
-	closeOnce func() error       // calls shutDown once
+	wg        sync.WaitGroup // the background goroutines
+	closeOnce func() error   // calls shutDown once
 }
 
 // Open starts a node. It does not wait for the other nodes: the node finds or forms its cluster in the
@@ -92,23 +90,25 @@ func Open(cfg Config) (*Node, error) {
 	if err := backup.ClearSpools(cfg.DataDir); err != nil { // a spool is the temporary file of an uploaded backup
 		cfg.Logger.Warn("removing an abandoned upload failed", "error", err)
 	}
-	if n.identity.id, err = dir.Identity(cfg.Name); err != nil {
+	id, err := dir.Identity(cfg.Name)
+	if err != nil {
 		dir.Close()
 		return nil, err
 	}
-	n.identity.formerClusterID, n.identity.formerID = recoveredFrom(dir, n.identity.id, n.cfg.Logger)
-	discardHistory := n.identity.id.ClusterID == "" // a node without a cluster has no log
+	n.identity.set(id)
+	n.identity.formerClusterID, n.identity.formerID = recoveredFrom(dir, id, n.cfg.Logger)
+	discardHistory := id.ClusterID == "" // a node without a cluster has no log
 	writeHistory := n.machine.History.Open(discardHistory)
-	n.wg.Go(func() { writeHistory(n.life.closed) })
+	n.wg.Go(func() { writeHistory(n.life.Closed) })
 	n.startLoopsBeforeRaft()
 	cfg.warnOfOpenPort()
-	if n.identity.id.Removed {
-		n.life.removed.Store(true)
+	if id.Removed {
+		n.life.MarkRemoved()
 		n.registrar.logRemoved()
 		return n, nil
 	}
-	if n.identity.id.ClusterID == "" {
-		n.wg.Go(func() { n.findCluster(n.life.closed) })
+	if id.ClusterID == "" {
+		n.wg.Go(func() { n.findCluster(n.life.Closed) })
 		return n, nil
 	}
 	if err := n.restartRaft(); err != nil {
@@ -122,9 +122,7 @@ func Open(cfg Config) (*Node, error) {
 // network. Each part gets only parts that were created before it.
 func newNode(settings Config, network http.RoundTripper) *Node {
 	settings.Logger = logpace.New(settings.Logger)
-	n := &Node{cfg: settings.withFittedTimeouts(), metrics: newMetrics(), identity: &identity{}, life: &lifecycle{}}
-	n.life.closed, n.close = context.WithCancel(context.Background())
-	n.life.serving, n.life.stopServing = context.WithCancel(n.life.closed)
+	n := &Node{cfg: settings.withFittedTimeouts(), metrics: newMetrics(), identity: &identity{}, life: newLifecycle()}
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	n.createRequestParts()
 	n.createMembershipParts(network)
@@ -198,21 +196,21 @@ func (n *Node) createMembershipParts(network http.RoundTripper) {
 
 // startLoopsBeforeRaft starts the background goroutines that can run before Raft does.
 func (n *Node) startLoopsBeforeRaft() {
-	n.wg.Go(func() { n.lead.pauses.watch(n.life.closed, n.metrics.pauses.Inc) })
-	n.wg.Go(func() { n.renewals.Run(n.life.closed) })
-	n.wg.Go(func() { n.writes.Run(n.life.closed) })
-	n.wg.Go(func() { n.releases.Run(n.life.closed) })
-	n.wg.Go(func() { n.monitor.Run(n.life.closed) })
-	n.wg.Go(func() { serveWatches(n.life.closed, n.machine.Feed, n.checkWatchLag) })
+	n.wg.Go(func() { n.lead.pauses.watch(n.life.Closed, n.metrics.pauses.Inc) })
+	n.wg.Go(func() { n.renewals.Run(n.life.Closed) })
+	n.wg.Go(func() { n.writes.Run(n.life.Closed) })
+	n.wg.Go(func() { n.releases.Run(n.life.Closed) })
+	n.wg.Go(func() { n.monitor.Run(n.life.Closed) })
+	n.wg.Go(func() { serveWatches(n.life.Closed, n.machine.Feed, n.checkWatchLag) })
 	if n.cfg.MeasureMemory != nil {
-		n.wg.Go(func() { n.quotas.watchMemory(n.life.closed) })
+		n.wg.Go(func() { n.quotas.watchMemory(n.life.Closed) })
 	}
 	if n.identity.dir != nil {
-		n.wg.Go(func() { n.quotas.watchDiskSpace(n.life.closed, n.identity.dir.Path) })
+		n.wg.Go(func() { n.quotas.watchDiskSpace(n.life.Closed, n.identity.dir.Path) })
 	}
 	for _, c := range n.cfg.certificates() { // reload changed files even while nobody connects
 		n.wg.Go(func() {
-			for await.Sleep(n.life.closed, time.Second) {
+			for await.Sleep(n.life.Closed, time.Second) {
 				c.ReloadIfDue()
 			}
 		})
@@ -272,7 +270,7 @@ func (n *Node) startRaft() error {
 	return nil
 }
 
-// startRaftOn starts Raft on p, and then the background loops that need Raft. From then on, life.member is set.
+// startRaftOn starts Raft on p, and then the background loops that need Raft. From then on, life.Member returns it.
 func (n *Node) startRaftOn(p *parts) error {
 	notify := make(chan bool, 16)
 	conf := n.raftConfig(notify)
@@ -296,7 +294,7 @@ func (n *Node) startRaftOn(p *parts) error {
 		return r != nil && r.State() == raft.Follower
 	}
 	n.copies.load(p.store)
-	raftTransport := transport.New(n.life.closed, p.transport, transport.Node{
+	raftTransport := transport.New(n.life.Closed, p.transport, transport.Node{
 		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.copies, n.locator, n.monitor},
 		// CommitLimit keeps the leader from announcing a commit that depends on its own unfinished write.
 		// HandleHeartbeat lets a heartbeat bypass Raft's main goroutine when that is safe.
@@ -310,7 +308,7 @@ func (n *Node) startRaftOn(p *parts) error {
 	}
 	// A node that was a candidate or a new leader when it stopped may be in a crash loop, so it abstains at first.
 	n.rule.noteRestart(p.store, raftTransport.EncodePeer(conf.LocalID, raftTransport.LocalAddr()))
-	snapshots := stoppableSnapshots{p.store.Snapshots, n.life.closed}
+	snapshots := stoppableSnapshots{p.store.Snapshots, n.life.Closed}
 	// ruledLog and ruledTransport connect Raft to the leadership rule (rafthooks.go).
 	r, err := raft.NewRaft(conf, state, ruledLog{p.store, n.rule}, election.CrashSafeVotes(p.store), snapshots, ruledTransport{raftTransport, n.rule})
 	if err != nil {
@@ -328,7 +326,7 @@ func (n *Node) startRaftOn(p *parts) error {
 		return errors.Join(fmt.Errorf("the data directory's snapshot is of cluster %s, its node.json of %s", snapshotCluster, own), r.Shutdown().Error())
 	}
 	mb := &member{raft: r, transport: raftTransport, store: p.store, notify: notify, backoff: election.NewBackoff(r), close: p.close}
-	n.life.member.Store(mb)
+	n.life.SetMember(mb)
 	n.observeRaft(mb)
 	n.startLeadingLoops(mb)
 	n.startMembershipLoops(mb)
@@ -343,22 +341,22 @@ func (n *Node) startLeadingLoops(mb *member) {
 		cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits,
 		facts: n.report.facts, maintainMembers: n.members.maintainMembers,
 	}
-	n.wg.Go(func() { mb.backoff.Run(n.life.serving) })
-	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
-	n.wg.Go(func() { n.report.logClockProblem(n.life.serving) })
-	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
-	n.wg.Go(func() { work.resignWhenStalled(n.life.serving, mb, n.identity.get().ID) })
-	n.wg.Go(func() { n.transfers.handOverWhenDue(n.life.serving, mb) })
+	n.wg.Go(func() { mb.backoff.Run(n.life.Serving) })
+	n.wg.Go(func() { n.report.logElectionProblems(n.life.Closed) })
+	n.wg.Go(func() { n.report.logClockProblem(n.life.Serving) })
+	n.wg.Go(func() { work.followLeadership(n.life.Closed, mb) })
+	n.wg.Go(func() { work.resignWhenStalled(n.life.Serving, mb, n.identity.get().ID) })
+	n.wg.Go(func() { n.transfers.handOverWhenDue(n.life.Serving, mb) })
 }
 
 // startMembershipLoops starts the loops that track who the members are, and at which addresses.
 func (n *Node) startMembershipLoops(mb *member) {
-	n.wg.Go(func() { n.locator.forgetOutdatedLocations(n.life.serving, mb) })
-	n.wg.Go(func() { n.roster.checkOwnMemberList(n.life.serving, mb) })
-	n.wg.Go(func() { n.copies.watchForTwin(n.life.serving, mb, n.peers.ShortTimeout) })
-	n.wg.Go(func() { n.stopRaftIfReplaced(n.life.serving, mb) })
+	n.wg.Go(func() { n.locator.forgetOutdatedLocations(n.life.Serving, mb) })
+	n.wg.Go(func() { n.roster.checkOwnMemberList(n.life.Serving, mb) })
+	n.wg.Go(func() { n.copies.watchForTwin(n.life.Serving, mb, n.peers.ShortTimeout) })
+	n.wg.Go(func() { n.stopRaftIfReplaced(n.life.Serving, mb) })
 	if n.identity.dir != nil {
-		n.wg.Go(func() { n.registrar.register(n.life.serving, mb) })
+		n.wg.Go(func() { n.registrar.register(n.life.Serving, mb) })
 	}
 }
 
@@ -366,10 +364,10 @@ func (n *Node) startMembershipLoops(mb *member) {
 // a full disk.
 func (n *Node) startStorageLoops(mb *member) {
 	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics, propose: n.proposer.propose}
-	n.wg.Go(func() { compaction.compact(n.life.serving, mb) })
-	n.wg.Go(func() { n.report.files.watch(n.life.serving, mb) })
-	n.wg.Go(func() { logSlowDisk(n.life.closed, mb, n.cfg.Logger) })
-	n.wg.Go(func() { mb.retryFullDisk(n.life.serving) })
+	n.wg.Go(func() { compaction.compact(n.life.Serving, mb) })
+	n.wg.Go(func() { n.report.files.watch(n.life.Serving, mb) })
+	n.wg.Go(func() { logSlowDisk(n.life.Closed, mb, n.cfg.Logger) })
+	n.wg.Go(func() { retryFullDisk(n.life.Serving, mb) })
 }
 
 // Close hands leadership over if it can, fails the proposals in flight with ErrOutcomeUnknown, and closes the
@@ -377,21 +375,21 @@ func (n *Node) startStorageLoops(mb *member) {
 func (n *Node) Close() error { return n.closeOnce() }
 
 func (n *Node) shutDown() error {
-	n.life.closing.Store(true)
+	n.life.MarkClosing()
 	n.machine.Feed.End(ErrShuttingDown) // closes all watches
 	exitTimer := time.AfterFunc(closeBound, func() { n.cfg.Exit("stopping has taken longer than " + closeBound.String()) })
 	defer exitTimer.Stop()
 	n.proposer.gate.Close(ErrShuttingDown)
-	mb := n.life.member.Load()
+	mb := n.life.Member()
 	if mb != nil && mb.raft.State() == raft.Leader {
 		n.transfers.handOverBeforeStop(mb)
 	}
-	n.close()
+	n.life.Close()
 	n.wg.Wait()
 	n.registrar.rememberOthers() // store the other members' latest URLs for the next start
 	n.peers.CloseIdleConnections()
 	var errs []error
-	if mb = n.life.member.Load(); mb != nil {
+	if mb = n.life.Member(); mb != nil {
 		if err := mb.raft.Shutdown().Error(); err != nil {
 			errs = append(errs, fmt.Errorf("shut down raft: %w", err))
 		}

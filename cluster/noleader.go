@@ -27,13 +27,13 @@ const (
 // returns none while an election can still be expected to succeed. On a leader, it names the nodes that were
 // refused as too old.
 func (n *Node) Problems() []string {
-	return slices.Concat(n.report.startProblems(), n.report.electionProblems(), n.members.tooOld.problems(n.life.member.Load()))
+	return slices.Concat(n.report.startProblems(), n.report.electionProblems(), n.members.tooOld.problems(n.life.Member()))
 }
 
 // electionProblems explains why this member has no leader. It uses the findings of the peer monitor, which checks in
 // the background whether the other nodes can be reached.
 func (rp *reporter) electionProblems() []string {
-	mb := rp.life.member.Load()
+	mb := rp.life.Member()
 	isCopy := rp.copies.Abstains() != nil // the status already reports that, in Member.Problem
 	if isCopy || mb == nil || rp.life.knowsLeader() || rp.life.stopped() {
 		return nil

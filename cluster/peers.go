@@ -27,12 +27,12 @@ func (n *Node) PeerMonitor() *peers.Monitor { return n.monitor }
 // peerView returns what the monitor needs to know about this node, its leader and the members. The view is empty
 // once the node has stopped or is closing.
 func (f *facts) peerView() peers.View {
-	if f.life.stopped() || f.life.closing.Load() {
+	if f.life.stopped() || f.life.Closing() {
 		return peers.View{}
 	}
 	s := f.status()
 	view := peers.View{Name: s.Name, ID: s.ID, ClusterID: s.ClusterID}
-	mb := f.life.member.Load()
+	mb := f.life.Member()
 	if mb == nil {
 		return view
 	}
@@ -56,14 +56,14 @@ func (f *facts) peerView() peers.View {
 // probeMember returns nil if a process with this member id answers at the Raft address. It implements
 // peers.Config.Probe.
 func (lo *locator) probeMember(ctx context.Context, id, address string) error {
-	_, err := lo.copies.probe(ctx, lo.life.member.Load(), raft.ServerID(id), raft.ServerAddress(address))
+	_, err := lo.copies.probe(ctx, lo.life.Member(), raft.ServerID(id), raft.ServerAddress(address))
 	return err
 }
 
 // probeVoter is like probeMember, but also fails if the process is a copy, which does not vote. It implements
 // peers.Config.ProbeVoter.
 func (lo *locator) probeVoter(ctx context.Context, id, address string) error {
-	p, err := lo.copies.probe(ctx, lo.life.member.Load(), raft.ServerID(id), raft.ServerAddress(address))
+	p, err := lo.copies.probe(ctx, lo.life.Member(), raft.ServerID(id), raft.ServerAddress(address))
 	if err == nil && p.Copy {
 		return errors.New("it is a copy")
 	}
@@ -77,7 +77,7 @@ func (lo *locator) probeVoter(ctx context.Context, id, address string) error {
 // Recording a new address takes a leader, and electing a leader takes the right addresses. Routes break that
 // circle, by telling the transport where the members are until the addresses are recorded.
 func (lo *locator) locateMember(ctx context.Context, id string, advertised []string) error {
-	mb := lo.life.member.Load()
+	mb := lo.life.Member()
 	server, isMember := mb.server(id)
 	if !isMember {
 		return nil

@@ -24,8 +24,8 @@ func (e logEnd) newerThan(other logEnd) bool {
 	return cmp.Or(cmp.Compare(e.Term, other.Term), cmp.Compare(e.Index, other.Index)) > 0
 }
 
-// logEnd returns the end of this node's log, or of its snapshot if that reaches further.
-func (m *member) logEnd() logEnd {
+// ownLogEnd returns the end of this node's log, or of its snapshot if that reaches further.
+func ownLogEnd(m *member) logEnd {
 	stats := m.raft.Stats() // the library exposes the last entry's term nowhere else
 	// end reads one pair of values from stats, such as last_log_term and last_log_index.
 	end := func(prefix string) logEnd {
@@ -78,9 +78,9 @@ type probeNote struct {
 	FindTwin bool `json:"find_twin,omitempty"`
 }
 
-// probe sends note to the process at the address at, and returns its description. It fails unless that process has
+// sendProbe sends note to the process at the address at, and returns its description. It fails unless that process has
 // the member id id.
-func (m *member) probe(ctx context.Context, id raft.ServerID, at raft.ServerAddress, note probeNote) (process, error) {
+func sendProbe(ctx context.Context, m *member, id raft.ServerID, at raft.ServerAddress, note probeNote) (process, error) {
 	question, err := json.Marshal(note)
 	if err != nil {
 		return process{}, err

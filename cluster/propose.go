@@ -75,10 +75,10 @@ func (pr *proposer) reserve(c *fsmpb.Command) (size int64, err error) {
 
 // mayPropose returns nil if this node leads, and every member understands the command.
 func (pr *proposer) mayPropose(c *fsmpb.Command) error {
-	if pr.life.closing.Load() {
+	if pr.life.Closing() {
 		return ErrShuttingDown
 	}
-	mb := pr.life.member.Load()
+	mb := pr.life.Member()
 	if mb == nil || pr.lead.clockReading.Load() == nil || pr.life.stopped() {
 		return ErrNoLeader
 	}
@@ -147,7 +147,7 @@ func (pr *proposer) passToRaft(c *fsmpb.Command, ended func(batch.Verdict)) {
 		end(batch.Verdict{Err: err})
 		return
 	}
-	future := pr.life.member.Load().raft.Apply(data, gate.Bound)
+	future := pr.life.Member().raft.Apply(data, gate.Bound)
 	// Wait in a separate goroutine, because the wait has no bound: Raft does not answer for as long as a disk
 	// hangs.
 	go func() {
@@ -180,7 +180,7 @@ func (pr *proposer) await(ctx context.Context, received time.Time, done <-chan b
 		return Reply[*fsmpb.Outcome]{Outcome: v.Outcome, Index: v.Index, Waited: max(0, v.Stamped.Sub(received))}, nil
 	case <-ctx.Done():
 		return none, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
-	case <-pr.life.serving.Done(): // Raft's shutdown leaves some proposals unanswered
+	case <-pr.life.Serving.Done(): // Raft's shutdown leaves some proposals unanswered
 		return none, fmt.Errorf("%w: the node is going down", ErrOutcomeUnknown)
 	}
 }
@@ -201,10 +201,10 @@ func proposalError(err error) error {
 // These are the errors of a proposal or a read. The first three mean that nothing was applied. ErrOutcomeUnknown
 // means that the command may have been applied (P10). Test for them with errors.Is.
 var (
-	ErrNoLeader       = errors.New("no leader here")
-	ErrShuttingDown   = errors.New("node is shutting down")
+	ErrNoLeader       = errNoLeader
+	ErrShuttingDown   = errShuttingDown
 	ErrOverloaded     = gate.ErrOverloaded
-	ErrOutcomeUnknown = errors.New("outcome unknown")
+	ErrOutcomeUnknown = errOutcomeUnknown
 )
 
 // awaitRaft waits for a Raft future, and translates its error. Raft's shutdown leaves some futures unanswered, so the
@@ -242,7 +242,7 @@ func (pr *proposer) proposeShared(ctx context.Context, received time.Time, batch
 	if err != nil && batcher.Withdraw(proposal) {
 		pr.inFlightBytes.Add(-size)
 		err = gate.GivenUp(ctx)
-		if pr.life.closing.Load() {
+		if pr.life.Closing() {
 			err = ErrShuttingDown
 		}
 	}
@@ -255,7 +255,7 @@ func (pr *proposer) proposeShared(ctx context.Context, received time.Time, batch
 // appendGap returns how soon after one entry the next can be sent to the followers. Zero means that it must wait
 // until the first is committed.
 func (pr *proposer) appendGap() time.Duration {
-	if mb := pr.life.member.Load(); mb != nil {
+	if mb := pr.life.Member(); mb != nil {
 		return mb.transport.AppendGap()
 	}
 	return 0

@@ -39,10 +39,10 @@ func (n *Node) Read(ctx context.Context, stale bool, visit func(*fsm.State)) (Re
 
 // read performs a linearizable read.
 func (q *reader) read(ctx context.Context, visit func(*fsm.State)) (ReadInfo, error) {
-	if q.life.closing.Load() {
+	if q.life.Closing() {
 		return ReadInfo{}, ErrShuttingDown
 	}
-	mb := q.life.member.Load()
+	mb := q.life.Member()
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return ReadInfo{}, ErrNoLeader
 	}

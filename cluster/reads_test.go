@@ -17,7 +17,7 @@ func TestP9_ANonvoterConfirmsNoRead(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		nonvoter, voter := s.followers(l)[0], s.followers(l)[1]
-		if err := l.life.member.Load().raft.DemoteVoter(raft.ServerID(nonvoter.id), 0, 0).Error(); err != nil {
+		if err := l.life.Member().raft.DemoteVoter(raft.ServerID(nonvoter.id), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		if _, _, err := l.lease("db"); err != nil {
@@ -55,7 +55,7 @@ func TestP7_APauseIsCountedBeforeItIsOver(t *testing.T) {
 func TestStaleReadBeforeAnyContactSaysSo(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := newNode(DefaultConfig(), http.DefaultTransport)
-		defer n.close()
+		defer n.life.Close()
 		time.Sleep(time.Minute)
 		info, err := n.Read(t.Context(), true, func(*fsm.State) {})
 		if err != nil || info.Lag < time.Minute {

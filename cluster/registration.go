@@ -97,7 +97,7 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 // nothing until the node has caught up, because until then the URLs in its state may be older than the stored ones.
 // It also does nothing once a recovery has replaced the cluster.
 func (rg *registrar) rememberOthers() {
-	if !rg.report.caughtUp() || rg.life.replaced.Load() != nil {
+	if !rg.report.caughtUp() || rg.life.Replaced() != nil {
 		return
 	}
 	id := rg.identity.get()

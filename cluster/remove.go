@@ -34,7 +34,7 @@ func (ms *membership) lockMembership(ctx context.Context) (unlock func(), err er
 		return func() { <-ms.changing }, nil
 	case <-ctx.Done():
 		return nil, ErrOverloaded // nothing has changed, so the caller may retry
-	case <-ms.life.closed.Done():
+	case <-ms.life.Closed.Done():
 		return nil, ErrShuttingDown
 	}
 }
@@ -63,7 +63,7 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(name) }); err != nil {
 		return err // only a read has failed, so nothing has changed
 	}
-	mb := ms.life.member.Load()
+	mb := ms.life.Member()
 	if node == nil {
 		return ErrUnknownMember
 	}
@@ -81,7 +81,7 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	}
 	if _, isMember := mb.server(node.Id); isMember {
 		ms.cfg.Logger.Info("removing a member", "name", name, "id", node.Id, "forced", force)
-		if err := awaitRaftOrClose(ctx, ms.life.closed.Done(), mb.raft.RemoveServer(raft.ServerID(node.Id), anyConfiguration, gate.Bound)); err != nil {
+		if err := awaitRaftOrClose(ctx, ms.life.Closed.Done(), mb.raft.RemoveServer(raft.ServerID(node.Id), anyConfiguration, gate.Bound)); err != nil {
 			return err
 		}
 	}
@@ -139,14 +139,10 @@ func (ms *membership) finishRemovals(ctx context.Context, mb *member) {
 	}
 }
 
-// errRemovedSelf is how a removed node answers requests. It wraps ErrNoLeader, because other nodes can still
-// serve them.
-var errRemovedSelf = fmt.Errorf("%w: this node was removed from its cluster: wipe its data directory, and it joins again as a new member", ErrNoLeader)
-
 // leave is called when this node learns that it was removed. It stops Raft, so that the node neither stands for
-// election nor votes. The node keeps its data, but answers requests only with errRemovedSelf.
+// election nor votes. The node keeps its data, but refuses all requests.
 func (rg *registrar) leave(mb *member) {
-	rg.life.removed.Store(true)
+	rg.life.MarkRemoved()
 	if rg.identity.dir != nil { // a simulated node has no data directory
 		if err := rg.identity.update(func(id *datadir.Identity) { id.Removed = true }); err != nil {
 			rg.cfg.Logger.Error("storing that this node was removed failed; it will ask again when it is restarted", "error", err)

@@ -96,7 +96,7 @@ func readRecoveryReport(path string) (report recoveryReport, err error) {
 // proves that a recovery has replaced this node's cluster, it makes the node stop serving. It does not block.
 func (f *facts) stopServingIfReplaced(url string, answer peers.Status) {
 	id := f.identity.get()
-	mb := f.life.member.Load()
+	mb := f.life.Member()
 	if mb == nil || f.life.stopped() || answer.FormerClusterID != id.ClusterID {
 		return
 	}
@@ -110,8 +110,7 @@ func (f *facts) stopServingIfReplaced(url string, answer peers.Status) {
 		return
 	}
 	why := &replacedError{node: id.Name, member: answer.Name, cluster: answer.ClusterID, url: url}
-	f.life.replaced.CompareAndSwap(nil, why)
-	f.life.stopServing() // cancels life.serving, which wakes stopRaftIfReplaced
+	f.life.MarkReplaced(why) // cancels life.Serving, which wakes stopRaftIfReplaced
 }
 
 // isAtFormerAddress reports whether the recovered node that gave answer at url is at the recorded address of the
@@ -141,12 +140,12 @@ func (f *facts) isAtFormerAddress(mb *member, url string, answer peers.Status) b
 	return slices.Contains(known, url)
 }
 
-// stopRaftIfReplaced waits until ctx, which is life.serving, is done. If the cause is a recovery, it stops Raft,
+// stopRaftIfReplaced waits until ctx, which is life.Serving, is done. If the cause is a recovery, it stops Raft,
 // so that the node neither votes nor changes its data. The process keeps running, so that it can report the
 // reason.
 func (n *Node) stopRaftIfReplaced(ctx context.Context, mb *member) {
 	<-ctx.Done()
-	why := n.life.replaced.Load()
+	why := n.life.Replaced()
 	if why == nil {
 		return
 	}

@@ -127,7 +127,7 @@ func (n *Node) awaitGrant(ctx context.Context, leadershipEnded <-chan struct{}, 
 			return none, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
 		case <-leadershipEnded:
 			return none, fmt.Errorf("%w: this node leads no longer; the place in the queue is kept", ErrOutcomeUnknown)
-		case <-n.life.closed.Done():
+		case <-n.life.Closed.Done():
 			return none, fmt.Errorf("%w: the node is going down; the place in the queue is kept", ErrOutcomeUnknown)
 		}
 	}
@@ -229,10 +229,10 @@ const minLeftToWaitMS = 1000
 // answers it.
 func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal, options RenewOptions) (Reply[[]*fsmpb.Outcome], error) {
 	var none Reply[[]*fsmpb.Outcome]
-	if n.life.closing.Load() {
+	if n.life.Closing() {
 		return none, ErrShuttingDown
 	}
-	if why := n.life.replaced.Load(); why != nil { // a recovery has replaced this cluster
+	if why := n.life.Replaced(); why != nil { // a recovery has replaced this cluster
 		return none, why
 	}
 	answer := Reply[[]*fsmpb.Outcome]{Outcome: make([]*fsmpb.Outcome, len(renewals))}

@@ -99,7 +99,7 @@ func (c *Config) advertisedAPI() ownAddress {
 func (n *Node) awaitNames(addresses ...ownAddress) bool {
 	defer n.report.resolveError.Store(nil)
 	for _, a := range addresses {
-		if !a.await(n.life.closed, n.cfg.Logger, func(err error) { n.report.resolveError.Store(&err) }) {
+		if !a.await(n.life.Closed, n.cfg.Logger, func(err error) { n.report.resolveError.Store(&err) }) {
 			return false
 		}
 	}
@@ -111,13 +111,13 @@ func (n *Node) awaitNames(addresses ...ownAddress) bool {
 // warning, because the node's vote counts without that name.
 func (n *Node) restartRaft() error {
 	n.wg.Go(func() {
-		if err := n.cfg.advertisedAPI().usable(n.life.closed); err != nil && n.life.closed.Err() == nil {
+		if err := n.cfg.advertisedAPI().usable(n.life.Closed); err != nil && n.life.Closed.Err() == nil {
 			n.cfg.Logger.Warn("the advertised name does not resolve here: other nodes need it to forward requests", "error", err)
 		}
 	})
 	var err error
 	for _, a := range n.cfg.raftAddresses() {
-		err = errors.Join(err, a.usableSoon(n.life.closed))
+		err = errors.Join(err, a.usableSoon(n.life.Closed))
 	}
 	if err == nil {
 		// Unless startRaft fails because of a name, its result is final.
@@ -142,7 +142,7 @@ func (n *Node) startRaftOnceResolved() error {
 			return err
 		}
 		n.cfg.Logger.Warn("a name has stopped resolving", "error", err)
-		await.Sleep(n.life.closed, resolveEvery)
+		await.Sleep(n.life.Closed, resolveEvery)
 	}
 	return nil
 }

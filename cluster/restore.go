@@ -98,7 +98,7 @@ func (n *Node) Restore(ctx context.Context, spool *backup.Spool, o RestoreOption
 }
 
 func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreOptions) (Restored, error) {
-	end, err := rs.restoring.begin(ctx, rs.life.closed, o.Request)
+	end, err := rs.restoring.begin(ctx, rs.life.Closed, o.Request)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -143,7 +143,7 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 // already decided, it repeats that attempt's result instead: it returns its error, or nil, and sets result.Index to
 // its index.
 func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *RestoreOptions, result *Restored) error {
-	mb := rs.life.member.Load()
+	mb := rs.life.Member()
 	if mb == nil || rs.lead.clockReading.Load() == nil || rs.lead.ready.term() == 0 { // not a ready leader
 		return ErrNoLeader
 	}
@@ -262,11 +262,11 @@ var ErrTooManyBackups = errors.New("too many backups are being written by this n
 func (n *Node) Backup() (*backup.Backup, error) { return n.restores.Backup() }
 
 func (rs *restores) Backup() (*backup.Backup, error) {
-	if rs.life.closing.Load() {
+	if rs.life.Closing() {
 		return nil, ErrShuttingDown
 	}
 	// A node of a replaced cluster refuses: if it was restarted, its state may be only that of an old snapshot.
-	if why := rs.life.replaced.Load(); why != nil {
+	if why := rs.life.Replaced(); why != nil {
 		return nil, why
 	}
 	id := rs.identity.get().ClusterID

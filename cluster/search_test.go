@@ -90,11 +90,11 @@ func (s *sim) checkMoved(token uint64) {
 		s.t.Fatalf("renewal: %v, %v, in term %d after %d", o, err, l.Status().Term, term)
 	}
 	for _, n := range s.nodes {
-		server, _ := l.life.member.Load().server(n.id)
+		server, _ := l.life.Member().server(n.id)
 		if server.ID == "" || server.Suffrage != raft.Voter || !n.down && string(server.Address) != n.cfg.RaftAddr {
 			s.t.Errorf("Raft has %s as %+v", n.id, server)
 		}
-		if routes, _ := n.life.member.Load().transport.Routes(); !n.down && len(routes) > 0 {
+		if routes, _ := n.life.Member().transport.Routes(); !n.down && len(routes) > 0 {
 			s.t.Errorf("%s still has the routes %v", n.id, routes)
 		}
 	}
@@ -126,10 +126,10 @@ func TestP9_OneNodeIsNotCountedForTwo(t *testing.T) {
 		up, down := s.followers(l)[0], s.followers(l)[1]
 		down.crash()
 		l.trans.Connect(raft.ServerAddress(down.cfg.RaftAddr), up.trans)
-		index := l.life.member.Load().raft.LastIndex()
+		index := l.life.Member().raft.LastIndex()
 		l.mustAcquire("db", time.Minute)
 		time.Sleep(5 * time.Second)
-		mb, term := l.life.member.Load(), l.Status().Term
+		mb, term := l.life.Member(), l.Status().Term
 		if got := mb.transport.Matched(raft.ServerID(down.id), term); got > index || mb.answersHeartbeats(down.id) {
 			t.Errorf("the node that is down since entry %d has acknowledged %d; healthy: %v", index, got, mb.answersHeartbeats(down.id))
 		}
@@ -183,7 +183,7 @@ func TestP9_AnAddressIsNotTakenFromAMemberThatAnswersThere(t *testing.T) {
 		l := s.leader()
 		victim := s.followers(l)[0]
 		mistaken := l.addressed(victim.cfg.RaftAddr, l.cfg.HTTPAddr)
-		mb := l.life.member.Load()
+		mb := l.life.Member()
 		if err := l.members.joinNow(t.Context(), mb, mistaken); !errors.Is(err, ErrUnproven) {
 			t.Errorf("got %v", err)
 		}
@@ -207,7 +207,7 @@ func TestP9_AWipedNodeAtAnotherMembersAddressReplacesOnlyItself(t *testing.T) {
 		if err := l.Join(t.Context(), &fsmpb.Node{Name: "n4", Id: "new", RaftAddr: "n5", HttpAddr: "h:1"}); err != nil {
 			t.Fatal(err)
 		}
-		got := fmt.Sprint(l.life.member.Load().configuration().Servers[3:])
+		got := fmt.Sprint(l.life.Member().configuration().Servers[3:])
 		if want := "[{Nonvoter down unknown/down} {Nonvoter new n5}]"; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -221,7 +221,7 @@ func TestP9_AMemberThatAnswersAtItsAddressGetsNoOther(t *testing.T) {
 		l := s.leader()
 		n := s.followers(l)[0]
 		l.trans.Connect("copy", n.trans)
-		mb := l.life.member.Load()
+		mb := l.life.Member()
 		server, _ := mb.server(n.id)
 		found := l.locator.locate(t.Context(), mb, server, "copy")
 		if routes, _ := mb.transport.Routes(); len(routes) > 0 || found.speaker == nil || found.speaker.at != server.Address {

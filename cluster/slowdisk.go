@@ -46,7 +46,7 @@ func slowDiskProblem(mb *member) string {
 // leader. term is the leader's term. A leader with a slow disk may then apply the entry without waiting for its own
 // flush.
 func (n *Node) storedByFollowers(index, term uint64) bool {
-	mb := n.life.member.Load()
+	mb := n.life.Member()
 	if mb == nil {
 		return false
 	}
@@ -55,17 +55,9 @@ func (n *Node) storedByFollowers(index, term uint64) bool {
 	return mb.majorityWithout(n.identity.get().ID, stored)
 }
 
-// diskError returns why the disk has no space for the log. It returns nil if there is space, or m is nil.
-func (m *member) diskError() error {
-	if m == nil {
-		return nil
-	}
-	return m.store.Full()
-}
-
 // retryFullDisk runs until ctx is done. Whenever the disk becomes full, it retries the failed write every second
 // until there is space again.
-func (m *member) retryFullDisk(ctx context.Context) {
+func retryFullDisk(ctx context.Context, m *member) {
 	for await.Next(ctx, m.store.Filled()) { // waits until the disk becomes full
 		for m.store.Full() != nil && await.Sleep(ctx, time.Second) {
 			m.store.Retry()

@@ -36,7 +36,7 @@ func TestALeaderStaysWhileItsOnlyFollowerTakesALongSnapshot(t *testing.T) {
 		l := s.leader()
 		behind := s.followers(l)[0]
 		other := s.followers(l)[1]
-		mb := l.life.member.Load()
+		mb := l.life.Member()
 		term := mb.raft.CurrentTerm()
 		behind.crash()
 		l.mustAcquire("db", time.Hour)

@@ -62,7 +62,7 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 		return nil, fmt.Errorf("check the stored log: %w", err)
 	}
 	n := newNode(cfg, cmp.Or[http.RoundTripper](s.Peers, noPeers{}))
-	n.identity.id = datadir.Identity{Name: cfg.Name, ID: s.ID, ClusterID: s.ClusterID}
+	n.identity.set(datadir.Identity{Name: cfg.Name, ID: s.ID, ClusterID: s.ClusterID})
 	if s.Clock != nil {
 		n.lead.clock = s.Clock
 	}
@@ -81,8 +81,8 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	if err := n.startRaftOn(p); err != nil {
 		return nil, errors.Join(err, n.Close(), p.close())
 	}
-	mb := n.life.member.Load()
+	mb := n.life.Member()
 	// Keep the node's member record up to date. n.startRaftOn starts this loop only for a node with a data directory.
-	n.wg.Go(func() { n.registrar.register(n.life.serving, mb) })
+	n.wg.Go(func() { n.registrar.register(n.life.Serving, mb) })
 	return n, nil
 }

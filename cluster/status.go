@@ -105,7 +105,7 @@ func (rp *reporter) Status() Status {
 // conditionWithProblems returns the node's Condition, with the problems that an operator has to repair.
 func (rp *reporter) conditionWithProblems() *Condition {
 	c := rp.condition()
-	if full := rp.life.member.Load().diskError(); full != nil {
+	if full := rp.life.Member().diskError(); full != nil {
 		state, remedy := noroom.Describe(full) // state is a phrase such as "is full"
 		c.Problems = append(c.Problems, "its disk "+state+", so its log can't grow. "+remedy)
 	}
@@ -121,7 +121,7 @@ func (rp *reporter) conditionWithProblems() *Condition {
 // startProblems explains why this node has no cluster yet. It returns nil once the node runs Raft, or was
 // removed.
 func (rp *reporter) startProblems() (problems []string) {
-	if rp.life.member.Load() != nil || rp.life.removed.Load() {
+	if rp.life.Member() != nil || rp.life.Removed() {
 		return nil
 	}
 	if why := rp.resolveError.Load(); why != nil {
@@ -141,22 +141,15 @@ func (n *Node) Live() error {
 	return nil
 }
 
-// entriesBehind returns how many committed entries this node has yet to receive or apply.
-func (mb *member) entriesBehind() uint64 {
-	_, latest := mb.transport.LeaderCommits() // the highest commit index that a leader has announced
-	committed := max(latest, mb.raft.CommitIndex())
-	return committed - min(committed, mb.raft.AppliedIndex()) // the difference, but not below 0
-}
-
 // Ready is the readiness check. It returns nil if this node is a fully working member, and otherwise the reason
 // why not: for example, it has no vote, knows no leader, or is far behind.
 func (n *Node) Ready() error { return n.report.Ready() }
 
 func (rp *reporter) Ready() error {
-	mb := rp.life.member.Load()
+	mb := rp.life.Member()
 	clockProblem := rp.clockProblem()
 	switch s := rp.Status(); {
-	case rp.life.closing.Load():
+	case rp.life.Closing():
 		return ErrShuttingDown
 	case rp.life.stopped():
 		return rp.life.whyStopped()

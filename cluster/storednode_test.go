@@ -84,7 +84,7 @@ func killedNode(t *testing.T) (dir string, snapshot uint64, acknowledged map[uin
 		t.Fatal(err)
 	}
 	n = started(t, n.cfg)
-	f := n.life.member.Load().raft.Snapshot()
+	f := n.life.Member().raft.Snapshot()
 	if err := f.Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -281,7 +281,7 @@ func TestP1_ReadLogOverRestores(t *testing.T) {
 				}
 				step(fmt.Sprint("after", i))
 				if snapshot {
-					if err := n.life.member.Load().raft.Snapshot().Error(); err != nil {
+					if err := n.life.Member().raft.Snapshot().Error(); err != nil {
 						t.Fatal(err)
 					}
 				}

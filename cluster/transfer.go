@@ -51,7 +51,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(to) }); err != nil {
 		return "", err
 	}
-	mb := ms.life.member.Load()
+	mb := ms.life.Member()
 	id, self := node.GetId(), ms.identity.get()
 	switch {
 	case to == "":
@@ -218,7 +218,7 @@ func (tr *transfers) handOverTo(ctx context.Context, mb *member, to Member) erro
 // It replaces Raft's LeadershipTransfer, which refuses all proposals while it waits for a stalled follower, and
 // can go on refusing them until the process exits (hashicorp/raft#696).
 func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) error {
-	if tr.life.closed.Err() != nil {
+	if tr.life.Closed.Err() != nil {
 		return ErrShuttingDown
 	}
 	term, last := mb.raft.CurrentTerm(), mb.raft.LastIndex()

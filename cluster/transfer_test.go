@@ -109,7 +109,7 @@ func TestP10_TransferThatMayStillHappen(t *testing.T) {
 
 // isMember says what the leader knows of a node: in Raft, and in the state.
 func (s *sim) isMember(l *simNode, id string) (inRaft, inState bool) {
-	_, inRaft = l.life.member.Load().server(id)
+	_, inRaft = l.life.Member().server(id)
 	for _, m := range l.machine.Members() {
 		inState = inState || m.Id == id
 	}
@@ -175,7 +175,7 @@ func TestP10_RemovalThatIsCutOff(t *testing.T) {
 			if err := next.Join(t.Context(), node); err != nil {
 				t.Fatalf("round %d: join again: %v", round, err)
 			}
-			for i := 0; !next.life.member.Load().votes(server); i++ {
+			for i := 0; !next.life.Member().votes(server); i++ {
 				if i > 100 {
 					t.Fatalf("round %d: not promoted", round)
 				}
@@ -241,7 +241,7 @@ func TestRemovalIsFinishedByTheNextLeader(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		victim, next := s.followers(l)[0], s.followers(l)[1]
-		if err := l.life.member.Load().raft.RemoveServer(raft.ServerID(victim.id), 0, time.Second).Error(); err != nil {
+		if err := l.life.Member().raft.RemoveServer(raft.ServerID(victim.id), 0, time.Second).Error(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := l.Transfer(t.Context(), next.cfg.Name); err != nil {
@@ -271,9 +271,9 @@ func TestP10_AJoinIsAcknowledgedWhenItIsCommitted(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.cut(l)
-		added := l.life.member.Load().raft.AddNonvoter("id4", "n4", 0, time.Second)
+		added := l.life.Member().raft.AddNonvoter("id4", "n4", 0, time.Second)
 		for i := 0; ; i++ {
-			if _, ok := l.life.member.Load().server("id4"); ok {
+			if _, ok := l.life.Member().server("id4"); ok {
 				break
 			} else if i > 1000 {
 				t.Fatal("the change did not come into the log")
@@ -302,11 +302,11 @@ func TestReadyOnlyWithAVote(t *testing.T) {
 			f = s.nodes[1]
 		}
 		id := f.identity.get().ID
-		if err := l.life.member.Load().raft.DemoteVoter(raft.ServerID(id), 0, time.Second).Error(); err != nil {
+		if err := l.life.Member().raft.DemoteVoter(raft.ServerID(id), 0, time.Second).Error(); err != nil {
 			t.Fatal(err)
 		}
 		for range 1000 { // it learns of that, and is promoted again soon after
-			if !f.life.member.Load().votes(id) {
+			if !f.life.Member().votes(id) {
 				break
 			}
 			time.Sleep(100 * time.Microsecond)
@@ -347,10 +347,10 @@ func TestANodeThatStopsLeavesNoQuestionBehind(t *testing.T) {
 		for range 10 {
 			l := s.leader()
 			to := Member{Name: "n9", ID: "n9", RaftAddr: "n9"}
-			go l.transfers.handOverTo(t.Context(), l.life.member.Load(), to)
+			go l.transfers.handOverTo(t.Context(), l.life.Member(), to)
 			l.crash()
 			for range 10 {
-				if err := l.transfers.handOverTo(t.Context(), l.life.member.Load(), to); !errors.Is(err, ErrShuttingDown) {
+				if err := l.transfers.handOverTo(t.Context(), l.life.Member(), to); !errors.Is(err, ErrShuttingDown) {
 					t.Errorf("a node that has stopped hands over: %v", err)
 				}
 			}
@@ -363,7 +363,7 @@ func TestTheOnlyMemberStopsWithoutLookingForASuccessor(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		for _, follower := range s.followers(l) {
-			if err := l.life.member.Load().raft.RemoveServer(raft.ServerID(follower.id), 0, 0).Error(); err != nil {
+			if err := l.life.Member().raft.RemoveServer(raft.ServerID(follower.id), 0, 0).Error(); err != nil {
 				t.Fatal(err)
 			}
 			follower.stop()

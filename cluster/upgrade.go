@@ -59,7 +59,7 @@ func (pr *proposer) understoodByAll(mb *member, c *fsmpb.Command) error {
 func (n *Node) AllUnderstand(version uint32) bool { return n.proposer.allUnderstand(version) }
 
 func (pr *proposer) allUnderstand(version uint32) bool {
-	mb := pr.life.member.Load()
+	mb := pr.life.Member()
 	if mb == nil {
 		return false
 	}

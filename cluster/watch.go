@@ -35,7 +35,7 @@ func (n *Node) Watch(from uint64, selection feed.Selection) (*feed.Watcher, erro
 	// Check only after the watch is open. Otherwise the node could close all watches between the check and the
 	// opening, and this one would stay open.
 	switch {
-	case n.life.closing.Load():
+	case n.life.Closing():
 		err = ErrShuttingDown
 	case !n.life.knowsLeader():
 		err = ErrNoLeader

@@ -152,7 +152,7 @@ func TestP13_AfterASnapshotANodeSaysWhatIsGone(t *testing.T) {
 		for i := range 5 {
 			l.mustAcquire(fmt.Sprint("l", i), time.Minute)
 		}
-		if err := l.life.member.Load().raft.Snapshot().Error(); err != nil {
+		if err := l.life.Member().raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		at := l.Status().Index

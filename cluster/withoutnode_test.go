@@ -38,7 +38,7 @@ func TestQuotasWithoutANode(t *testing.T) {
 
 // Only an entry of the leader's own term moves its reading of the clock.
 func TestLeadershipWithoutANode(t *testing.T) {
-	l := newLeadership(&lifecycle{}, time.Second)
+	l := newLeadership(newLifecycle(), time.Second)
 	if l.committed(1) {
 		t.Error("a follower takes an entry for its own")
 	}

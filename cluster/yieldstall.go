@@ -53,7 +53,7 @@ func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *member, self str
 		}
 		// If no other leader could do better, keep leading. Set the count back by half, so as not to resign just when
 		// the followers have caught up.
-		if stalled >= stallChecks && !mb.anotherMayDoBetter(self, term, stallChecks/2*interval) {
+		if stalled >= stallChecks && !anotherMayDoBetter(mb, self, term, stallChecks/2*interval) {
 			stalled = stallChecks / 2
 		}
 		if stalled >= stallChecks {
@@ -70,7 +70,7 @@ func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *member, self str
 //   - This leader's entries do reach a majority, which is still catching up.
 //
 // Only the followers' answers within the last window count.
-func (m *member) anotherMayDoBetter(self string, term uint64, window time.Duration) bool {
+func anotherMayDoBetter(m *member, self string, term uint64, window time.Duration) bool {
 	// majority reports whether this leader, and the followers that have disk space and satisfy matches, are a
 	// majority.
 	majority := func(matches func(raft.ServerID) bool) bool {

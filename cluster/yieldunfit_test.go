@@ -137,7 +137,7 @@ func TestAFullNodeIsGivenNoLeadership(t *testing.T) {
 				t.Errorf("leadership was handed to a node with a full disk")
 			}
 			for range 10 {
-				if to, ok := l.transfers.successor(t.Context(), l.life.member.Load(), map[string]int{s.nodes[fit].id: 5}); !ok || to.ID != s.nodes[fit].id {
+				if to, ok := l.transfers.successor(t.Context(), l.life.Member(), map[string]int{s.nodes[fit].id: 5}); !ok || to.ID != s.nodes[fit].id {
 					t.Errorf("the successor is %+v, want %s", to, s.nodes[fit].id)
 				}
 			}
