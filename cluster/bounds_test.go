@@ -442,7 +442,7 @@ func TestP9_NoSecondCluster(t *testing.T) {
 		cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = self.Name, self.Name+":1", self.Name+":2", 1
 		n := newNode(cfg, http.DefaultTransport)
 		defer n.life.Close()
-		n.identity.set(self)
+		n.identity.Set(self)
 		var joined []string
 		for _, f := range append(peers, n.PeerStatus()) {
 			n.cfg.Peers = append(n.cfg.Peers, peer(t, f, &joined))

@@ -15,7 +15,7 @@ func TestP13_ARestartedNodeIsNotReadyBeforeItHasCaughtUp(t *testing.T) {
 		l := s.leader()
 		f := s.nodes[slices.IndexFunc(s.nodes, func(n *simNode) bool { return n != l })]
 		s.sameEverywhere()
-		if err := f.life.Member().raft.Snapshot().Error(); err != nil { // so that it knows the members at its start
+		if err := f.life.Member().Raft.Snapshot().Error(); err != nil { // so that it knows the members at its start
 			t.Fatal(err)
 		}
 		f.crash()

@@ -25,7 +25,7 @@ func TestTheClockGoesOnAfterEveryChangeOfLeader(t *testing.T) {
 			case 0:
 				old.crash()
 			case 1:
-				old.life.Member().raft.LeadershipTransfer()
+				old.life.Member().Raft.LeadershipTransfer()
 			case 2:
 				s.cut(old)
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 )
 
 // This file detects a clone: a copy of a node that also runs with the original's flags, and so advertises the same
@@ -40,8 +41,8 @@ type twinCheck struct {
 // twinOf does not block. It starts a probe for the next call, and returns the twin that the previous probe found
 // for the same asking process, or nil. That twin answered between two requests of the asking process, so both ran
 // at the same time: they are not one node before and after a restart.
-func (g *copyGuard) twinOf(mb *member, id raft.ServerID, from raft.ServerAddress, askedBy string) *process {
-	server, isMember := mb.server(string(id))
+func (g *copyGuard) twinOf(mb *lifecycle.Member, id raft.ServerID, from raft.ServerAddress, askedBy string) *process {
+	server, isMember := mb.Server(string(id))
 	// A process that advertises another address is no clone. The leader deals with such copies (locate.go).
 	if !isMember || from != server.Address {
 		return nil
@@ -65,7 +66,7 @@ func (g *copyGuard) twinOf(mb *member, id raft.ServerID, from raft.ServerAddress
 }
 
 // lookForTwin probes a member's recorded address, and stores the result for twinOf.
-func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) {
+func (g *copyGuard) lookForTwin(mb *lifecycle.Member, server raft.Server, askedBy string) {
 	p, err := g.probe(g.life.Closed, mb, server.ID, server.Address)
 	seen := twinCheck{askedBy: askedBy, ended: time.Now()}
 	if err == nil && p.Boot != askedBy {
@@ -76,17 +77,17 @@ func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) 
 	g.witness.byID[server.ID] = seen
 }
 
-// watchForTwin runs until ctx is done or the node is removed. Every memberCheckEvery, if this node neither leads
+// watchForTwin runs until ctx is done or the node is removed. Every MemberCheckEvery, if this node neither leads
 // nor has heard from the leader in that time, it asks all other members to look for a twin at its address.
-func (g *copyGuard) watchForTwin(ctx context.Context, mb *member, timeout func() time.Duration) {
-	for await.Sleep(ctx, memberCheckEvery) && !g.life.Removed() {
-		if mb.inTouch() {
+func (g *copyGuard) watchForTwin(ctx context.Context, mb *lifecycle.Member, timeout func() time.Duration) {
+	for await.Sleep(ctx, lifecycle.MemberCheckEvery) && !g.life.Removed() {
+		if mb.InTouch() {
 			continue
 		}
 		round, cancel := context.WithTimeout(ctx, timeout())
 		var wg sync.WaitGroup
-		for _, s := range mb.configuration().Servers {
-			if string(s.ID) != g.identity.get().ID {
+		for _, s := range mb.Configuration().Servers {
+			if string(s.ID) != g.identity.Get().ID {
 				wg.Go(func() { g.askWitness(round, mb, s) })
 			}
 		}
@@ -97,7 +98,7 @@ func (g *copyGuard) watchForTwin(ctx context.Context, mb *member, timeout func()
 
 // askWitness asks member s to look for a twin. If s has found one, this node marks itself as a copy, unless it
 // has the better claim to the id.
-func (g *copyGuard) askWitness(ctx context.Context, mb *member, s raft.Server) {
+func (g *copyGuard) askWitness(ctx context.Context, mb *lifecycle.Member, s raft.Server) {
 	answer, err := sendProbe(ctx, mb, s.ID, s.Address, probeNote{From: g.boot, FindTwin: true})
 	if err != nil || answer.Twin == nil {
 		return

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 )
 
@@ -43,7 +44,7 @@ type compactor struct {
 //
 // The thresholds for entries and bytes are lowered at random, by up to half, for each snapshot. All nodes apply
 // the same entries at the same time, and would otherwise all be busy with a snapshot in the same second.
-func (c *compactor) compact(ctx context.Context, mb *member) {
+func (c *compactor) compact(ctx context.Context, mb *lifecycle.Member) {
 	lastSnapshotAt := time.Now()
 	var failures snapshotFailures
 	warnedOfTrailingEntries := false
@@ -52,17 +53,17 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 	for ticks := time.Tick(compactCheckEvery); await.Next(ctx, ticks); {
 		logEntries := c.measureLog(mb)
 		// Both counters only grow: the entries applied, and the bytes written to the log.
-		nowEntries, nowBytes := c.machine.AppliedEntries.Load(), mb.store.Written()
+		nowEntries, nowBytes := c.machine.AppliedEntries.Load(), mb.Store.Written()
 		entries, bytes := nowEntries-lastEntries, nowBytes-lastBytes // since the last snapshot
 		snapshotBytes := c.machine.LastSnapshotBytes.Load()
 		dueByTime := time.Since(lastSnapshotAt) >= c.cfg.SnapshotEvery
 		dueBySize := float64(entries)*jitter >= float64(c.cfg.SnapshotEntries) || float64(bytes)*jitter >= float64(max(c.cfg.SnapshotBytes, 3*snapshotBytes))
-		diskFull := mb.store.Full() != nil
+		diskFull := mb.Store.Full() != nil
 		if !diskFull && failures.count == 0 {
 			// End the pause that follows a snapshot on a full disk, because there is space again.
 			failures.next = time.Time{}
 		}
-		missingFiles, snapshotDeleted := mb.store.Missing()
+		missingFiles, snapshotDeleted := mb.Store.Missing()
 		if len(missingFiles) > 0 && !diskFull {
 			continue
 		}
@@ -89,12 +90,12 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 			c.cfg.Logger.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", c.cfg.TrailingEntries, "using", keep)
 		}
 		// The election backoff also changes Raft's settings. Going through it keeps the two from undoing each other.
-		if err := mb.backoff.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = keep }); err != nil {
+		if err := mb.Backoff.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = keep }); err != nil {
 			c.cfg.Logger.Error("setting how much log is kept failed", "error", err)
 		}
 		began := time.Now()
 		// "Nothing new to snapshot" counts as a failure only if a deleted snapshot has to be replaced.
-		if err := mb.raft.Snapshot().Error(); err != nil && (snapshotDeleted || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
+		if err := mb.Raft.Snapshot().Error(); err != nil && (snapshotDeleted || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
 			if ctx.Err() == nil && !errors.Is(err, raft.ErrRaftShutdown) { // Raft is shut down on a node that was removed
 				c.metrics.snapshotsMissed.Inc()
 				failures.note(time.Now(), c.cfg.Logger, err, entries)
@@ -191,9 +192,9 @@ func (m *snapshotFailures) reset(log hclog.Logger) snapshotFailures {
 }
 
 // measureLog returns how many entries the log has, and updates the metric for that.
-func (c *compactor) measureLog(mb *member) (entries uint64) {
-	first, err := mb.store.FirstIndex()
-	last, err2 := mb.store.LastIndex()
+func (c *compactor) measureLog(mb *lifecycle.Member) (entries uint64) {
+	first, err := mb.Store.FirstIndex()
+	last, err2 := mb.Store.LastIndex()
 	if err != nil || err2 != nil || first == 0 {
 		return 0
 	}

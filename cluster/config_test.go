@@ -51,7 +51,7 @@ func TestTimeoutsThatAreSetAloneStayValid(t *testing.T) {
 		cfg.LeaderLease = cmp.Or(set.lease, cfg.LeaderLease)
 		n := newNode(cfg, noPeers{})
 		n.life.Close()
-		n.identity.set(datadir.Identity{ID: "id"})
+		n.identity.Set(datadir.Identity{ID: "id"})
 		if err := errors.Join(cfg.Validate(), raft.ValidateConfig(n.raftConfig(nil))); err != nil {
 			t.Errorf("%v: %v", set, err)
 		}

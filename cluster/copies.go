@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/lifecycle"
 )
 
 // copyKey is the key in Raft's stable store under which a simulated node keeps the evidence that it is a copy. A
@@ -29,8 +30,8 @@ const copyKey = "copy"
 // equal and only the other is known to be a copy.
 type copyGuard struct {
 	cfg      *Config
-	identity *identity
-	life     *lifecycle
+	identity *lifecycle.Identity
+	life     *lifecycle.Phase
 	notices  *notices // short-lived warnings about members, for the status
 	boot     string   // this process's boot id: random, and new at each start, so it tells twins apart
 	witness  witness  // the results of looking for other members' twins, at their request (clones.go)
@@ -41,14 +42,14 @@ type copyGuard struct {
 	evidence atomic.Pointer[string] // why this node is a copy; nil if it is not one
 }
 
-func newCopyGuard(cfg *Config, id *identity, life *lifecycle, notices *notices) *copyGuard {
+func newCopyGuard(cfg *Config, id *lifecycle.Identity, life *lifecycle.Phase, notices *notices) *copyGuard {
 	return &copyGuard{cfg: cfg, identity: id, life: life, notices: notices, boot: datadir.RandomHex(8), storing: make(chan struct{}, 1)}
 }
 
 // load reads whether an earlier run has marked this node as a copy. It must be called before Raft starts.
 func (g *copyGuard) load(store raft.StableStore) {
-	why := g.identity.get().Copy
-	if g.identity.dir == nil {
+	why := g.identity.Get().Copy
+	if g.identity.Dir == nil {
 		stored, _ := store.Get([]byte(copyKey)) // "not found" is the only error
 		why = string(stored)
 	}
@@ -59,11 +60,11 @@ func (g *copyGuard) load(store raft.StableStore) {
 }
 
 // save stores the evidence that this node is a copy. "" clears it.
-func (g *copyGuard) save(mb *member, why string) error {
-	if g.identity.dir == nil {
-		return mb.store.Set([]byte(copyKey), []byte(why))
+func (g *copyGuard) save(mb *lifecycle.Member, why string) error {
+	if g.identity.Dir == nil {
+		return mb.Store.Set([]byte(copyKey), []byte(why))
 	}
-	return g.identity.update(func(id *datadir.Identity) { id.Copy = why })
+	return g.identity.Update(func(id *datadir.Identity) { id.Copy = why })
 }
 
 // Abstains returns an error that explains why this node takes no part in elections, or nil if it is not a copy.
@@ -78,10 +79,10 @@ func (g *copyGuard) Abstains() error {
 
 // markCopy marks this node as a copy, with why as the evidence. A leader is never marked: either it has all
 // writes, or it is about to be deposed.
-func (g *copyGuard) markCopy(mb *member, why string) {
+func (g *copyGuard) markCopy(mb *lifecycle.Member, why string) {
 	g.storing <- struct{}{}
 	defer func() { <-g.storing }()
-	if g.evidence.Load() != nil || mb.raft.State() == raft.Leader {
+	if g.evidence.Load() != nil || mb.Raft.State() == raft.Leader {
 		return
 	}
 	g.evidence.Store(&why)
@@ -93,7 +94,7 @@ func (g *copyGuard) markCopy(mb *member, why string) {
 
 // markMember clears the mark of a copy. It is called once the leader has recorded this node as the member, and
 // the node has caught up.
-func (g *copyGuard) markMember(mb *member) {
+func (g *copyGuard) markMember(mb *lifecycle.Member) {
 	g.storing <- struct{}{}
 	defer func() { <-g.storing }()
 	if g.evidence.Load() == nil {
@@ -108,8 +109,8 @@ func (g *copyGuard) markMember(mb *member) {
 }
 
 // self returns the description that this process gives in answer to a probe.
-func (g *copyGuard) self(mb *member) process {
-	server, _ := mb.server(g.identity.get().ID)
+func (g *copyGuard) self(mb *lifecycle.Member) process {
+	server, _ := mb.Server(g.identity.Get().ID)
 	return process{Boot: g.boot, Log: ownLogEnd(mb), Recorded: server.Address, Copy: g.evidence.Load() != nil}
 }
 
@@ -129,7 +130,7 @@ func (e electionGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, qu
 	switch {
 	case note.Copy == g.boot: // the sender has found this process to be a copy
 		g.markCopy(mb, note.Why[:min(len(note.Why), maxReasonBytes)])
-	case string(id) == g.identity.get().ID && note.From != "" && note.From != g.boot: // the sender is a twin
+	case string(id) == g.identity.Get().ID && note.From != "" && note.From != g.boot: // the sender is a twin
 		g.notices.set(string(id), copyNotice(from))
 	}
 	answer := g.self(mb)
@@ -144,12 +145,12 @@ func (e electionGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, qu
 }
 
 // probe asks the process at an address to describe itself. It fails unless that process has this member id.
-func (g *copyGuard) probe(ctx context.Context, mb *member, id raft.ServerID, at raft.ServerAddress) (process, error) {
+func (g *copyGuard) probe(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, at raft.ServerAddress) (process, error) {
 	return sendProbe(ctx, mb, id, at, probeNote{From: g.boot})
 }
 
 // tellCopy tells process p that it is a copy, with why as the evidence. It reports whether p now abstains.
-func (g *copyGuard) tellCopy(ctx context.Context, mb *member, id raft.ServerID, p process, why string) bool {
+func (g *copyGuard) tellCopy(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, p process, why string) bool {
 	if p.Copy { // p knows already
 		return true
 	}
@@ -160,8 +161,8 @@ func (g *copyGuard) tellCopy(ctx context.Context, mb *member, id raft.ServerID, 
 
 // yieldsToTwin probes this node's own recorded address for a twin: another process with the same id. If there is
 // one, the process with the weaker claim to the id is marked as a copy. It reports whether that is this process.
-func (g *copyGuard) yieldsToTwin(ctx context.Context, mb *member) bool {
-	id, recorded := raft.ServerID(g.identity.get().ID), g.self(mb).Recorded
+func (g *copyGuard) yieldsToTwin(ctx context.Context, mb *lifecycle.Member) bool {
+	id, recorded := raft.ServerID(g.identity.Get().ID), g.self(mb).Recorded
 	if recorded == "" {
 		return false
 	}

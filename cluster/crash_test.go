@@ -95,10 +95,10 @@ func TestP14_ACrashBetweenSnapshotAndLog(t *testing.T) {
 			time.Sleep(time.Duration(rnd.IntN(40)) * time.Millisecond)
 			switch round % 4 {
 			case 0, 2:
-				f := victim.life.Member().raft.Snapshot()
+				f := victim.life.Member().Raft.Snapshot()
 				wg.Go(func() { _ = f.Error() }) // the crash may come first
 			case 3: // let the snapshot finish, so that some nodes certainly restart from one
-				if err := victim.life.Member().raft.Snapshot().Error(); err != nil {
+				if err := victim.life.Member().Raft.Snapshot().Error(); err != nil {
 					t.Logf("round %d has no snapshot: %v", round, err)
 				}
 			}
@@ -132,7 +132,7 @@ func TestP14_AnUnknownEntryStopsTheNode(t *testing.T) {
 		s.sameEverywhere()
 		before := l.Status().Index
 		// Field 1000 of a command, as a later version might write it.
-		if err := l.life.Member().raft.Apply([]byte{0xc2, 0x3e, 0x01, 'x'}, time.Second).Error(); err != nil {
+		if err := l.life.Member().Raft.Apply([]byte{0xc2, 0x3e, 0x01, 'x'}, time.Second).Error(); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)

@@ -41,7 +41,7 @@ func (n *simNode) abandonDuringStall(key string, stall time.Duration, others int
 		time.Sleep(10 * time.Millisecond)
 	}
 	if others > 0 {
-		n.life.Member().raft.Barrier(0) // Raft waits until the disk has it
+		n.life.Member().Raft.Barrier(0) // Raft waits until the disk has it
 	}
 	ctx, cancel := context.WithTimeout(n.s.t.Context(), time.Second)
 	defer cancel()

@@ -69,7 +69,7 @@ func TestP9_TheLeadersDiskIsFull(t *testing.T) {
 			if o, err := next.acquire(fmt.Sprint("a", i), time.Hour, ""); err != nil || o.Code != fsmpb.Code_CODE_OK {
 				t.Fatalf("acquire %d: %v %v", i, o, err)
 			}
-			if full.life.Member().raft.State() == raft.Leader {
+			if full.life.Member().Raft.State() == raft.Leader {
 				t.Fatal("the full node leads again")
 			}
 			time.Sleep(time.Second)
@@ -161,7 +161,7 @@ func TestP9_ADiskThatFailsEndsTheNode(t *testing.T) {
 					t.Errorf("ended with %q", why)
 				}
 				l.store.fails(nil) // a second flush would say that all is well
-				if err := l.life.Member().store.LogStore.StoreLog(&raft.Log{Index: 1 << 40}); err == nil {
+				if err := l.life.Member().Store.LogStore.StoreLog(&raft.Log{Index: 1 << 40}); err == nil {
 					t.Error("the disk is used again")
 				}
 				s.leader(l)
@@ -191,7 +191,7 @@ func gauge(t *testing.T, n *Node, name string, label ...string) float64 {
 // countWins counts the elections that the node wins from now on. Polling would miss a leader that steps down at once.
 func (n *simNode) countWins() *atomic.Int32 {
 	wins := new(atomic.Int32)
-	n.life.Member().raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+	n.life.Member().Raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if state, ok := o.Data.(raft.RaftState); ok && state == raft.Leader {
 			wins.Add(1)
 		}
@@ -240,7 +240,7 @@ func TestAFullNodeLetsOthersStandFirst(t *testing.T) {
 			full.store.fails(pathError("write", syscall.ENOSPC))
 			full.acquire(fmt.Sprint("lost", round), time.Hour, "")
 			time.Sleep(3 * time.Second)
-			if full.life.Member().raft.State() == raft.Leader {
+			if full.life.Member().Raft.State() == raft.Leader {
 				t.Fatalf("round %d: it still leads", round)
 			}
 			s.leader(full)
@@ -296,7 +296,7 @@ func TestP3_AChangeOfMembersThatCannotBeWrittenEndsTheNode(t *testing.T) {
 			other = s.nodes[1]
 		}
 		l.store.full.Store(true)
-		err := l.life.Member().raft.RemoveServer(raft.ServerID(other.id), 0, time.Second).Error() // as Remove asks for it
+		err := l.life.Member().Raft.RemoveServer(raft.ServerID(other.id), 0, time.Second).Error() // as Remove asks for it
 		l.store.full.Store(false)
 		l.mu.Lock()
 		defer l.mu.Unlock()

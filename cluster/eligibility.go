@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/election"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/storage"
 	"fencepost/internal/noroom"
@@ -42,8 +43,8 @@ const (
 // there is none. The hooks in rafthooks.go set appendError, candidacyTerm and deposedTerm.
 type eligibility struct {
 	cfg       *Config
-	identity  *identity
-	life      *lifecycle
+	identity  *lifecycle.Identity
+	life      *lifecycle.Phase
 	machine   *machine.Machine
 	addresses *addresses     // whether the leader refuses to record this node's addresses
 	copies    *copyGuard     // whether this node is a copy; also sends probes
@@ -106,7 +107,7 @@ func (e *eligibility) verdict() verdict { return e.facts().decide() }
 
 // whyHandOver returns why this node should hand over if it leads, or "". Only the hand-over loop (handOverWhenDue) may
 // call it, because it changes slowerSince without a lock.
-func (e *eligibility) whyHandOver(ctx context.Context, mb *member) string {
+func (e *eligibility) whyHandOver(ctx context.Context, mb *lifecycle.Member) string {
 	f := e.facts()
 	f.muchSlower = e.isMuchSlower(mb)
 	// If no follower reaches either address of this leader, no successor can ask for its vote. So find out whether
@@ -119,11 +120,11 @@ func (e *eligibility) whyHandOver(ctx context.Context, mb *member) string {
 
 // followersHaveMajority reports whether the followers could elect a leader without this node's vote. It asks
 // them, because this leader can't tell a voter that is down from one that is only cut off from the leader.
-func (e *eligibility) followersHaveMajority(ctx context.Context, mb *member) bool {
-	self := e.identity.get().ID
-	answers := func(id raft.ServerID) bool { return mb.answersHeartbeats(string(id)) }
-	guess := mb.majorityWithout(self, answers) // used if no follower can say
-	for _, s := range mb.configuration().Servers {
+func (e *eligibility) followersHaveMajority(ctx context.Context, mb *lifecycle.Member) bool {
+	self := e.identity.Get().ID
+	answers := func(id raft.ServerID) bool { return mb.AnswersHeartbeats(string(id)) }
+	guess := mb.MajorityWithout(self, answers) // used if no follower can say
+	for _, s := range mb.Configuration().Servers {
 		if s.Suffrage != raft.Voter || string(s.ID) == self || !answers(s.ID) {
 			continue
 		}
@@ -149,7 +150,7 @@ func (e *eligibility) facts() leadFacts {
 		clockWrong:      e.clockProblem(),
 	}
 	f.apiUnreached, f.raftUnreached = e.monitor.Unreached()
-	if full := mb.diskError(); full != nil {
+	if full := mb.DiskError(); full != nil {
 		state, _ := noroom.Describe(full) // a phrase such as "is full"
 		f.diskFull = "its disk " + state
 	}
@@ -160,22 +161,22 @@ func (e *eligibility) facts() leadFacts {
 		f.isCopy = err.Error()
 	}
 	if mb != nil {
-		f.logFull = mb.store.OutOfRoom() // the log's preallocated space is used up, too
+		f.logFull = mb.Store.OutOfRoom() // the log's preallocated space is used up, too
 		f.election = e.electionFacts(mb)
 	}
 	return f
 }
 
-func (e *eligibility) electionFacts(mb *member) electionFacts {
+func (e *eligibility) electionFacts(mb *lifecycle.Member) electionFacts {
 	failed := *e.failed.Load()
 	return electionFacts{
 		failed:        failed,
 		sinceFailed:   time.Since(failed.at),
-		isCandidate:   mb.raft.State() == raft.Candidate,
-		currentTerm:   mb.raft.CurrentTerm(),
+		isCandidate:   mb.Raft.State() == raft.Candidate,
+		currentTerm:   mb.Raft.CurrentTerm(),
 		appliedTerm:   e.machine.AppliedTerm.Load(),
 		candidacyTerm: e.candidacyTerm.Load(),
-		idle:          mb.backoff.Idle(), // no leader and no new term for so long that nobody else seems able to win
+		idle:          mb.Backoff.Idle(), // no leader and no new term for so long that nobody else seems able to win
 		unreached:     e.unreached.Load(),
 	}
 }
@@ -183,7 +184,7 @@ func (e *eligibility) electionFacts(mb *member) electionFacts {
 // refusesHandOver reports whether this node must not lead even if it is chosen, because its member list differs.
 func (e *eligibility) refusesHandOver() bool {
 	mb := e.life.Member()
-	return mb != nil && e.differingLists.has(e.identity.get().ID, ownMemberList(mb))
+	return mb != nil && e.differingLists.has(e.identity.Get().ID, ownMemberList(mb))
 }
 
 // appendProblem describes why the last append to the log failed. It returns "" if the append succeeded. It also
@@ -197,17 +198,17 @@ func (e *eligibility) appendProblem() string {
 
 // isMuchSlower reports whether this node leads with a very slow disk, while a majority of the voters without it
 // is quick. It must be called repeatedly: the first call that sees the difference only notes the time.
-func (e *eligibility) isMuchSlower(mb *member) bool {
-	flushes := mb.store.Flushes()
+func (e *eligibility) isMuchSlower(mb *lifecycle.Member) bool {
+	flushes := mb.Store.Flushes()
 	// A follower is quick if it keeps up with the log, and acknowledges entries fast enough for both slowerFactor and
 	// voteFlushes. flushes.Latest is how long this node's latest flush took.
 	quick := func(id raft.ServerID) bool {
-		took, known := mb.transport.AppendTime(id)
+		took, known := mb.Transport.AppendTime(id)
 		limit := min(flushes.Latest/slowerFactor, e.cfg.Election/voteFlushes)
-		return known && took <= limit && mb.transport.IsUpToDate(string(id), time.Second)
+		return known && took <= limit && mb.Transport.IsUpToDate(string(id), time.Second)
 	}
 	switch {
-	case mb.raft.State() != raft.Leader || flushes.Latest < handOverFlush || !mb.majorityWithout(e.identity.get().ID, quick):
+	case mb.Raft.State() != raft.Leader || flushes.Latest < handOverFlush || !mb.MajorityWithout(e.identity.Get().ID, quick):
 		e.slowerSince = time.Time{}
 	case e.slowerSince.IsZero():
 		e.slowerSince = time.Now()

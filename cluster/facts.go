@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 )
@@ -17,8 +18,8 @@ import (
 // the peer monitor and the leadership rule, can all read it.
 type facts struct {
 	cfg       *Config
-	identity  *identity
-	life      *lifecycle
+	identity  *lifecycle.Identity
+	life      *lifecycle.Phase
 	machine   *machine.Machine
 	lead      *leadership
 	firstJump firstJump
@@ -29,7 +30,7 @@ type facts struct {
 
 // status returns the node's Status, but leaves LeaderURL empty on a follower.
 func (f *facts) status() Status {
-	id := f.identity.get()
+	id := f.identity.Get()
 	s := Status{Name: id.Name, ID: id.ID, ClusterID: id.ClusterID, Index: f.machine.Index.Load(), ClockMS: f.machine.Clock.Load(), Watchers: f.machine.Feed.Watchers()}
 	mb := f.life.Member()
 	s.Removed = f.life.Removed()
@@ -40,15 +41,15 @@ func (f *facts) status() Status {
 		s.LastContact = time.Since(f.started)
 		return s
 	}
-	s.IsLeader = mb.raft.State() == raft.Leader
-	s.Term = mb.raft.CurrentTerm()
+	s.IsLeader = mb.Raft.State() == raft.Leader
+	s.Term = mb.Raft.CurrentTerm()
 	if s.IsLeader {
 		s.LeaderID, s.LeaderURL = s.ID, f.cfg.httpURL()
 		return s
 	}
-	_, leader := mb.raft.LeaderWithID()
+	_, leader := mb.Raft.LeaderWithID()
 	s.LeaderID = string(leader)
-	s.LastContact = time.Since(cmp.Or(mb.raft.LastContact(), f.started)) // counts from the start if no leader was heard yet
+	s.LastContact = time.Since(cmp.Or(mb.Raft.LastContact(), f.started)) // counts from the start if no leader was heard yet
 	return s
 }
 
@@ -65,8 +66,8 @@ func (f *facts) caughtUp() bool {
 	if mb == nil {
 		return false
 	}
-	own := mb.raft.CommitIndex()             // used if no other leader has announced one, because this node leads
-	first, _ := mb.transport.LeaderCommits() // the first commit index that a leader has announced, or 0
+	own := mb.Raft.CommitIndex()             // used if no other leader has announced one, because this node leads
+	first, _ := mb.Transport.LeaderCommits() // the first commit index that a leader has announced, or 0
 	target := cmp.Or(first, own)
 	if target == 0 || !f.hasApplied(mb, target) {
 		return false
@@ -96,13 +97,13 @@ func (f *facts) currentAt() time.Time {
 		return time.Time{}
 	}
 	// The transport knows when each commit index was current. ready.term is 0 unless this node is a ready leader.
-	return mb.transport.CurrentAt(f.lead.ready.term(), func(index uint64) bool { return f.hasApplied(mb, index) })
+	return mb.Transport.CurrentAt(f.lead.ready.term(), func(index uint64) bool { return f.hasApplied(mb, index) })
 }
 
 // hasApplied reports whether the state includes all commands up to a Raft index. Raft's own applied index can't
 // tell, because it also counts entries that are only queued for the state machine.
-func (f *facts) hasApplied(mb *member, index uint64) bool {
-	if mb.raft.AppliedIndex() < index {
+func (f *facts) hasApplied(mb *lifecycle.Member, index uint64) bool {
+	if mb.Raft.AppliedIndex() < index {
 		return false
 	}
 	// Raft's own entries, such as changes of members, never reach the state machine. So step back over them to the
@@ -116,7 +117,7 @@ func (f *facts) hasApplied(mb *member, index uint64) bool {
 		var entry raft.Log
 		// If this entry is a command, the state does not include it yet. If the entry is no longer in the log, a
 		// snapshot covers it, so it has been applied.
-		if err := mb.store.GetLog(index, &entry); err != nil || entry.Type == raft.LogCommand {
+		if err := mb.Store.GetLog(index, &entry); err != nil || entry.Type == raft.LogCommand {
 			return errors.Is(err, raft.ErrLogNotFound) // false for a command, and for any other error
 		}
 	}

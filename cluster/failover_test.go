@@ -162,7 +162,7 @@ func TestALeaderThatCannotTakeOfficeIsNoLeader(t *testing.T) {
 		var won *simNode
 		for won == nil {
 			for _, n := range s.nodes {
-				if n != first && n.life.Member().raft.State() == raft.Leader {
+				if n != first && n.life.Member().Raft.State() == raft.Leader {
 					won = n
 				}
 			}
@@ -182,14 +182,14 @@ func TestALeaderThatCannotTakeOfficeIsNoLeader(t *testing.T) {
 		first.restart()
 		s.connectAll()
 		l := s.ready(longestElection + 5*time.Second)
-		began := l.life.Member().raft.CurrentTerm()
+		began := l.life.Member().Raft.CurrentTerm()
 		for range 50 {
-			if err := l.life.Member().raft.LeadershipTransfer().Error(); err != nil {
+			if err := l.life.Member().Raft.LeadershipTransfer().Error(); err != nil {
 				t.Fatal(err)
 			}
 			l = s.leader(l)
 		}
-		if terms := l.life.Member().raft.CurrentTerm() - began; terms < 50 {
+		if terms := l.life.Member().Raft.CurrentTerm() - began; terms < 50 {
 			t.Fatalf("leadership moved %d times, want 50", terms)
 		}
 		l = s.ready(longestElection + 5*time.Second)

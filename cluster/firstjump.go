@@ -7,6 +7,7 @@ import (
 
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -60,7 +61,7 @@ func (j firstJump) readClock() (sinceMS uint64, err error) {
 //
 // The leader has not started its cluster clock yet, so the proposer still refuses every command. Therefore nothing
 // can come before the jump, or between its two entries, and makeIfDue must give those to Raft itself.
-func (j firstJump) makeIfDue(ctx context.Context, mb *member, term uint64) error {
+func (j firstJump) makeIfDue(ctx context.Context, mb *lifecycle.Member, term uint64) error {
 	if !j.due() {
 		return nil
 	}
@@ -78,7 +79,7 @@ func (j firstJump) makeIfDue(ctx context.Context, mb *member, term uint64) error
 		if err != nil {
 			return err
 		}
-		if err := awaitRaft(ctx, mb.raft.Apply(data, gate.Bound)); err != nil {
+		if err := awaitRaft(ctx, mb.Raft.Apply(data, gate.Bound)); err != nil {
 			return err
 		}
 	}

@@ -173,9 +173,9 @@ func TestP1_ANewClusterWaitsForAGoodClock(t *testing.T) {
 			inNewCluster(t, [3]time.Time{clock, clock, clock}, func(t *testing.T, s *sim, log *lockedBuffer) {
 				time.Sleep(5 * time.Second)
 				l := s.anyLeader()
-				entries := l.life.Member().raft.LastIndex()
+				entries := l.life.Member().Raft.LastIndex()
 				time.Sleep(time.Minute)
-				if now := l.life.Member().raft.LastIndex(); now != entries || l.steps() != "" {
+				if now := l.life.Member().Raft.LastIndex(); now != entries || l.steps() != "" {
 					t.Errorf("the log has grown from %d to %d entries, with the commands %q", entries, now, l.steps())
 				}
 				if o, err := l.acquire("job", time.Minute, ""); !errors.Is(err, ErrNoLeader) {
@@ -231,7 +231,7 @@ func TestP1_ALateCommitOfTheFirstJumpEndsNoLease(t *testing.T) {
 	inNewCluster(t, [3]time.Time{today, today, today}, func(t *testing.T, s *sim, _ *lockedBuffer) {
 		l := s.leader()
 		var commands []*fsmpb.Command
-		for i := range l.life.Member().raft.LastIndex() {
+		for i := range l.life.Member().Raft.LastIndex() {
 			commands = append(commands, l.command(i+1))
 		}
 		commands = slices.DeleteFunc(commands, func(c *fsmpb.Command) bool { return c == nil })

@@ -34,7 +34,7 @@ func (n *simNode) neededSince(index uint64) (format uint32) {
 }
 
 func (n *simNode) recordAs(understands uint32) *fsmpb.Node {
-	node := n.cfg.ownRecord(n.identity.get())
+	node := n.cfg.ownRecord(n.identity.Get())
 	node.Understands = understands
 	return node
 }

@@ -18,6 +18,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm/fsmpb"
 	"fencepost/internal/peers"
@@ -94,13 +95,13 @@ const (
 func (n *Node) PeerStatus() PeerStatus { return n.report.PeerStatus() }
 
 func (rp *reporter) PeerStatus() PeerStatus {
-	id, s := rp.identity.get(), rp.Status()
+	id, s := rp.identity.Get(), rp.Status()
 	verdict := rp.rule.verdict()
 	status := PeerStatus{
 		Name: id.Name, ID: id.ID, RaftAddr: rp.cfg.advertiseRaft(), HTTPAddr: rp.cfg.HTTPAddr,
 		ClusterID: id.ClusterID, Index: s.Index, LastContactMS: s.LastContact.Milliseconds(),
 		Unfit: verdict.whyNotTakeOver != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
-		FormerClusterID: rp.identity.formerClusterID, FormerID: rp.identity.formerID, ReplacedBy: s.ReplacedBy,
+		FormerClusterID: rp.identity.FormerClusterID, FormerID: rp.identity.FormerID, ReplacedBy: s.ReplacedBy,
 	}
 	if s.Removed {
 		return status
@@ -109,12 +110,12 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	mb := rp.life.Member()
 	// Raft keeps its commit index only in memory, so a value above 0 must have come from a leader since the
 	// start.
-	status.NoLeaderYet = s.LeaderID == "" && (mb == nil || mb.raft.CommitIndex() == 0)
+	status.NoLeaderYet = s.LeaderID == "" && (mb == nil || mb.Raft.CommitIndex() == 0)
 	// Report the first of: lost files, a fault that forbids leading, a warning such as that a copy of this node runs,
 	// a slow disk, and abstaining after a failure as leader.
 	status.Problem = cmp.Or(rp.files.problem(), verdict.problem, rp.copies.notices.get(id.ID), slowDiskProblem(mb), verdict.abstention)
 	if s.ReplacedBy != "" {
-		status.Problem = rp.life.whyStopped().Error()
+		status.Problem = rp.life.WhyStopped().Error()
 		status.Unfit = true
 	}
 	// Until Raft runs, a node that is forming a cluster reports the planned members, which are in id.Bootstrap.
@@ -133,8 +134,8 @@ func (rp *reporter) PeerStatus() PeerStatus {
 // registrar finds a cluster for this node, and keeps the node's member record up to date (registration.go).
 type registrar struct {
 	cfg       *Config
-	identity  *identity
-	life      *lifecycle
+	identity  *lifecycle.Identity
+	life      *lifecycle.Phase
 	machine   *machine.Machine
 	peers     peerAPI
 	report    *reporter
@@ -179,7 +180,7 @@ func (n *Node) findCluster(ctx context.Context) {
 
 // enter saves id, which names the cluster, as this node's identity, and then starts Raft.
 func (n *Node) enter(id datadir.Identity) error {
-	if err := n.identity.become(id); err != nil {
+	if err := n.identity.Become(id); err != nil {
 		return err
 	}
 	n.cfg.Logger.Info("entered a cluster", "cluster", id.ClusterID, "id", id.ID, "formed_it", len(id.Bootstrap) > 0)
@@ -190,7 +191,7 @@ func (n *Node) enter(id datadir.Identity) error {
 // ClusterID set, and also Bootstrap if this node forms the cluster. Otherwise why says what the node is waiting
 // for.
 func (rg *registrar) findClusterOnce(ctx context.Context) (id datadir.Identity, why string) {
-	id = rg.identity.get()
+	id = rg.identity.Get()
 	answers, missing := rg.peers.askAll(ctx, rg.cfg.Peers)
 	peerHasCluster := false
 	others := map[string]PeerStatus{}
@@ -245,10 +246,10 @@ func (rg *registrar) findClusterOnce(ctx context.Context) (id datadir.Identity, 
 func (n *Node) PeerURLs() []string { return n.report.PeerURLs() }
 
 func (f *facts) PeerURLs() []string {
-	if f.identity.get().ClusterID == "" || f.life.stopped() || f.life.Closing() {
+	if f.identity.Get().ClusterID == "" || f.life.Stopped() || f.life.Closing() {
 		return nil
 	}
-	urls := f.cfg.rememberedURLs(f.identity.get())
+	urls := f.cfg.rememberedURLs(f.identity.Get())
 	for _, m := range f.machine.Members() {
 		urls = append(urls, f.cfg.url(m.HttpAddr))
 	}
@@ -283,7 +284,7 @@ func (c *Config) knownURLs(id datadir.Identity) (urls []string) {
 // members in that order, until one succeeds. A follower forwards the request to the leader, or answers that it
 // can't. The error is ErrRemoved if this node was a member, and has been removed.
 func (rg *registrar) askToJoin(ctx context.Context) error {
-	urls, leader := rg.cfg.rememberedURLs(rg.identity.get()), rg.report.Status().LeaderURL
+	urls, leader := rg.cfg.rememberedURLs(rg.identity.Get()), rg.report.Status().LeaderURL
 	if leader != "" { // the remembered URLs may all be outdated
 		urls = slices.Insert(slices.DeleteFunc(urls, func(url string) bool { return url == leader }), 0, leader)
 	}
@@ -318,7 +319,7 @@ type joinRefusal struct {
 func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*rg.peers.Timeout())
 	defer cancel()
-	self, id, wasMember := rg.cfg.ownRecord(rg.identity.get()), rg.identity.get(), rg.life.wasMember()
+	self, id, wasMember := rg.cfg.ownRecord(rg.identity.Get()), rg.identity.Get(), rg.life.WasMember()
 	body, err := json.Marshal(map[string]any{
 		"name": self.Name, "id": self.Id, "raft_addr": self.RaftAddr, "http_addr": self.HttpAddr,
 		"voter": self.Voter, "version": self.Version, "understands": self.Understands,

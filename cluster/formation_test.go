@@ -64,7 +64,7 @@ func TestP9_Formation(t *testing.T) {
 			cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = tt.self, tt.self+":1", tt.self+":2", tt.expect
 			n := newNode(cfg, http.DefaultTransport)
 			defer n.life.Close()
-			n.identity.set(datadir.Identity{Name: tt.self, ID: tt.self + "-id"})
+			n.identity.Set(datadir.Identity{Name: tt.self, ID: tt.self + "-id"})
 			var joined []string
 			n.cfg.Peers = []string{peer(t, n.PeerStatus(), &joined)} // itself, as others see it
 			for _, f := range tt.peers {
@@ -85,7 +85,7 @@ func TestP9_Formation(t *testing.T) {
 			if !strings.Contains(why, tt.why) {
 				t.Fatalf("waits for %q, want %q", why, tt.why)
 			}
-			if tt.joins != (len(joined) == 1 && joined[0] == n.identity.get().ID) {
+			if tt.joins != (len(joined) == 1 && joined[0] == n.identity.Get().ID) {
 				t.Fatalf("asked to join: %v", joined)
 			}
 		})
@@ -102,7 +102,7 @@ func TestANodeThatCannotReachItselfSaysSo(t *testing.T) {
 		cfg.Peers = []string{"http://" + own, peer(t, PeerStatus{Name: "b", ID: "b-id"}, new([]string))}
 		n := newNode(cfg, http.DefaultTransport)
 		defer n.life.Close()
-		n.identity.set(datadir.Identity{Name: "a", ID: "a-id"})
+		n.identity.Set(datadir.Identity{Name: "a", ID: "a-id"})
 
 		id, why := n.registrar.findClusterOnce(t.Context())
 
@@ -136,7 +136,7 @@ func TestNobodyFormsASecondCluster(t *testing.T) {
 			cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = "a", "a:1", "a:2", 1
 			n := newNode(cfg, http.DefaultTransport)
 			defer n.life.Close()
-			n.identity.set(datadir.Identity{Name: "a", ID: "a-id"})
+			n.identity.Set(datadir.Identity{Name: "a", ID: "a-id"})
 			n.cfg.Peers = append(peers, peer(t, n.PeerStatus(), &joined))
 			id, why := n.registrar.findClusterOnce(t.Context())
 			if len(id.Bootstrap) > 0 || id.ClusterID != "" && id.ClusterID != "X" {

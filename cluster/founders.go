@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -15,8 +16,8 @@ import (
 
 // unrecordedFounders returns the ids of the founders that have this name, and no member record yet. It reads the name
 // from the id, so it also finds a founder that is down.
-func (ms *membership) unrecordedFounders(mb *member, name string) (ids []string) {
-	for _, s := range mb.configuration().Servers {
+func (ms *membership) unrecordedFounders(mb *lifecycle.Member, name string) (ids []string) {
+	for _, s := range mb.Configuration().Servers {
 		id := string(s.ID)
 		if datadir.NameOf(id) == name && ms.machine.Member(id) == nil {
 			ids = append(ids, id)
@@ -40,9 +41,9 @@ func (ms *membership) isStartingFounder(ctx context.Context, id string) bool {
 
 // takenNameProblem describes a founder that can't register, because another member has the record of its name. Leaders
 // up to 0.12.0 admit such a member. It returns "" for any other node.
-func (ro *roster) takenNameProblem(mb *member, node *fsmpb.Node) string {
+func (ro *roster) takenNameProblem(mb *lifecycle.Member, node *fsmpb.Node) string {
 	for _, other := range ro.machine.Members() {
-		_, isMember := mb.server(other.Id)
+		_, isMember := mb.Server(other.Id)
 		if isMember && other.Name == node.Name && other.Id != node.Id {
 			return fmt.Sprintf("another member has its name, so it is not ready. While all nodes are up, stop the one at %s. "+
 				"Empty that one's data directory, and give it its own --name", other.HttpAddr)

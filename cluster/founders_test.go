@@ -50,13 +50,13 @@ func TestAMemberRegistersThoughAnUnrecordedFounderHasItsName(t *testing.T) {
 		mb := l.life.Member()
 		member := s.followers(l)[0]
 		founder := member.cfg.Name + "-founder"
-		if err := awaitRaft(t.Context(), mb.raft.AddNonvoter(raft.ServerID(founder), "n4", 0, 0)); err != nil {
+		if err := awaitRaft(t.Context(), mb.Raft.AddNonvoter(raft.ServerID(founder), "n4", 0, 0)); err != nil {
 			t.Fatal(err)
 		}
 
-		err := l.Correct(t.Context(), member.cfg.ownRecord(member.identity.get()))
+		err := l.Correct(t.Context(), member.cfg.ownRecord(member.identity.Get()))
 
-		if _, stays := mb.server(founder); err != nil || !stays {
+		if _, stays := mb.Server(founder); err != nil || !stays {
 			t.Errorf("got %v, and the founder is still a member: %t", err, stays)
 		}
 	})

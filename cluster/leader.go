@@ -13,6 +13,7 @@ import (
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/clock"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/internal/waits"
 	"fencepost/fsm"
@@ -52,22 +53,22 @@ type leaderWork struct {
 	rule            *eligibility
 	proposer        *proposer
 	facts           *facts
-	waits           *waits.Waits                   // tracks the acquires in progress, and cancels abandoned ones
-	maintainMembers func(context.Context, *member) // the loop that finishes removals and promotions of members
+	waits           *waits.Waits                             // tracks the acquires in progress, and cancels abandoned ones
+	maintainMembers func(context.Context, *lifecycle.Member) // the loop that finishes removals and promotions of members
 
 	awaitsWallClock atomic.Bool // this leader can't become ready until its wall clock is set
 }
 
 // followLeadership runs serve whenever Raft reports that this node leads, and stops it at the next report. It
 // must keep draining mb.notify, or Raft would block.
-func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
+func (w *leaderWork) followLeadership(ctx context.Context, mb *lifecycle.Member) {
 	stop := func() {}
 	defer func() { stop() }()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case leads := <-mb.notify:
+		case leads := <-mb.Notify:
 			// Reset everything even if leads is true: two trues in a row mean that leadership was lost and
 			// regained.
 			stop()
@@ -88,10 +89,10 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 }
 
 // serve does the leader's work until ctx is done, which happens when the term ends.
-func (w *leaderWork) serve(ctx context.Context, mb *member) {
+func (w *leaderWork) serve(ctx context.Context, mb *lifecycle.Member) {
 	pauses := w.lead.pauses.count.Load()
 	for !w.becomeReady(ctx, mb) {
-		if !await.Sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
+		if !await.Sleep(ctx, leaderRetry) || mb.Raft.State() != raft.Leader {
 			return
 		}
 	}
@@ -107,8 +108,8 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 // becomeReady makes a new leader ready, and reports whether that succeeded. It first waits until all entries of
 // earlier terms are applied, so that the cluster clock continues from their time (P8), and reads miss nothing.
 // In a new cluster, it then makes the first jump. Last, it starts the clock, and proposes a first Tick.
-func (w *leaderWork) becomeReady(ctx context.Context, mb *member) bool {
-	term := mb.raft.CurrentTerm()
+func (w *leaderWork) becomeReady(ctx context.Context, mb *lifecycle.Member) bool {
+	term := mb.Raft.CurrentTerm()
 	if w.lead.steppingDown.Load() > 0 {
 		return false
 	}
@@ -117,8 +118,8 @@ func (w *leaderWork) becomeReady(ctx context.Context, mb *member) bool {
 	if w.awaitsWallClock.Load() {
 		return false
 	}
-	err := awaitRaft(ctx, mb.raft.Barrier(gate.Bound)) // returns once all earlier entries are applied
-	if err != nil || mb.raft.CurrentTerm() != term {
+	err := awaitRaft(ctx, mb.Raft.Barrier(gate.Bound)) // returns once all earlier entries are applied
+	if err != nil || mb.Raft.CurrentTerm() != term {
 		return false
 	}
 	if err := w.facts.firstJump.makeIfDue(ctx, mb, term); err != nil {
@@ -133,14 +134,14 @@ func (w *leaderWork) becomeReady(ctx context.Context, mb *member) bool {
 		}
 	}
 	w.lead.ready.set(term)
-	mb.store.Lead(term) // from now on, the log may be written in the background
+	mb.Store.Lead(term) // from now on, the log may be written in the background
 	return true
 }
 
 // keepTime is the leader's only timer. It proposes an Advance when a lease expires or old records are due for
 // removal, and Ticks to keep the cluster clock moving. pausesSeen is the number of pauses of this process before
 // the term began.
-func (w *leaderWork) keepTime(ctx context.Context, mb *member, pausesSeen uint64) {
+func (w *leaderWork) keepTime(ctx context.Context, mb *lifecycle.Member, pausesSeen uint64) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var lastTick, lastRemoval time.Time
@@ -252,7 +253,7 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 // resumeAfterPause confirms with a majority that this node still leads after a pause of its process. It then
 // waits for renewalIntake, so that renewals which arrived during the pause are processed before any lease expires.
 // It returns false if leadership could not be confirmed, or ctx is done.
-func (w *leaderWork) resumeAfterPause(ctx context.Context, mb *member) bool {
+func (w *leaderWork) resumeAfterPause(ctx context.Context, mb *lifecycle.Member) bool {
 	w.cfg.Logger.Warn("leadership must be proved again: this process stood still for longer than the leader lease")
-	return mb.transport.ConfirmLeader(ctx, w.lead.ready.term()) == nil && await.Sleep(ctx, renewalIntake)
+	return mb.Transport.ConfirmLeader(ctx, w.lead.ready.term()) == nil && await.Sleep(ctx, renewalIntake)
 }

@@ -10,13 +10,14 @@ import (
 
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/clock"
+	"fencepost/cluster/internal/lifecycle"
 )
 
 // leadership tracks whether this node may act as the leader. Winning Raft's election is not enough. Reads need the
 // leader to be ready (see readiness). Proposals need a reading of the cluster clock: its value at the last commit, to
 // which the time since then is added.
 type leadership struct {
-	life         *lifecycle
+	life         *lifecycle.Phase
 	ready        *readiness
 	pauses       *pauses
 	steppingDown atomic.Int32 // above 0 during a hand-over or resignation, when no new command may enter the log
@@ -25,7 +26,7 @@ type leadership struct {
 	clock        func() time.Time              // the monotonic clock, which simulations replace
 }
 
-func newLeadership(life *lifecycle, leaderLease time.Duration) *leadership {
+func newLeadership(life *lifecycle.Phase, leaderLease time.Duration) *leadership {
 	return &leadership{life: life, ready: newReadiness(), pauses: newPauses(leaderLease), clock: time.Now}
 }
 
@@ -106,7 +107,7 @@ func (l *leadership) awaitReady(ctx context.Context) (term uint64, err error) {
 			return term, nil
 		}
 		mb := l.life.Member()
-		if mb.raft.State() != raft.Leader {
+		if mb.Raft.State() != raft.Leader {
 			return 0, ErrNoLeader
 		}
 		select {

@@ -164,7 +164,7 @@ func TestALeaderWhoseRaftIsStuckGivesWayAndExits(t *testing.T) {
 		l.mustAcquire("db", time.Minute)
 		unstick := make(chan struct{})
 		defer close(unstick)
-		r := l.life.Member().raft
+		r := l.life.Member().Raft
 		r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 			if _, ok := o.Data.(raft.PeerObservation); ok {
 				<-unstick // on Raft's main goroutine
@@ -240,7 +240,7 @@ func (n *simNode) appendTicks(count uint64) (last raft.Future) {
 		n.s.t.Fatal(err)
 	}
 	for range count {
-		last = n.life.Member().raft.Apply(data, 0)
+		last = n.life.Member().Raft.Apply(data, 0)
 	}
 	return last
 }
@@ -261,7 +261,7 @@ func TestP14_ADivergentFollowerCatchesUpFromASnapshot(t *testing.T) {
 					t.Fatal("a leader that is cut off has committed")
 				}
 				l := s.leader(old)
-				r, at := l.life.Member().raft, old.life.Member().raft.LastIndex()-beyond
+				r, at := l.life.Member().Raft, old.life.Member().Raft.LastIndex()-beyond
 				if err := errors.Join(l.appendTicks(at-r.LastIndex()).Error(), r.Snapshot().Error()); err != nil {
 					t.Fatal(err)
 				}
@@ -284,7 +284,7 @@ func TestAFollowerThatMissedAPromotionVotesForThatNode(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		promoted, behind := s.followers(l)[0], s.followers(l)[1]
-		r, id := l.life.Member().raft, raft.ServerID(promoted.id)
+		r, id := l.life.Member().Raft, raft.ServerID(promoted.id)
 		if err := r.DemoteVoter(id, 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -293,7 +293,7 @@ func TestAFollowerThatMissedAPromotionVotesForThatNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.crash()
-		if behind.life.Member().votes(promoted.id) {
+		if behind.life.Member().Votes(promoted.id) {
 			t.Fatal("the follower has not missed the promotion")
 		}
 		s.connectAll()
@@ -310,13 +310,13 @@ func TestALeaderThatFreezesWhileItSendsASnapshotIsReplaced(t *testing.T) {
 				f := s.followers(l)[0]
 				s.cut(f)
 				l.mustAcquire("db", time.Minute)
-				poll.Eventually(t, "the receiver is a "+state.String(), func() bool { return f.life.Member().raft.State() == state })
+				poll.Eventually(t, "the receiver is a "+state.String(), func() bool { return f.life.Member().Raft.State() == state })
 				data, frozen := io.Pipe()
 				defer frozen.Close()
 				sender, at := attackerOf(f)
 				q := &raft.InstallSnapshotRequest{
 					RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(l.id), Addr: []byte(l.cfg.RaftAddr)},
-					Term:      l.Status().Term, SnapshotVersion: 1, Configuration: raft.EncodeConfiguration(l.life.Member().configuration()), Size: 1 << 20,
+					Term:      l.Status().Term, SnapshotVersion: 1, Configuration: raft.EncodeConfiguration(l.life.Member().Configuration()), Size: 1 << 20,
 				}
 				go sender.InstallSnapshot("", at, q, new(raft.InstallSnapshotResponse), data)
 				if _, err := frozen.Write([]byte("the first bytes")); err != nil {
@@ -336,7 +336,7 @@ func TestAFullFollowerDoesNotKeepAStalledLeaderInOffice(t *testing.T) {
 		term, unreached := l.Status().Term, s.followers(l)[1].cfg.Name
 		s.followers(l)[0].store.fails(pathError("write", syscall.ENOSPC))
 		network.lose(func(_, to string, m any) bool { return to == unreached && entryBytes(m) > 0 })
-		if _, err := l.acquire("db", time.Minute, ""); err == nil || l.life.Member().leads(term) {
+		if _, err := l.acquire("db", time.Minute, ""); err == nil || l.life.Member().Leads(term) {
 			t.Errorf("the leader has not resigned; the acquire ended with %v", err)
 		}
 	})
@@ -348,9 +348,9 @@ func TestP10_ALateTransferDeposesNoLaterLeader(t *testing.T) {
 		s.sameEverywhere()
 		former, term := s.followers(l)[0], l.Status().Term
 		sender, at := attackerOf(s.followers(l)[1])
-		err := sender.TimeoutNow("", at, &raft.TimeoutNowRequest{RPCHeader: former.life.Member().rpcHeader(former.id)}, new(raft.TimeoutNowResponse))
+		err := sender.TimeoutNow("", at, &raft.TimeoutNowRequest{RPCHeader: former.life.Member().RPCHeader(former.id)}, new(raft.TimeoutNowResponse))
 		time.Sleep(time.Second)
-		if !errors.Is(err, raft.ErrLeadershipLost) || !l.life.Member().leads(term) {
+		if !errors.Is(err, raft.ErrLeadershipLost) || !l.life.Member().Leads(term) {
 			t.Errorf("the late message got %v, and the term is %d, was %d", err, l.Status().Term, term)
 		}
 	})

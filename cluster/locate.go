@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/transport"
 	"fencepost/internal/peers"
 )
@@ -37,7 +38,7 @@ const forgetEvery = 250 * time.Millisecond
 // as its own, and Recorded is the member's address in that process's own Raft configuration.
 type locator struct {
 	cfg    *Config
-	life   *lifecycle
+	life   *lifecycle.Phase
 	copies *copyGuard
 
 	mu       sync.Mutex                           // guards the fields below
@@ -47,7 +48,7 @@ type locator struct {
 	ledSince time.Time                            // when mayCatchUp first saw this node lead in that term
 }
 
-func newLocator(cfg *Config, life *lifecycle, copies *copyGuard) *locator {
+func newLocator(cfg *Config, life *lifecycle.Phase, copies *copyGuard) *locator {
 	return &locator{cfg: cfg, life: life, copies: copies, speakers: map[raft.ServerID]raft.ServerAddress{}, checking: map[raft.ServerID]bool{}}
 }
 
@@ -70,8 +71,8 @@ func (l location) answerAt(at raft.ServerAddress) (process, error) {
 // locate finds the speaker for member s, and routes the member's messages to it. It probes the member's recorded
 // address, its current route, and the addresses in hints. If several processes answer, it chooses the one with
 // the newest log, or the first among equals, and tells the others that they are copies.
-func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints ...raft.ServerAddress) location {
-	routes, _ := mb.transport.Routes()
+func (lo *locator) locate(ctx context.Context, mb *lifecycle.Member, s raft.Server, hints ...raft.ServerAddress) location {
+	routes, _ := mb.Transport.Routes()
 	known := knowledgeOf(mb, s.ID)
 	found := lo.probeAll(ctx, mb, s.ID, append([]raft.ServerAddress{s.Address, routes[s.ID]}, hints...))
 	if len(found.answers) == 0 {
@@ -95,7 +96,7 @@ func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints 
 		// At the recorded address, such a copy is still the speaker. Elsewhere it is refused, unless it now abstains
 		// and this node may bring it up to date.
 		if best.at != s.Address && !(abstains && lo.mayCatchUp(mb, s.ID, best.at == routes[s.ID])) {
-			mb.transport.SetRoute(s.ID, noRoute)
+			mb.Transport.SetRoute(s.ID, noRoute)
 			found.outdatedCopy = fmt.Errorf("%w answers at %s: %s", peers.ErrStaleCopy, best.at, why)
 			return found
 		}
@@ -106,7 +107,7 @@ func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints 
 }
 
 // probeAll probes the addresses concurrently, skipping empty and repeated ones. It chooses no speaker.
-func (lo *locator) probeAll(ctx context.Context, mb *member, id raft.ServerID, addresses []raft.ServerAddress) location {
+func (lo *locator) probeAll(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, addresses []raft.ServerAddress) location {
 	answers, errs := make([]process, len(addresses)), make([]error, len(addresses))
 	skipped := func(i int) bool { return addresses[i] == "" || slices.Contains(addresses[:i], addresses[i]) }
 	var wg sync.WaitGroup
@@ -140,10 +141,10 @@ type knowledge struct {
 	acknowledged uint64
 }
 
-func knowledgeOf(mb *member, id raft.ServerID) (k knowledge) {
+func knowledgeOf(mb *lifecycle.Member, id raft.ServerID) (k knowledge) {
 	k.ownLog = ownLogEnd(mb)
-	k.server, _ = mb.server(string(id))
-	k.acknowledged = min(mb.raft.CommitIndex(), mb.transport.Matched(id, mb.raft.CurrentTerm()))
+	k.server, _ = mb.Server(string(id))
+	k.acknowledged = min(mb.Raft.CommitIndex(), mb.Transport.Matched(id, mb.Raft.CurrentTerm()))
 	return k
 }
 
@@ -170,9 +171,9 @@ func (k knowledge) whyOutdated(p process) string {
 //
 // If the entries already go to the copy (alreadyRouted), they may continue to. Otherwise this node must have led for
 // takeOverAfter, and the member must have answered no append for as long.
-func (lo *locator) mayCatchUp(mb *member, id raft.ServerID, alreadyRouted bool) bool {
-	term := mb.raft.CurrentTerm()
-	if !mb.leads(term) {
+func (lo *locator) mayCatchUp(mb *lifecycle.Member, id raft.ServerID, alreadyRouted bool) bool {
+	term := mb.Raft.CurrentTerm()
+	if !mb.Leads(term) {
 		return false
 	}
 	lo.mu.Lock()
@@ -181,12 +182,12 @@ func (lo *locator) mayCatchUp(mb *member, id raft.ServerID, alreadyRouted bool) 
 	}
 	waited := time.Since(lo.ledSince) >= takeOverAfter
 	lo.mu.Unlock()
-	return alreadyRouted || waited && !mb.transport.Replicates(id, takeOverAfter)
+	return alreadyRouted || waited && !mb.Transport.Replicates(id, takeOverAfter)
 }
 
 // choose makes p the speaker for member s. It sets a route to p, or clears the route if p is at the recorded
 // address.
-func (lo *locator) choose(mb *member, s raft.Server, p process, formerRoute raft.ServerAddress) {
+func (lo *locator) choose(mb *lifecycle.Member, s raft.Server, p process, formerRoute raft.ServerAddress) {
 	route := p.at
 	if route == s.Address {
 		route = noRoute
@@ -194,7 +195,7 @@ func (lo *locator) choose(mb *member, s raft.Server, p process, formerRoute raft
 	if route != noRoute && route != formerRoute {
 		lo.cfg.Logger.Info("found a member at a new address", "id", s.ID, "recorded", s.Address, "raft", route)
 	}
-	mb.transport.SetRoute(s.ID, route)
+	mb.Transport.SetRoute(s.ID, route)
 	lo.mu.Lock()
 	defer lo.mu.Unlock()
 	lo.speakers[s.ID] = p.advertised
@@ -203,15 +204,15 @@ func (lo *locator) choose(mb *member, s raft.Server, p process, formerRoute raft
 // forgetOutdatedLocations runs until ctx is done, and drops the routes of former members. While a leader is known, it
 // also forgets the chosen speakers. So in the next election, a candidate at a new address is checked again: the real
 // member may have come back by then.
-func (lo *locator) forgetOutdatedLocations(ctx context.Context, mb *member) {
+func (lo *locator) forgetOutdatedLocations(ctx context.Context, mb *lifecycle.Member) {
 	for await.Sleep(ctx, forgetEvery) {
-		routes, _ := mb.transport.Routes()
+		routes, _ := mb.Transport.Routes()
 		for id := range routes {
-			if _, isMember := mb.server(string(id)); !isMember {
-				mb.transport.SetRoute(id, noRoute)
+			if _, isMember := mb.Server(string(id)); !isMember {
+				mb.Transport.SetRoute(id, noRoute)
 			}
 		}
-		if lo.life.knowsLeader() {
+		if lo.life.KnowsLeader() {
 			lo.mu.Lock()
 			clear(lo.speakers)
 			lo.mu.Unlock()
@@ -230,7 +231,7 @@ func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, don
 		done(errors.New("this node is starting"))
 		return
 	}
-	s, isMember := mb.server(string(id))
+	s, isMember := mb.Server(string(id))
 	lo.mu.Lock()
 	allowed := !isMember || from == s.Address || from == lo.speakers[id] // Raft itself decides about non-members
 	busy := lo.checking[id]

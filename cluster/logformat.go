@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -25,7 +26,7 @@ func (ms *membership) recordedFormat() (format uint32) {
 
 // formatInUse returns the newest log format that the cluster may have used: the recorded one, or the one that all
 // members understand, if that is newer.
-func (ms *membership) formatInUse(mb *member) uint32 {
+func (ms *membership) formatInUse(mb *lifecycle.Member) uint32 {
 	_, lowest := oldestMember(ms.machine, mb)
 	return max(ms.recordedFormat(), min(lowest, fsm.Understands))
 }
@@ -69,7 +70,7 @@ func (ms *membership) checkFormat(ctx context.Context, node *fsmpb.Node) error {
 	}
 	refusal := &tooOldError{version: node.Version, understands: node.Understands, format: format}
 	ms.tooOld.add(node, refusal)
-	if _, isMember := mb.server(node.Id); isMember {
+	if _, isMember := mb.Server(node.Id); isMember {
 		ms.recordFormat(ctx) // the member exits at that entry
 	}
 	return refusal

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 )
 
 // filesCheckEvery is how often a node checks that its files still exist.
@@ -17,7 +18,7 @@ const filesCheckEvery = time.Second
 // lostFiles detects that files in the data directory were deleted or truncated while the node runs. The node only
 // reports this, and keeps serving and leading, because its memory may hold the only copy of the data.
 type lostFiles struct {
-	life *lifecycle
+	life *lifecycle.Phase
 	log  hclog.Logger
 
 	found atomic.Pointer[string] // the problem that the last check found, or ""; nil before the first check
@@ -25,10 +26,10 @@ type lostFiles struct {
 
 // watch checks the files until ctx is done, and logs any loss. It runs in the background, so that a hung disk
 // does not block the status.
-func (l *lostFiles) watch(ctx context.Context, mb *member) {
+func (l *lostFiles) watch(ctx context.Context, mb *lifecycle.Member) {
 	var log problemLog // limits how often the problem is logged
 	for await.Sleep(ctx, filesCheckEvery) {
-		files, snapshotLost := mb.store.Missing()
+		files, snapshotLost := mb.Store.Missing()
 		problem := lostFilesProblem(files, snapshotLost)
 		if l.life.Removed() { // a removed node's directory is meant to be emptied
 			return

@@ -12,10 +12,10 @@ import (
 func (n *simNode) cutLog() {
 	n.s.t.Helper()
 	mb := n.life.Member()
-	if err := mb.backoff.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = 1 }); err != nil {
+	if err := mb.Backoff.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = 1 }); err != nil {
 		n.s.t.Fatal(err)
 	}
-	if err := mb.raft.Snapshot().Error(); err != nil {
+	if err := mb.Raft.Snapshot().Error(); err != nil {
 		n.s.t.Fatal(err)
 	}
 }
@@ -34,7 +34,7 @@ func TestAnIdleClusterReplacesDeletedSnapshots(t *testing.T) {
 		for _, n := range s.nodes {
 			n.cutLog()
 		}
-		if err := l.life.Member().raft.AddVoter("id1", "n1", 0, 0).Error(); err != nil {
+		if err := l.life.Member().Raft.AddVoter("id1", "n1", 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 )
 
 // This file detects nodes whose member list (their Raft configuration) differs from the leader's, and keeps them
@@ -36,9 +37,9 @@ type memberList struct {
 }
 
 // ownMemberList returns the member list of this node.
-func ownMemberList(m *member) memberList {
+func ownMemberList(m *lifecycle.Member) memberList {
 	list := memberList{addresses: map[string]string{}}
-	for _, s := range m.configuration().Servers {
+	for _, s := range m.Configuration().Servers {
 		list.ids = append(list.ids, string(s.ID))
 		list.addresses[string(s.ID)] = string(s.Address)
 		if s.Suffrage == raft.Voter {
@@ -97,19 +98,19 @@ func (f *listFindings) has(id string, own memberList) bool {
 // followerListMayDiffer compares this leader's member list with that of the follower at url, which has just given
 // answer. It reports whether the lists may differ. It records a finding only if the same difference remains after
 // the follower has received all entries that the leader has now.
-func (ro *roster) followerListMayDiffer(ctx context.Context, mb *member, url string, answer PeerStatus) (mayDiffer bool) {
-	term := mb.raft.CurrentTerm()
+func (ro *roster) followerListMayDiffer(ctx context.Context, mb *lifecycle.Member, url string, answer PeerStatus) (mayDiffer bool) {
+	term := mb.Raft.CurrentTerm()
 	own := ownMemberList(mb)
-	last := mb.raft.LastIndex()
+	last := mb.Raft.LastIndex()
 	theirs := memberListIn(answer)
 	if !theirs.differs(own) {
 		ro.report.rule.differingLists.clear(answer.ID)
 		return false
 	}
-	hasWholeLog := func() bool { return mb.transport.Matched(raft.ServerID(answer.ID), term) >= last }
+	hasWholeLog := func() bool { return mb.Transport.Matched(raft.ServerID(answer.ID), term) >= last }
 	// If the follower has been lagging, or does not get all entries within an election timeout, the difference stays
 	// unconfirmed.
-	if !mb.transport.IsUpToDate(answer.ID, 3*ro.cfg.Heartbeat) || !await.Until(ctx, ro.cfg.Election, hasWholeLog) {
+	if !mb.Transport.IsUpToDate(answer.ID, 3*ro.cfg.Heartbeat) || !await.Until(ctx, ro.cfg.Election, hasWholeLog) {
 		return true
 	}
 	again, err := ro.peers.ask(ctx, url)
@@ -118,7 +119,7 @@ func (ro *roster) followerListMayDiffer(ctx context.Context, mb *member, url str
 	}
 	theirsAgain := memberListIn(again)
 	// Record a finding only if neither list, nor the leader, has changed between the two answers.
-	if theirsAgain.differs(own) && !theirsAgain.differs(theirs) && !ownMemberList(mb).differs(own) && mb.leads(term) {
+	if theirsAgain.differs(own) && !theirsAgain.differs(theirs) && !ownMemberList(mb).differs(own) && mb.Leads(term) {
 		ro.report.rule.differingLists.set(answer.ID, own)
 	}
 	return theirsAgain.differs(ownMemberList(mb))
@@ -126,8 +127,8 @@ func (ro *roster) followerListMayDiffer(ctx context.Context, mb *member, url str
 
 // markDifferingLists marks each member that has a finding as unhealthy and unfit to lead, even if it does not answer
 // now. It does nothing unless this node leads.
-func (ro *roster) markDifferingLists(mb *member, members []Member) {
-	if mb.raft.State() != raft.Leader {
+func (ro *roster) markDifferingLists(mb *lifecycle.Member, members []Member) {
+	if mb.Raft.State() != raft.Leader {
 		return
 	}
 	own := ownMemberList(mb)
@@ -143,10 +144,10 @@ func (ro *roster) markDifferingLists(mb *member, members []Member) {
 // checkOwnMemberList compares this node's member list with its leader's, and returns once they are equal. If they still
 // differ after this node has caught up, it records a finding against itself. The node then refuses to take
 // over, even from a leader that can't ask for its list, such as one whose certificate has expired.
-func (ro *roster) checkOwnMemberList(ctx context.Context, mb *member) {
-	self := ro.identity.get().ID
+func (ro *roster) checkOwnMemberList(ctx context.Context, mb *lifecycle.Member) {
+	self := ro.identity.Get().ID
 	// Check immediately, and then with pauses that grow by 50 ms up to a second.
-	for pause := time.Duration(0); await.Sleep(ctx, pause); pause = min(pause+catchUpPollEvery, memberCheckEvery) {
+	for pause := time.Duration(0); await.Sleep(ctx, pause); pause = min(pause+catchUpPollEvery, lifecycle.MemberCheckEvery) {
 		status := ro.report.Status()
 		if status.IsLeader {
 			ro.report.rule.differingLists.clear(self)
@@ -166,7 +167,7 @@ func (ro *roster) checkOwnMemberList(ctx context.Context, mb *member) {
 		}
 		again, ok := ro.leadersList(ctx, status)
 		// Record a finding only if neither list, nor the term, has changed while this node caught up.
-		if ok && !again.differs(leaderList) && !ownMemberList(mb).differs(own) && mb.raft.CurrentTerm() == status.Term {
+		if ok && !again.differs(leaderList) && !ownMemberList(mb).differs(own) && mb.Raft.CurrentTerm() == status.Term {
 			ro.report.rule.differingLists.set(self, own)
 			ro.cfg.Logger.Error("this node needs a repair: "+otherMembersProblem, "voters", own.voters)
 		}

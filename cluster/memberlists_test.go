@@ -15,7 +15,7 @@ import (
 
 // restartWithList gives a node a snapshot of the present state, with other members.
 func (n *simNode) restartWithList(change func(servers []raft.Server) []raft.Server) {
-	if err := n.life.Member().raft.Snapshot().Error(); err != nil {
+	if err := n.life.Member().Raft.Snapshot().Error(); err != nil {
 		n.s.t.Fatal(err)
 	}
 	n.crash()
@@ -121,7 +121,7 @@ func TestAChangeOfMembersInProgressIsNoProblem(t *testing.T) {
 		slow := s.followers(l)[0]
 		time.Sleep(time.Second)
 		defer slow.store.stall()()
-		if err := l.life.Member().raft.AddNonvoter("id4", "n4", 0, 0).Error(); err != nil {
+		if err := l.life.Member().Raft.AddNonvoter("id4", "n4", 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		if len(slow.PeerStatus().Members) != 3 {
@@ -141,7 +141,7 @@ func TestALateJoinOfAFormerIdentityEvictsNoVoter(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		cfg := restarting.cfg
 		err := l.Join(t.Context(), &fsmpb.Node{Name: cfg.Name, Id: "former", RaftAddr: cfg.RaftAddr, HttpAddr: cfg.HTTPAddr, Voter: true, Understands: fsm.Understands})
-		if votes := l.life.Member().votes(restarting.id); !errors.Is(err, ErrUnproven) || !votes {
+		if votes := l.life.Member().Votes(restarting.id); !errors.Is(err, ErrUnproven) || !votes {
 			t.Errorf("got %v, and the member has its vote: %t", err, votes)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/transport"
 	"fencepost/fsm"
@@ -40,8 +41,8 @@ var ErrNameInUse = errors.New("another member has this name or Raft address")
 // member records in the state must change.
 type membership struct {
 	cfg       *Config
-	identity  *identity
-	life      *lifecycle
+	identity  *lifecycle.Identity
+	life      *lifecycle.Phase
 	machine   *machine.Machine
 	peers     peerAPI
 	report    *reporter
@@ -80,7 +81,7 @@ func (ms *membership) Join(ctx context.Context, node *fsmpb.Node) error {
 
 // admit checks that this node leads, and that the joining node's log format and addresses are acceptable. It then
 // calls change, while no other change of members can run.
-func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(context.Context, *member, *fsmpb.Node) error) error {
+func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(context.Context, *lifecycle.Member, *fsmpb.Node) error) error {
 	if err := ms.checkFormat(ctx, node); err != nil {
 		return err
 	}
@@ -111,18 +112,18 @@ func (ms *membership) awaitRecords(ctx context.Context) error {
 
 // joinNow carries out a Join after the checks in admit. It refuses to replace a former identity that is still
 // running.
-func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node) error {
+func (ms *membership) joinNow(ctx context.Context, mb *lifecycle.Member, node *fsmpb.Node) error {
 	formerIDs, displaced := ms.predecessors(mb, node)
 	for _, id := range formerIDs {
-		// Only members get heartbeats, so answersHeartbeats says nothing about an id that has left the configuration.
-		if _, isMember := mb.server(id); isMember && (mb.answersHeartbeats(id) || ms.isStartingFounder(ctx, id)) {
+		// Only members get heartbeats, so AnswersHeartbeats says nothing about an id that has left the configuration.
+		if _, isMember := mb.Server(id); isMember && (mb.AnswersHeartbeats(id) || ms.isStartingFounder(ctx, id)) {
 			return ErrNameInUse
 		}
 	}
 	// Before a voter is replaced, check that the joining node still answers under this id. Suppose that it asked to
 	// join, was wiped again, and has since become a voter under a newer id. Its delayed first request must not remove
 	// that voter.
-	if slices.ContainsFunc(formerIDs, mb.votes) {
+	if slices.ContainsFunc(formerIDs, mb.Votes) {
 		if _, err := ms.checkAPIAnswers(ctx, node); err != nil {
 			return err
 		}
@@ -148,17 +149,17 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 // nor its id is known, the member at its Raft address is taken for its former identity.
 //
 // displaced is a different member whose recorded Raft address the node now has. Its ID is "" if there is none.
-func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formerIDs []string, displaced raft.Server) {
+func (ms *membership) predecessors(mb *lifecycle.Member, node *fsmpb.Node) (formerIDs []string, displaced raft.Server) {
 	for _, m := range ms.machine.Members() {
 		if m.Name == node.Name && m.Id != node.Id {
 			formerIDs = append(formerIDs, m.Id)
 		}
 	}
-	_, isMember := mb.server(node.Id)
+	_, isMember := mb.Server(node.Id)
 	if !isMember { // a member must stay able to update its record, even if it shares its name with a founder
 		formerIDs = append(formerIDs, ms.unrecordedFounders(mb, node.Name)...)
 	}
-	for _, s := range mb.configuration().Servers {
+	for _, s := range mb.Configuration().Servers {
 		switch id := string(s.ID); {
 		case string(s.Address) != node.RaftAddr || id == node.Id || slices.Contains(formerIDs, id): // no new conflict
 		case isMember || len(formerIDs) > 0: // the node is known by its id or name, so s is a different node
@@ -172,18 +173,18 @@ func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formerIDs []st
 
 // displace frees a Raft address for node, by giving its former owner, other, a placeholder address. other keeps
 // its vote, and gets its real address when it next registers.
-func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node, other raft.Server) error {
-	if _, isMember := mb.server(node.Id); isMember {
+func (ms *membership) displace(ctx context.Context, mb *lifecycle.Member, node *fsmpb.Node, other raft.Server) error {
+	if _, isMember := mb.Server(node.Id); isMember {
 		if err := ms.checkRaftAnswers(mb, raft.ServerID(node.Id), other.Address); err != nil {
 			return err
 		}
-	} else if mb.answersHeartbeats(string(other.ID)) { // a new node runs no Raft yet, so it can't prove the address
+	} else if mb.AnswersHeartbeats(string(other.ID)) { // a new node runs no Raft yet, so it can't prove the address
 		return ErrNameInUse
 	}
 	ms.cfg.Logger.Info("a node has taken over another member's Raft address", "name", node.Name, "address", other.Address, "former_owner", other.ID)
-	update := mb.raft.AddNonvoter
+	update := mb.Raft.AddNonvoter
 	if other.Suffrage == raft.Voter {
-		update = mb.raft.AddVoter
+		update = mb.Raft.AddVoter
 	}
 	return awaitRaft(ctx, update(other.ID, transport.NoAddress(other.ID), anyConfiguration, gate.Bound))
 }
@@ -191,10 +192,10 @@ func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node
 // joinSteps removes the node's former identities, writes its member record, and puts its address into Raft's
 // configuration. A new member is added as a non-voter. It increments *steps after each step that another may follow,
 // so that after an error the caller knows whether anything has changed.
-func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Node, formerIDs []string, steps *int) error {
+func (ms *membership) joinSteps(ctx context.Context, mb *lifecycle.Member, node *fsmpb.Node, formerIDs []string, steps *int) error {
 	for _, id := range formerIDs {
 		ms.cfg.Logger.Info("a member came back wiped: its former identity is removed", "name", node.Name, "former", id, "new", node.Id)
-		if err := awaitRaft(ctx, mb.raft.RemoveServer(raft.ServerID(id), anyConfiguration, gate.Bound)); err != nil {
+		if err := awaitRaft(ctx, mb.Raft.RemoveServer(raft.ServerID(id), anyConfiguration, gate.Bound)); err != nil {
 			return err
 		}
 		*steps++
@@ -206,7 +207,7 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 		}
 	}
 	if !hasRecord(ms.machine, node) {
-		commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: ms.identity.get().ClusterID}}})
+		commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: ms.identity.Get().ClusterID}}})
 	}
 	for _, c := range commands {
 		r, err := ms.propose(ctx, time.Now(), c)
@@ -218,7 +219,7 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 		}
 		*steps++
 	}
-	if s, ok := mb.server(node.Id); ok && string(s.Address) == node.RaftAddr {
+	if s, ok := mb.Server(node.Id); ok && string(s.Address) == node.RaftAddr {
 		if *steps > 0 {
 			return nil
 		}
@@ -227,15 +228,15 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 		_, err := ms.propose(ctx, time.Now(), ms.machine.Tick())
 		return err
 	} else if ok && s.Suffrage == raft.Voter {
-		return awaitRaft(ctx, mb.raft.AddVoter(s.ID, raft.ServerAddress(node.RaftAddr), anyConfiguration, gate.Bound))
+		return awaitRaft(ctx, mb.Raft.AddVoter(s.ID, raft.ServerAddress(node.RaftAddr), anyConfiguration, gate.Bound))
 	}
-	return awaitRaft(ctx, mb.raft.AddNonvoter(raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr), anyConfiguration, gate.Bound))
+	return awaitRaft(ctx, mb.Raft.AddNonvoter(raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr), anyConfiguration, gate.Bound))
 }
 
 // maintainMembers runs on the leader until ctx is done. It finishes removals and promotions, including those that an
 // earlier leader began, and records the log format once all members understand it.
-func (ms *membership) maintainMembers(ctx context.Context, mb *member) {
-	for await.Sleep(ctx, memberCheckEvery) {
+func (ms *membership) maintainMembers(ctx context.Context, mb *lifecycle.Member) {
+	for await.Sleep(ctx, lifecycle.MemberCheckEvery) {
 		unlock, err := ms.lockMembership(ctx)
 		if err != nil {
 			return
@@ -249,13 +250,13 @@ func (ms *membership) maintainMembers(ctx context.Context, mb *member) {
 
 // promote gives a vote to each non-voter whose record asks for one, once it has caught up and answers at both of
 // its addresses.
-func (ms *membership) promote(ctx context.Context, mb *member) {
-	for _, s := range mb.configuration().Servers {
+func (ms *membership) promote(ctx context.Context, mb *lifecycle.Member) {
+	for _, s := range mb.Configuration().Servers {
 		if s.Suffrage != raft.Nonvoter {
 			continue
 		}
 		record := ms.machine.Member(string(s.ID))
-		if !record.GetVoter() || !mb.answersHeartbeats(record.Id) { // waiting for an unresponsive node would delay other changes
+		if !record.GetVoter() || !mb.AnswersHeartbeats(record.Id) { // waiting for an unresponsive node would delay other changes
 			continue
 		}
 		leaderIndex := ms.report.Status().Index // read first, so that the request's round trip doesn't count as lag
@@ -265,7 +266,7 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 		if !answersAsMember || !caughtUp || ms.checkRaftAnswers(mb, s.ID, s.Address) != nil {
 			continue
 		}
-		if err := awaitRaft(ctx, mb.raft.AddVoter(s.ID, s.Address, anyConfiguration, gate.Bound)); err != nil {
+		if err := awaitRaft(ctx, mb.Raft.AddVoter(s.ID, s.Address, anyConfiguration, gate.Bound)); err != nil {
 			ms.cfg.Logger.Warn("promoting a member failed", "name", record.Name, "error", err)
 			continue
 		}
@@ -276,8 +277,8 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 // roster lists the members, and asks them for their health.
 type roster struct {
 	cfg      *Config
-	identity *identity
-	life     *lifecycle
+	identity *lifecycle.Identity
+	life     *lifecycle.Phase
 	machine  *machine.Machine
 	peers    peerAPI
 	report   *reporter
@@ -288,10 +289,10 @@ type roster struct {
 // knownMembers returns the member records in the state, plus a substitute record for each member that only Raft's
 // configuration has. After a restart without a majority, that can be every member, because no entry of the log
 // counts as committed yet. Their names and HTTP addresses come from the peers' answers.
-func (ro *roster) knownMembers(ctx context.Context, mb *member) []*fsmpb.Node {
+func (ro *roster) knownMembers(ctx context.Context, mb *lifecycle.Member) []*fsmpb.Node {
 	nodes := slices.Clip(ro.machine.Members()) // clipped, so that append leaves the shared slice alone
 	var missing []raft.Server
-	for _, s := range mb.configuration().Servers {
+	for _, s := range mb.Configuration().Servers {
 		if !slices.ContainsFunc(nodes, func(m *fsmpb.Node) bool { return m.Id == string(s.ID) }) {
 			missing = append(missing, s)
 		}
@@ -340,7 +341,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 	list := make([]Member, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
-		s, _ := mb.server(node.Id)
+		s, _ := mb.Server(node.Id)
 		inConfiguration := s.ID != ""
 		list[i] = Member{
 			Name: node.Name, ID: node.Id, RaftAddr: node.RaftAddr, HTTPAddr: node.HttpAddr, Version: node.Version,
@@ -378,7 +379,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			// A leader also requires the member to be up to date: one that lags could not make up for the loss of
 			// another.
 			list[i].Healthy = inConfiguration && !answer.Unfit && hearsLeader &&
-				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, recently))
+				(!status.IsLeader || mb.Transport.IsUpToDate(node.Id, recently))
 			if status.IsLeader && ro.followerListMayDiffer(ctx, mb, url, answer) {
 				list[i].Unfit = true
 			}
@@ -395,8 +396,8 @@ func (ro *roster) Members(ctx context.Context) []Member {
 // apiProblem describes a member that receives this leader's entries, but whose API does not answer as that
 // member. answer and err are the result of asking its API. It returns "" if the member receives no entries
 // either.
-func apiProblem(mb *member, clusterID string, node *fsmpb.Node, answer PeerStatus, err error) string {
-	if !mb.answersHeartbeats(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), activeWithin) || errors.Is(err, context.Canceled) {
+func apiProblem(mb *lifecycle.Member, clusterID string, node *fsmpb.Node, answer PeerStatus, err error) string {
+	if !mb.AnswersHeartbeats(node.Id) || !mb.Transport.Replicates(raft.ServerID(node.Id), activeWithin) || errors.Is(err, context.Canceled) {
 		return ""
 	}
 	if err == nil {
@@ -410,9 +411,9 @@ func apiProblem(mb *member, clusterID string, node *fsmpb.Node, answer PeerStatu
 
 // raftProblem describes a member whose API answers, but which this leader's heartbeats keep failing to reach.
 // Otherwise it returns "".
-func raftProblem(mb *member, s raft.Server, answer PeerStatus) string {
+func raftProblem(mb *lifecycle.Member, s raft.Server, answer PeerStatus) string {
 	// It is no problem yet if the member has heard from a leader recently.
-	if mb.answersHeartbeats(answer.ID) || answer.LastContactMS < peers.UnreachableAfter.Milliseconds() {
+	if mb.AnswersHeartbeats(answer.ID) || answer.LastContactMS < peers.UnreachableAfter.Milliseconds() {
 		return ""
 	}
 	return fmt.Sprintf("its API answers, but the leader does not reach its Raft address %s. Check its --advertise-raft, its Raft certificate and the firewall", s.Address)
@@ -424,12 +425,12 @@ func raftProblem(mb *member, s raft.Server, answer PeerStatus) string {
 //
 // A new leader has not heard from every member yet. So aliveVoters polls until the callback enough returns true,
 // for at most one election timeout.
-func (ro *roster) aliveVoters(ctx context.Context, mb *member, enough func(map[string]Member) bool) map[string]Member {
-	self := ro.identity.get().ID
+func (ro *roster) aliveVoters(ctx context.Context, mb *lifecycle.Member, enough func(map[string]Member) bool) map[string]Member {
+	self := ro.identity.Get().ID
 	for since := time.Now(); ; {
 		alive := map[string]Member{}
 		for _, m := range ro.Members(ctx) {
-			if m.Voter && (m.ID == self || m.Healthy && mb.answersHeartbeats(m.ID)) {
+			if m.Voter && (m.ID == self || m.Healthy && mb.AnswersHeartbeats(m.ID)) {
 				alive[m.ID] = m
 			}
 		}

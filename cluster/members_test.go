@@ -54,7 +54,7 @@ func TestP9_AMemberMovesOnlyToWhereItAnswers(t *testing.T) {
 		l := s.leader()
 		n := s.followers(l)[0]
 		at := func() string {
-			server, _ := l.life.Member().server(n.id)
+			server, _ := l.life.Member().Server(n.id)
 			return string(server.Address)
 		}
 		move := func(advertised string, change func(*Config)) error {
@@ -66,7 +66,7 @@ func TestP9_AMemberMovesOnlyToWhereItAnswers(t *testing.T) {
 				}
 			}
 			s.connectAll()
-			return l.Join(t.Context(), n.cfg.ownRecord(n.identity.get()))
+			return l.Join(t.Context(), n.cfg.ownRecord(n.identity.Get()))
 		}
 		name, was := n.cfg.Name, n.cfg.RaftAddr
 		if err := move(was, func(c *Config) { c.AdvertiseRaft = "nowhere" }); !errors.Is(err, ErrUnproven) || at() != was {
@@ -106,10 +106,10 @@ func TestJoinOfAWipedNode(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s cannot come back: %v", n.Id, err)
 			}
-			if _, ok := l.life.Member().server(n.Id); !ok {
+			if _, ok := l.life.Member().Server(n.Id); !ok {
 				t.Fatalf("%s is not in Raft's configuration", n.Id)
 			}
-			if _, ok := l.life.Member().server(gone); ok {
+			if _, ok := l.life.Member().Server(gone); ok {
 				t.Fatalf("%s is still in Raft's configuration", gone)
 			}
 			for _, m := range l.machine.Members() {
@@ -128,19 +128,19 @@ func TestJoinOfAWipedNode(t *testing.T) {
 		set(record("n9", "ghost", "n9"))
 		joined(record("n9", "id9", "n9"), "ghost")
 		joined(record("other-name", "id10", "n9"), "id9")
-		if err := awaitRaft(t.Context(), l.life.Member().raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
+		if err := awaitRaft(t.Context(), l.life.Member().Raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
 			t.Fatal(err)
 		}
 		joined(record("n11", "id11", "n11"), "unrecorded")
 
 		synctest.Wait() // the last join has committed, but may not be applied yet
-		before := l.life.Member().raft.LastIndex()
+		before := l.life.Member().Raft.LastIndex()
 		for _, n := range []*fsmpb.Node{record(l.cfg.Name, "id8", "n8"), record("n8", "id8", l.cfg.RaftAddr)} {
 			if err := l.Join(t.Context(), n); err != ErrNameInUse {
 				t.Errorf("join of %v: %v", n, err)
 			}
 		}
-		if synctest.Wait(); l.life.Member().raft.LastIndex() != before {
+		if synctest.Wait(); l.life.Member().Raft.LastIndex() != before {
 			t.Error("a refused join left an entry")
 		}
 	})
@@ -177,7 +177,7 @@ func TestAJoinWaitsUntilANewLeaderHasAppliedItsLog(t *testing.T) {
 		if err := l.Join(t.Context(), record("wiped")); err != nil {
 			t.Fatal(err)
 		}
-		if _, member := l.life.Member().server("former"); member {
+		if _, member := l.life.Member().Server("former"); member {
 			t.Error("the former self is still a member")
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"fencepost/cluster/backup"
+	"fencepost/cluster/internal/lifecycle"
 )
 
 // metrics holds the measurements that only the node can make. Metrics about the state, such as the number of
@@ -71,7 +72,7 @@ func gaugeNow(name, help string, v float64, labels prometheus.Labels) prometheus
 // collect sends the gauges that are measured at each scrape: spare voters, free disk space, rejected files and
 // the expiry of certificates.
 func (rp *reporter) collect(ch chan<- prometheus.Metric) {
-	if mb := rp.life.Member(); mb != nil && mb.raft.State() == raft.Leader {
+	if mb := rp.life.Member(); mb != nil && mb.Raft.State() == raft.Leader {
 		ch <- gaugeNow("fencepost_spare_voters", "How many more voters may fail before the cluster stops. Only the leader tells it.", float64(rp.spareVoters(mb)), nil)
 	}
 	if free, known := backup.DiskFree(rp.cfg.DataDir); known {
@@ -107,14 +108,14 @@ func UsageCollector(usages func() []Usage) prometheus.Collector {
 //
 // A follower counts as up to date if it has lacked at most 100 committed entries at some time within the last three
 // heartbeat timeouts.
-func (rp *reporter) spareVoters(mb *member) int {
+func (rp *reporter) spareVoters(mb *lifecycle.Member) int {
 	var voters, up int
-	for _, s := range mb.configuration().Servers {
+	for _, s := range mb.Configuration().Servers {
 		if s.Suffrage != raft.Voter {
 			continue
 		}
 		voters++
-		if id := string(s.ID); id == rp.identity.get().ID || mb.transport.IsUpToDate(id, 3*rp.cfg.Heartbeat) {
+		if id := string(s.ID); id == rp.identity.Get().ID || mb.Transport.IsUpToDate(id, 3*rp.cfg.Heartbeat) {
 			up++
 		}
 	}

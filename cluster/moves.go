@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -42,14 +43,14 @@ var ErrUnproven = errors.New("the member itself does not answer at these address
 // take long to time out.
 func (ms *membership) proveAddresses(ctx context.Context, node *fsmpb.Node) error {
 	mb := ms.life.Member()
-	if mb == nil || mb.raft.State() != raft.Leader {
+	if mb == nil || mb.Raft.State() != raft.Leader {
 		return ErrNoLeader
 	}
-	server, isMember := mb.server(node.Id)
+	server, isMember := mb.Server(node.Id)
 	switch {
 	case !isMember || hasRecord(ms.machine, node) && string(server.Address) == node.RaftAddr: // new, or unchanged
 		return nil
-	case node.Id == ms.identity.get().ID:
+	case node.Id == ms.identity.Get().ID:
 		return ms.proveLeaderAddresses(ctx, mb, server, node)
 	}
 	// The result sets or clears the member's notice: a warning that the status shows for a while.
@@ -72,7 +73,7 @@ func addressNotice(httpAddr, raftAddr string, why error) string {
 
 // proveFollowerAddresses is proveAddresses for a member other than this leader. server is the member's current entry in
 // Raft's configuration, and node is the record that it asks for.
-func (ms *membership) proveFollowerAddresses(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
+func (ms *membership) proveFollowerAddresses(ctx context.Context, mb *lifecycle.Member, server raft.Server, node *fsmpb.Node) error {
 	at := raft.ServerAddress(node.RaftAddr)
 	// If the Raft address is unchanged, only probe it. Otherwise locate probes the old address too, chooses the
 	// speaker among the processes that answer, and sets a route to it.
@@ -145,13 +146,13 @@ func (ms *membership) awaitCatchUp(ctx context.Context, node *fsmpb.Node, status
 
 // proveLeaderAddresses is proveAddresses for the leader itself. It checks that its new addresses lead to this process.
 // Only the followers can tell whether they also work from other machines (eligibility.go).
-func (ms *membership) proveLeaderAddresses(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
+func (ms *membership) proveLeaderAddresses(ctx context.Context, mb *lifecycle.Member, server raft.Server, node *fsmpb.Node) error {
 	own := ms.report.PeerStatus()
 	if err := checkDescribes(own, node); err != nil {
 		return err
 	}
 	// In a cluster of one, no other member can prove these addresses, and none depends on them.
-	if len(mb.configuration().Servers) == 1 {
+	if len(mb.Configuration().Servers) == 1 {
 		return nil
 	}
 	if ms.machine.Member(node.Id).GetHttpAddr() != node.HttpAddr {
@@ -177,8 +178,8 @@ func (ms *membership) proveLeaderAddresses(ctx context.Context, mb *member, serv
 }
 
 // checkRaftAnswers checks that the node at a Raft address has this id.
-func (ms *membership) checkRaftAnswers(mb *member, id raft.ServerID, at raft.ServerAddress) error {
-	if err := mb.transport.Identify(id, at); err != nil {
+func (ms *membership) checkRaftAnswers(mb *lifecycle.Member, id raft.ServerID, at raft.ServerAddress) error {
+	if err := mb.Transport.Identify(id, at); err != nil {
 		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
 	}
 	return nil

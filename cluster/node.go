@@ -17,6 +17,7 @@ import (
 	"fencepost/cluster/internal/batch"
 	"fencepost/cluster/internal/election"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/logpace"
 	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/internal/waits"
@@ -40,8 +41,8 @@ const closeBound = 15 * time.Second
 type Node struct {
 	cfg      Config
 	metrics  *metrics
-	identity *identity
-	life     *lifecycle       // the node's phase, and its running Raft
+	identity *lifecycle.Identity
+	life     *lifecycle.Phase // the node's phase, and its running Raft
 	machine  *machine.Machine // the state machine
 	lead     *leadership      // whether this node is ready as leader; its cluster clock
 	report   *reporter        // status, readiness and lag
@@ -86,7 +87,7 @@ func Open(cfg Config) (*Node, error) {
 		return nil, errors.Join(err, dir.Close())
 	}
 	n := newNode(cfg, peers.NewTransport(cfg.HTTPTLS, cfg.peerTimeout()))
-	n.identity.dir = dir
+	n.identity.Dir = dir
 	if err := backup.ClearSpools(cfg.DataDir); err != nil { // a spool is the temporary file of an uploaded backup
 		cfg.Logger.Warn("removing an abandoned upload failed", "error", err)
 	}
@@ -95,8 +96,8 @@ func Open(cfg Config) (*Node, error) {
 		dir.Close()
 		return nil, err
 	}
-	n.identity.set(id)
-	n.identity.formerClusterID, n.identity.formerID = recoveredFrom(dir, id, n.cfg.Logger)
+	n.identity.Set(id)
+	n.identity.FormerClusterID, n.identity.FormerID = recoveredFrom(dir, id, n.cfg.Logger)
 	discardHistory := id.ClusterID == "" // a node without a cluster has no log
 	writeHistory := n.machine.History.Open(discardHistory)
 	n.wg.Go(func() { writeHistory(n.life.Closed) })
@@ -122,7 +123,7 @@ func Open(cfg Config) (*Node, error) {
 // network. Each part gets only parts that were created before it.
 func newNode(settings Config, network http.RoundTripper) *Node {
 	settings.Logger = logpace.New(settings.Logger)
-	n := &Node{cfg: settings.withFittedTimeouts(), metrics: newMetrics(), identity: &identity{}, life: newLifecycle()}
+	n := &Node{cfg: settings.withFittedTimeouts(), metrics: newMetrics(), identity: &lifecycle.Identity{}, life: lifecycle.NewPhase()}
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	n.createRequestParts()
 	n.createMembershipParts(network)
@@ -205,8 +206,8 @@ func (n *Node) startLoopsBeforeRaft() {
 	if n.cfg.MeasureMemory != nil {
 		n.wg.Go(func() { n.quotas.watchMemory(n.life.Closed) })
 	}
-	if n.identity.dir != nil {
-		n.wg.Go(func() { n.quotas.watchDiskSpace(n.life.Closed, n.identity.dir.Path) })
+	if n.identity.Dir != nil {
+		n.wg.Go(func() { n.quotas.watchDiskSpace(n.life.Closed, n.identity.Dir.Path) })
 	}
 	for _, c := range n.cfg.certificates() { // reload changed files even while nobody connects
 		n.wg.Go(func() {
@@ -228,9 +229,9 @@ type parts struct {
 
 // openParts opens the real store in the data directory, and the Raft port.
 func (n *Node) openParts() (*parts, error) {
-	id := n.identity.get()
+	id := n.identity.Get()
 	store, err := storage.Open(storage.Options{
-		Dir: n.identity.dir, Identity: id, SaveIdentity: n.identity.become,
+		Dir: n.identity.Dir, Identity: id, SaveIdentity: n.identity.Become,
 		Exit: n.cfg.Exit, Log: n.cfg.Logger, DiskFull: n.metrics.diskFull, AppendSeconds: n.metrics.append,
 	})
 	if err != nil {
@@ -298,7 +299,7 @@ func (n *Node) startRaftOn(p *parts) error {
 		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.copies, n.locator, n.monitor},
 		// CommitLimit keeps the leader from announcing a commit that depends on its own unfinished write.
 		// HandleHeartbeat lets a heartbeat bypass Raft's main goroutine when that is safe.
-		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: runningRaft.Load, SnapshotIdle: n.cfg.raftTimeout(),
+		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.LeadsNode, Raft: runningRaft.Load, SnapshotIdle: n.cfg.raftTimeout(),
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, isFollower, handle) },
 		RefusesHandOver: n.rule.refusesHandOver,
 	})
@@ -322,10 +323,10 @@ func (n *Node) startRaftOn(p *parts) error {
 	// Raft has loaded the latest snapshot by now. Refuse one that belongs to another cluster.
 	var snapshotCluster string
 	n.machine.View(func(s *fsm.State) { snapshotCluster = s.ClusterID() })
-	if own := n.identity.get().ClusterID; snapshotCluster != "" && snapshotCluster != own {
+	if own := n.identity.Get().ClusterID; snapshotCluster != "" && snapshotCluster != own {
 		return errors.Join(fmt.Errorf("the data directory's snapshot is of cluster %s, its node.json of %s", snapshotCluster, own), r.Shutdown().Error())
 	}
-	mb := &member{raft: r, transport: raftTransport, store: p.store, notify: notify, backoff: election.NewBackoff(r), close: p.close}
+	mb := &lifecycle.Member{Raft: r, Transport: raftTransport, Store: p.store, Notify: notify, Backoff: election.NewBackoff(r), Close: p.close}
 	n.life.SetMember(mb)
 	n.observeRaft(mb)
 	n.startLeadingLoops(mb)
@@ -336,33 +337,33 @@ func (n *Node) startRaftOn(p *parts) error {
 
 // startLeadingLoops starts the loops that follow elections, do the leader's work, and make an unfit leader resign
 // or hand over.
-func (n *Node) startLeadingLoops(mb *member) {
+func (n *Node) startLeadingLoops(mb *lifecycle.Member) {
 	work := &leaderWork{
 		cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits,
 		facts: n.report.facts, maintainMembers: n.members.maintainMembers,
 	}
-	n.wg.Go(func() { mb.backoff.Run(n.life.Serving) })
+	n.wg.Go(func() { mb.Backoff.Run(n.life.Serving) })
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.Closed) })
 	n.wg.Go(func() { n.report.logClockProblem(n.life.Serving) })
 	n.wg.Go(func() { work.followLeadership(n.life.Closed, mb) })
-	n.wg.Go(func() { work.resignWhenStalled(n.life.Serving, mb, n.identity.get().ID) })
+	n.wg.Go(func() { work.resignWhenStalled(n.life.Serving, mb, n.identity.Get().ID) })
 	n.wg.Go(func() { n.transfers.handOverWhenDue(n.life.Serving, mb) })
 }
 
 // startMembershipLoops starts the loops that track who the members are, and at which addresses.
-func (n *Node) startMembershipLoops(mb *member) {
+func (n *Node) startMembershipLoops(mb *lifecycle.Member) {
 	n.wg.Go(func() { n.locator.forgetOutdatedLocations(n.life.Serving, mb) })
 	n.wg.Go(func() { n.roster.checkOwnMemberList(n.life.Serving, mb) })
 	n.wg.Go(func() { n.copies.watchForTwin(n.life.Serving, mb, n.peers.ShortTimeout) })
 	n.wg.Go(func() { n.stopRaftIfReplaced(n.life.Serving, mb) })
-	if n.identity.dir != nil {
+	if n.identity.Dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.Serving, mb) })
 	}
 }
 
 // startStorageLoops starts the loops that compact the log, report lost files and a slow disk, and retry writes to
 // a full disk.
-func (n *Node) startStorageLoops(mb *member) {
+func (n *Node) startStorageLoops(mb *lifecycle.Member) {
 	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics, propose: n.proposer.propose}
 	n.wg.Go(func() { compaction.compact(n.life.Serving, mb) })
 	n.wg.Go(func() { n.report.files.watch(n.life.Serving, mb) })
@@ -381,7 +382,7 @@ func (n *Node) shutDown() error {
 	defer exitTimer.Stop()
 	n.proposer.gate.Close(ErrShuttingDown)
 	mb := n.life.Member()
-	if mb != nil && mb.raft.State() == raft.Leader {
+	if mb != nil && mb.Raft.State() == raft.Leader {
 		n.transfers.handOverBeforeStop(mb)
 	}
 	n.life.Close()
@@ -390,13 +391,13 @@ func (n *Node) shutDown() error {
 	n.peers.CloseIdleConnections()
 	var errs []error
 	if mb = n.life.Member(); mb != nil {
-		if err := mb.raft.Shutdown().Error(); err != nil {
+		if err := mb.Raft.Shutdown().Error(); err != nil {
 			errs = append(errs, fmt.Errorf("shut down raft: %w", err))
 		}
-		errs = append(errs, mb.close())
+		errs = append(errs, mb.Close())
 	}
-	if n.identity.dir != nil {
-		errs = append(errs, n.identity.dir.Close())
+	if n.identity.Dir != nil {
+		errs = append(errs, n.identity.Dir.Close())
 	}
 	return errors.Join(errs...)
 }

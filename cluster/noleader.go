@@ -35,7 +35,7 @@ func (n *Node) Problems() []string {
 func (rp *reporter) electionProblems() []string {
 	mb := rp.life.Member()
 	isCopy := rp.copies.Abstains() != nil // the status already reports that, in Member.Problem
-	if isCopy || mb == nil || rp.life.knowsLeader() || rp.life.stopped() {
+	if isCopy || mb == nil || rp.life.KnowsLeader() || rp.life.Stopped() {
 		return nil
 	}
 	// electionTime is how long the monitor lets elections fail before it reports that as a problem.
@@ -56,7 +56,7 @@ func (rp *reporter) electionProblems() []string {
 func (rp *reporter) logElectionProblems(ctx context.Context) {
 	log := problemLog{at: time.Now()}
 	for await.Sleep(ctx, problemsCheckEvery) {
-		if rp.life.knowsLeader() {
+		if rp.life.KnowsLeader() {
 			log = problemLog{at: time.Now()} // restart the quiet period
 		}
 		if problems := rp.electionProblems(); log.due(problems) {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/fsm/fsmpb"
 	"fencepost/internal/peers"
 )
@@ -63,8 +64,8 @@ func (t *tooOldNodes) forget(name string) {
 
 // problems returns a sentence for each refused node that is still to be named, in name order. It returns nil
 // unless this node leads.
-func (t *tooOldNodes) problems(mb *member) (problems []string) {
-	if mb == nil || mb.raft.State() != raft.Leader {
+func (t *tooOldNodes) problems(mb *lifecycle.Member) (problems []string) {
+	if mb == nil || mb.Raft.State() != raft.Leader {
 		return nil
 	}
 	t.mu.Lock()
@@ -72,8 +73,8 @@ func (t *tooOldNodes) problems(mb *member) (problems []string) {
 	t.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(nodes)) {
 		n := nodes[name]
-		_, isMember := mb.server(n.id)
-		down := isMember && !mb.answersHeartbeats(n.id)
+		_, isMember := mb.Server(n.id)
+		down := isMember && !mb.AnswersHeartbeats(n.id)
 		if down || time.Since(n.refused) < tooOldTTL {
 			problems = append(problems, name+" is refused: "+n.why.Error())
 		}

@@ -349,7 +349,7 @@ func TestP10_ADeposedLeaderRefusesNoNewToken(t *testing.T) {
 		old := s.leader()
 		s.cut(old)
 		synctest.Wait() // answers that were on their way would still prove that it leads
-		if old.life.Member().raft.State() != raft.Leader {
+		if old.life.Member().Raft.State() != raft.Leader {
 			t.Fatal("it knows already")
 		}
 		r, err := old.Renew(t.Context(), []*fsmpb.Renewal{{Name: "new", Token: 1 << 20}}, RenewOptions{})

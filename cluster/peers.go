@@ -27,7 +27,7 @@ func (n *Node) PeerMonitor() *peers.Monitor { return n.monitor }
 // peerView returns what the monitor needs to know about this node, its leader and the members. The view is empty
 // once the node has stopped or is closing.
 func (f *facts) peerView() peers.View {
-	if f.life.stopped() || f.life.Closing() {
+	if f.life.Stopped() || f.life.Closing() {
 		return peers.View{}
 	}
 	s := f.status()
@@ -37,17 +37,17 @@ func (f *facts) peerView() peers.View {
 		return view
 	}
 	if s.LeaderID != "" {
-		server, _ := mb.server(s.LeaderID)
+		server, _ := mb.Server(s.LeaderID)
 		view.Leader = peers.Leader{ID: s.LeaderID, Term: s.Term, URL: f.recordedURL(s.LeaderID), RaftAddr: string(server.Address), IsSelf: s.IsLeader}
 	}
-	routes, _ := mb.transport.Routes()
-	for _, server := range mb.configuration().Servers {
+	routes, _ := mb.Transport.Routes()
+	for _, server := range mb.Configuration().Servers {
 		id := string(server.ID)
 		view.Members = append(view.Members, peers.Member{
 			ID: id, Name: cmp.Or(f.machine.Member(id).GetName(), id), URL: f.recordedURL(id), RaftAddr: string(server.Address),
 			// A member is missing from its recorded address if it has a route to another, or this leader's heartbeats
 			// to it fail.
-			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != noRoute || !mb.answersHeartbeats(id),
+			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != noRoute || !mb.AnswersHeartbeats(id),
 		})
 	}
 	return view
@@ -78,19 +78,19 @@ func (lo *locator) probeVoter(ctx context.Context, id, address string) error {
 // circle, by telling the transport where the members are until the addresses are recorded.
 func (lo *locator) locateMember(ctx context.Context, id string, advertised []string) error {
 	mb := lo.life.Member()
-	server, isMember := mb.server(id)
+	server, isMember := mb.Server(id)
 	if !isMember {
 		return nil
 	}
-	routes, heard := mb.transport.Routes()          // heard: the address that each candidate gave as its own
+	routes, heard := mb.Transport.Routes()          // heard: the address that each candidate gave as its own
 	hints := []raft.ServerAddress{heard[server.ID]} // further addresses to probe
 	for _, address := range advertised {
 		hints = append(hints, raft.ServerAddress(address))
 	}
 	elsewhere := func(at raft.ServerAddress) bool { return at != "" && at != server.Address }
 	// If there is a leader, and nothing points to another address, there is no need to probe.
-	if lo.life.knowsLeader() && !elsewhere(routes[server.ID]) && !slices.ContainsFunc(hints, elsewhere) {
-		mb.transport.SetRoute(server.ID, noRoute)
+	if lo.life.KnowsLeader() && !elsewhere(routes[server.ID]) && !slices.ContainsFunc(hints, elsewhere) {
+		mb.Transport.SetRoute(server.ID, noRoute)
 		return nil
 	}
 	// If no speaker is found, return the first reason that applies: an outdated copy has answered, the probe

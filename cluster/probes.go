@@ -7,6 +7,8 @@ import (
 	"strconv"
 
 	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/internal/lifecycle"
 )
 
 // A probe is a message to a Raft address that asks the process there to describe itself. Nodes use probes to find
@@ -25,8 +27,8 @@ func (e logEnd) newerThan(other logEnd) bool {
 }
 
 // ownLogEnd returns the end of this node's log, or of its snapshot if that reaches further.
-func ownLogEnd(m *member) logEnd {
-	stats := m.raft.Stats() // the library exposes the last entry's term nowhere else
+func ownLogEnd(m *lifecycle.Member) logEnd {
+	stats := m.Raft.Stats() // the library exposes the last entry's term nowhere else
 	// end reads one pair of values from stats, such as last_log_term and last_log_index.
 	end := func(prefix string) logEnd {
 		term, _ := strconv.ParseUint(stats[prefix+"_term"], 10, 64)
@@ -80,7 +82,7 @@ type probeNote struct {
 
 // sendProbe sends note to the process at the address at, and returns its description. It fails unless that process has
 // the member id id.
-func sendProbe(ctx context.Context, m *member, id raft.ServerID, at raft.ServerAddress, note probeNote) (process, error) {
+func sendProbe(ctx context.Context, m *lifecycle.Member, id raft.ServerID, at raft.ServerAddress, note probeNote) (process, error) {
 	question, err := json.Marshal(note)
 	if err != nil {
 		return process{}, err
@@ -90,7 +92,7 @@ func sendProbe(ctx context.Context, m *member, id raft.ServerID, at raft.ServerA
 	done := make(chan error, 1)
 	go func() { // Probe may block until the transport's timeout, which must not delay a shutdown
 		var err error
-		p.advertised, answer, err = m.transport.Probe(id, at, question)
+		p.advertised, answer, err = m.Transport.Probe(id, at, question)
 		done <- err
 	}()
 	select {

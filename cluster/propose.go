@@ -14,6 +14,7 @@ import (
 
 	"fencepost/cluster/internal/batch"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/internal/waits"
 	"fencepost/fsm"
@@ -29,7 +30,7 @@ import (
 // leads. The result of a proposal is a batch.Verdict: an outcome with its index, or an error.
 type proposer struct {
 	cfg           *Config
-	life          *lifecycle
+	life          *lifecycle.Phase
 	machine       *machine.Machine
 	lead          *leadership
 	gate          *gate.Gate
@@ -79,7 +80,7 @@ func (pr *proposer) mayPropose(c *fsmpb.Command) error {
 		return ErrShuttingDown
 	}
 	mb := pr.life.Member()
-	if mb == nil || pr.lead.clockReading.Load() == nil || pr.life.stopped() {
+	if mb == nil || pr.lead.clockReading.Load() == nil || pr.life.Stopped() {
 		return ErrNoLeader
 	}
 	return pr.understoodByAll(mb, c)
@@ -147,7 +148,7 @@ func (pr *proposer) passToRaft(c *fsmpb.Command, ended func(batch.Verdict)) {
 		end(batch.Verdict{Err: err})
 		return
 	}
-	future := pr.life.Member().raft.Apply(data, gate.Bound)
+	future := pr.life.Member().Raft.Apply(data, gate.Bound)
 	// Wait in a separate goroutine, because the wait has no bound: Raft does not answer for as long as a disk
 	// hangs.
 	go func() {
@@ -201,10 +202,10 @@ func proposalError(err error) error {
 // These are the errors of a proposal or a read. The first three mean that nothing was applied. ErrOutcomeUnknown
 // means that the command may have been applied (P10). Test for them with errors.Is.
 var (
-	ErrNoLeader       = errNoLeader
-	ErrShuttingDown   = errShuttingDown
+	ErrNoLeader       = lifecycle.ErrNoLeader
+	ErrShuttingDown   = lifecycle.ErrShuttingDown
 	ErrOverloaded     = gate.ErrOverloaded
-	ErrOutcomeUnknown = errOutcomeUnknown
+	ErrOutcomeUnknown = lifecycle.ErrOutcomeUnknown
 )
 
 // awaitRaft waits for a Raft future, and translates its error. Raft's shutdown leaves some futures unanswered, so the
@@ -256,7 +257,7 @@ func (pr *proposer) proposeShared(ctx context.Context, received time.Time, batch
 // until the first is committed.
 func (pr *proposer) appendGap() time.Duration {
 	if mb := pr.life.Member(); mb != nil {
-		return mb.transport.AppendGap()
+		return mb.Transport.AppendGap()
 	}
 	return 0
 }

@@ -209,7 +209,7 @@ func TestP12_AFailoverWithManyWaiters(t *testing.T) {
 		next := s.leader(old)
 		term := next.lead.ready.term()
 		wg.Wait()
-		if now := s.leader(old).life.Member().raft.CurrentTerm(); now != term {
+		if now := s.leader(old).life.Member().Raft.CurrentTerm(); now != term {
 			t.Errorf("the election was repeated: term %d, now %d", term, now)
 		}
 		for name, got := range order {

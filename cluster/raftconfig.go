@@ -16,7 +16,7 @@ const maxAppendEntries = 128
 // raftConfig returns the settings for the Raft library. Raft reports changes of leadership on notify.
 func (n *Node) raftConfig(notify chan bool) *raft.Config {
 	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(n.identity.get().ID)
+	c.LocalID = raft.ServerID(n.identity.Get().ID)
 	c.HeartbeatTimeout = n.cfg.Heartbeat
 	c.ElectionTimeout = n.cfg.Election
 	c.LeaderLeaseTimeout = n.cfg.LeaderLease

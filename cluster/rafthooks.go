@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
 )
@@ -64,10 +65,10 @@ func (l ruledLog) StoreLogs(entries []*raft.Log) error {
 // function. Here the filter is the callback: it does the work and returns false, and the channel is nil. Raft calls
 // it synchronously, so changes of state arrive on Raft's main goroutine, in order with Raft's own reports of
 // leadership on mb.notify. The callback must never block.
-func (n *Node) observeRaft(mb *member) {
+func (n *Node) observeRaft(mb *lifecycle.Member) {
 	var ledTerm uint64 // the term in which this node leads; 0 if it does not lead
 	var won time.Time  // when it won that term
-	mb.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+	mb.Raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch event := o.Data.(type) {
 		case raft.ResumedHeartbeatObservation:
 			n.cfg.Logger.Info("a member answers again", "id", event.PeerID)
@@ -79,7 +80,7 @@ func (n *Node) observeRaft(mb *member) {
 			n.rule.unreached.Store(false) // so this node is not cut off from elections
 		case raft.RaftState:
 			if event == raft.Leader {
-				ledTerm, won = mb.raft.CurrentTerm(), time.Now()
+				ledTerm, won = mb.Raft.CurrentTerm(), time.Now()
 			} else if event == raft.Follower && ledTerm != 0 {
 				n.rule.noteStepDown(ledTerm, time.Since(won)) // may make the node abstain
 				ledTerm = 0
@@ -87,7 +88,7 @@ func (n *Node) observeRaft(mb *member) {
 				// and its vote. On a slow disk, that takes so long that this node's waiters would lose their
 				// places in the queues at the next leader.
 				select {
-				case mb.notify <- false:
+				case mb.Notify <- false:
 				default:
 				}
 			}

@@ -6,13 +6,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 )
 
 // reader answers linearizable reads.
 type reader struct {
-	life    *lifecycle
+	life    *lifecycle.Phase
 	machine *machine.Machine
 	lead    *leadership
 	timeout time.Duration // bounds the wait for readiness and for the confirmation together
@@ -28,7 +29,7 @@ func (n *Node) Read(ctx context.Context, stale bool, visit func(*fsm.State)) (Re
 	if !stale {
 		return n.reader.read(ctx, visit)
 	}
-	if err := n.life.whyStopped(); err != nil { // the node was removed, or a recovery has replaced its cluster
+	if err := n.life.WhyStopped(); err != nil { // the node was removed, or a recovery has replaced its cluster
 		return ReadInfo{}, err
 	}
 	lag := n.report.lag() // measured before the read, because the state can only get newer
@@ -43,7 +44,7 @@ func (q *reader) read(ctx context.Context, visit func(*fsm.State)) (ReadInfo, er
 		return ReadInfo{}, ErrShuttingDown
 	}
 	mb := q.life.Member()
-	if mb == nil || mb.raft.State() != raft.Leader {
+	if mb == nil || mb.Raft.State() != raft.Leader {
 		return ReadInfo{}, ErrNoLeader
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.timeout)
@@ -53,7 +54,7 @@ func (q *reader) read(ctx context.Context, visit func(*fsm.State)) (ReadInfo, er
 		return ReadInfo{}, err
 	}
 	info := q.readLocal(visit)
-	if err := mb.transport.ConfirmLeader(ctx, term); err != nil {
+	if err := mb.Transport.ConfirmLeader(ctx, term); err != nil {
 		return ReadInfo{}, ErrNoLeader // a read changes nothing, so its outcome is never unknown
 	}
 	return info, nil

@@ -17,7 +17,7 @@ func TestP9_ANonvoterConfirmsNoRead(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		nonvoter, voter := s.followers(l)[0], s.followers(l)[1]
-		if err := l.life.Member().raft.DemoteVoter(raft.ServerID(nonvoter.id), 0, 0).Error(); err != nil {
+		if err := l.life.Member().Raft.DemoteVoter(raft.ServerID(nonvoter.id), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		if _, _, err := l.lease("db"); err != nil {

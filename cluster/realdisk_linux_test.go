@@ -91,13 +91,13 @@ func TestP9_ARealDiskIsFull(t *testing.T) {
 		token := mustHold(t, nodes, "guard")
 		for _, n := range nodes { // they have no API to prove their addresses, or to ask each other by
 			poll.Within(t, 20*time.Second, n.cfg.Name+" is recorded", func() bool {
-				return small.members.joinNow(t.Context(), small.life.Member(), n.cfg.ownRecord(n.identity.get())) == nil
+				return small.members.joinNow(t.Context(), small.life.Member(), n.cfg.ownRecord(n.identity.Get())) == nil
 			})
 		}
 		free := fill(t, dir)
 		value := make([]byte, 256<<10)
 		written := 0
-		for written = 0; small.life.Member().raft.State() == raft.Leader; written++ {
+		for written = 0; small.life.Member().Raft.State() == raft.Leader; written++ {
 			if written > 400 { // 100 MiB
 				t.Fatal("it leads for ever on a full disk")
 			}
@@ -109,7 +109,7 @@ func TestP9_ARealDiskIsFull(t *testing.T) {
 		for i := range 80 { // 20 MiB: its last file is full now, too
 			store(t, nodes, token, fmt.Sprint("k", i%8), value)
 		}
-		if small.life.Member().raft.State() == raft.Leader {
+		if small.life.Member().Raft.State() == raft.Leader {
 			t.Error("the full node leads again")
 		}
 		free()
@@ -338,8 +338,8 @@ func leads(t *testing.T, n *Node, nodes []*Node) {
 	t.Helper()
 	poll.Within(t, 20*time.Second, "this node leads", func() bool {
 		for _, other := range nodes {
-			if other != n && other.life.Member().raft.State() == raft.Leader {
-				_ = other.life.Member().raft.LeadershipTransferToServer(raft.ServerID(n.identity.get().ID), raft.ServerAddress(n.cfg.RaftAddr)).Error()
+			if other != n && other.life.Member().Raft.State() == raft.Leader {
+				_ = other.life.Member().Raft.LeadershipTransferToServer(raft.ServerID(n.identity.Get().ID), raft.ServerAddress(n.cfg.RaftAddr)).Error()
 			}
 		}
 		return n.lead.ready.term() != 0

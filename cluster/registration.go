@@ -8,6 +8,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 )
 
 // register keeps this node's member record up to date: its addresses, its version, and the log format that it
@@ -16,13 +17,13 @@ import (
 // While the node hears no leader, it keeps asking the others to record it, and so learns whether it is still a
 // member. Its own log can't tell: a removed node may receive the entry that removes it, but never learns that
 // this entry was committed.
-func (rg *registrar) register(ctx context.Context, mb *member) {
+func (rg *registrar) register(ctx context.Context, mb *lifecycle.Member) {
 	const problem = "the cluster does not record this node's addresses and version, so it is not ready"
 	log := problemLog{at: time.Now()} // limits repeated warnings; quiet at first, while the node's API may be starting
 
-	// Check every memberCheckEvery, but more often until the first success, because other nodes wait for this
+	// Check every MemberCheckEvery, but more often until the first success, because other nodes wait for this
 	// record.
-	pause := memberCheckEvery / 4
+	pause := lifecycle.MemberCheckEvery / 4
 	for {
 		err := rg.registerOnce(ctx, mb)
 		refusal, refused := errors.AsType[joinRefusal](err)
@@ -38,7 +39,7 @@ func (rg *registrar) register(ctx context.Context, mb *member) {
 			rg.leave(mb) // stops Raft for good
 			return
 		case err == nil:
-			pause = memberCheckEvery
+			pause = lifecycle.MemberCheckEvery
 			rg.addresses.unrecorded.Store(nil) // clears any noted refusal
 		case refused && !rg.recorded(mb) && log.due([]string{problem}):
 			rg.cfg.Logger.Warn(problem, "why", err)
@@ -50,26 +51,26 @@ func (rg *registrar) register(ctx context.Context, mb *member) {
 }
 
 // recorded reports whether this node's record and its address in Raft's configuration are up to date.
-func (rg *registrar) recorded(mb *member) bool {
-	self := rg.cfg.ownRecord(rg.identity.get())
-	server, isMember := mb.server(self.Id)
+func (rg *registrar) recorded(mb *lifecycle.Member) bool {
+	self := rg.cfg.ownRecord(rg.identity.Get())
+	server, isMember := mb.Server(self.Id)
 	return hasRecord(rg.machine, self) && isMember && string(server.Address) == self.RaftAddr
 }
 
 // registerOnce is one round of register. There is nothing to ask if the record is correct, the node has heard from
 // the leader within the last second, and it is not marked as a copy (copies.Abstains returns nil). Otherwise it asks
 // the leader to record this node. A copy that the leader accepts as the member loses its mark here (markMember).
-func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
+func (rg *registrar) registerOnce(ctx context.Context, mb *lifecycle.Member) error {
 	copies := rg.copies
 	switch {
-	case rg.recorded(mb) && mb.inTouch() && copies.Abstains() == nil:
+	case rg.recorded(mb) && mb.InTouch() && copies.Abstains() == nil:
 		rg.rememberOthers()
 		return nil
 	// A twin with a better claim answers at the recorded address, so this node is a copy, and must not ask.
 	case copies.yieldsToTwin(ctx, mb):
 		return ErrNameInUse
 	case rg.report.Status().IsLeader:
-		err := rg.join(ctx, rg.cfg.ownRecord(rg.identity.get()))
+		err := rg.join(ctx, rg.cfg.ownRecord(rg.identity.Get()))
 		if err != nil {
 			rg.cfg.Logger.Debug("registering this node failed", "error", err)
 			return err
@@ -87,7 +88,7 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 	// (recordedAtIndex). Clear the mark once this node has applied the log up to that index. The leader sends those
 	// entries only to the process that it treats as the member.
 	index := rg.recordedAtIndex.Load()
-	if index > 0 && await.Until(ctx, memberCheckEvery, func() bool { return rg.machine.Index.Load() >= index }) {
+	if index > 0 && await.Until(ctx, lifecycle.MemberCheckEvery, func() bool { return rg.machine.Index.Load() >= index }) {
 		copies.markMember(mb)
 	}
 	return nil
@@ -100,17 +101,17 @@ func (rg *registrar) rememberOthers() {
 	if !rg.report.caughtUp() || rg.life.Replaced() != nil {
 		return
 	}
-	id := rg.identity.get()
+	id := rg.identity.Get()
 	var known []string
 	for _, m := range rg.machine.Members() {
 		if m.Id != id.ID {
 			known = append(known, rg.cfg.url(m.HttpAddr))
 		}
 	}
-	if rg.identity.dir == nil || len(known) == 0 || slices.Equal(id.Known, known) {
+	if rg.identity.Dir == nil || len(known) == 0 || slices.Equal(id.Known, known) {
 		return
 	}
-	if err := rg.identity.update(func(id *datadir.Identity) { id.Known = known }); err != nil {
+	if err := rg.identity.Update(func(id *datadir.Identity) { id.Known = known }); err != nil {
 		rg.cfg.Logger.Warn("storing the addresses of the other members failed", "error", err)
 	}
 }

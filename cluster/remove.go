@@ -10,6 +10,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -70,7 +71,7 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	if err := ms.mayRemove(ctx, mb, node.Id, force); err != nil {
 		return err
 	}
-	if node.Id == ms.identity.get().ID {
+	if node.Id == ms.identity.Get().ID {
 		switch err := ms.transfers.handOverToAny(ctx, mb); {
 		case errors.Is(err, ErrOutcomeUnknown):
 			return ErrNoLeader // the hand-over's outcome is unknown, but definitely no member was removed
@@ -79,9 +80,9 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 		}
 		return ErrHandedOver
 	}
-	if _, isMember := mb.server(node.Id); isMember {
+	if _, isMember := mb.Server(node.Id); isMember {
 		ms.cfg.Logger.Info("removing a member", "name", name, "id", node.Id, "forced", force)
-		if err := awaitRaftOrClose(ctx, ms.life.Closed.Done(), mb.raft.RemoveServer(raft.ServerID(node.Id), anyConfiguration, gate.Bound)); err != nil {
+		if err := awaitRaftOrClose(ctx, ms.life.Closed.Done(), mb.Raft.RemoveServer(raft.ServerID(node.Id), anyConfiguration, gate.Bound)); err != nil {
 			return err
 		}
 	}
@@ -101,15 +102,15 @@ func (ms *membership) removeRecord(ctx context.Context, node *fsmpb.Node) error 
 
 // mayRemove returns ErrLosesQuorum if the node with this id is the last voter. Unless force is set, it also does so
 // if no majority of the other voters is up. The removal itself already needs that majority to commit.
-func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, force bool) error {
-	if s, ok := mb.server(id); !ok || s.Suffrage != raft.Voter {
+func (ms *membership) mayRemove(ctx context.Context, mb *lifecycle.Member, id string, force bool) error {
+	if s, ok := mb.Server(id); !ok || s.Suffrage != raft.Voter {
 		return nil
 	}
 	voters, up := 0, 0
 	// aliveVoters calls the callback with the voters that work, until it returns true or an election timeout has
 	// passed. The callback counts the other voters, and those of them that are in alive.
 	ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
-		voters, up = mb.countVoters(id, func(other raft.ServerID) bool { return alive[string(other)].Voter })
+		voters, up = mb.CountVoters(id, func(other raft.ServerID) bool { return alive[string(other)].Voter })
 		return force || voters == 0 || up >= voters/2+1
 	})
 	switch {
@@ -126,9 +127,9 @@ func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, forc
 //
 // Deleting is safe because no change of members is in progress: the caller holds the lock, and all earlier
 // changes are committed, since this leader is ready.
-func (ms *membership) finishRemovals(ctx context.Context, mb *member) {
+func (ms *membership) finishRemovals(ctx context.Context, mb *lifecycle.Member) {
 	for _, node := range ms.machine.Members() {
-		if _, ok := mb.server(node.Id); ok {
+		if _, ok := mb.Server(node.Id); ok {
 			continue
 		}
 		if err := ms.removeRecord(ctx, node); err != nil {
@@ -141,16 +142,16 @@ func (ms *membership) finishRemovals(ctx context.Context, mb *member) {
 
 // leave is called when this node learns that it was removed. It stops Raft, so that the node neither stands for
 // election nor votes. The node keeps its data, but refuses all requests.
-func (rg *registrar) leave(mb *member) {
+func (rg *registrar) leave(mb *lifecycle.Member) {
 	rg.life.MarkRemoved()
-	if rg.identity.dir != nil { // a simulated node has no data directory
-		if err := rg.identity.update(func(id *datadir.Identity) { id.Removed = true }); err != nil {
+	if rg.identity.Dir != nil { // a simulated node has no data directory
+		if err := rg.identity.Update(func(id *datadir.Identity) { id.Removed = true }); err != nil {
 			rg.cfg.Logger.Error("storing that this node was removed failed; it will ask again when it is restarted", "error", err)
 		}
 	}
 	rg.logRemoved()
 	rg.machine.Feed.End(ErrNoLeader) // closes all watches
-	if err := mb.raft.Shutdown().Error(); err != nil {
+	if err := mb.Raft.Shutdown().Error(); err != nil {
 		rg.cfg.Logger.Error("stopping Raft failed", "error", err)
 	}
 }
@@ -161,11 +162,11 @@ func (n *Node) Correct(ctx context.Context, node *fsmpb.Node) error {
 	return n.members.admit(ctx, node, n.members.correct)
 }
 
-func (ms *membership) correct(ctx context.Context, mb *member, node *fsmpb.Node) error {
-	if ms.life.stopped() {
+func (ms *membership) correct(ctx context.Context, mb *lifecycle.Member, node *fsmpb.Node) error {
+	if ms.life.Stopped() {
 		return ErrNoLeader
 	}
-	if _, ok := mb.server(node.Id); ok {
+	if _, ok := mb.Server(node.Id); ok {
 		return ms.joinNow(ctx, mb, node)
 	}
 	// The node is not in the configuration, but its removal may not be committed yet. Committing a Tick now proves
@@ -175,7 +176,7 @@ func (ms *membership) correct(ctx context.Context, mb *member, node *fsmpb.Node)
 	}
 	// Check again. This node may have lost leadership before the Tick, and won it back. An uncommitted removal may
 	// have been dropped in between.
-	if _, ok := mb.server(node.Id); ok {
+	if _, ok := mb.Server(node.Id); ok {
 		return ErrNoLeader
 	}
 	return ErrRemoved
@@ -183,7 +184,7 @@ func (ms *membership) correct(ctx context.Context, mb *member, node *fsmpb.Node)
 
 // logRemoved logs that this node was removed, and what the operator should do.
 func (rg *registrar) logRemoved() {
-	id := rg.identity.get()
+	id := rg.identity.Get()
 	rg.cfg.Logger.Error("this node was removed from its cluster and takes no part in it any more: "+
 		"stop it, or wipe its data directory, and it joins again as a new member", "cluster", id.ClusterID, "name", id.Name, "id", id.ID)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/recovery"
 	"fencepost/internal/peers"
 )
@@ -95,15 +96,15 @@ func readRecoveryReport(path string) (report recoveryReport, err error) {
 // stopServingIfReplaced is called with each status that this node fetches from a peer at url. If the answer
 // proves that a recovery has replaced this node's cluster, it makes the node stop serving. It does not block.
 func (f *facts) stopServingIfReplaced(url string, answer peers.Status) {
-	id := f.identity.get()
+	id := f.identity.Get()
 	mb := f.life.Member()
-	if mb == nil || f.life.stopped() || answer.FormerClusterID != id.ClusterID {
+	if mb == nil || f.life.Stopped() || answer.FormerClusterID != id.ClusterID {
 		return
 	}
 	// Only a voter stops. A joining node replays outdated member lists, against which the address can't be checked.
 	// It can't lead without a vote, so it is safe to wait until it has one. The vote is checked before the address,
 	// so that isAtFormerAddress sees a member list that is at least as new as the one with the vote.
-	if !mb.votes(id.ID) {
+	if !mb.Votes(id.ID) {
 		return
 	}
 	if !f.isAtFormerAddress(mb, strings.TrimSuffix(url, "/"), answer) {
@@ -115,8 +116,8 @@ func (f *facts) stopServingIfReplaced(url string, answer peers.Status) {
 
 // isAtFormerAddress reports whether the recovered node that gave answer at url is at the recorded address of the
 // member that it used to be.
-func (f *facts) isAtFormerAddress(mb *member, url string, answer peers.Status) bool {
-	server, isMember := mb.server(answer.FormerID)
+func (f *facts) isAtFormerAddress(mb *lifecycle.Member, url string, answer peers.Status) bool {
+	server, isMember := mb.Server(answer.FormerID)
 	if !isMember {
 		return false
 	}
@@ -131,10 +132,10 @@ func (f *facts) isAtFormerAddress(mb *member, url string, answer peers.Status) b
 	if answer.RaftAddr != string(server.Address) {
 		return false
 	}
-	known := f.cfg.knownURLs(f.identity.get())
+	known := f.cfg.knownURLs(f.identity.Get())
 	// If this node was killed before it could store all other members' URLs, only require that the answer came from
 	// the URL that the recovered node advertises.
-	if len(known) < len(mb.configuration().Servers)-1 {
+	if len(known) < len(mb.Configuration().Servers)-1 {
 		return url == f.cfg.url(answer.HTTPAddr)
 	}
 	return slices.Contains(known, url)
@@ -143,7 +144,7 @@ func (f *facts) isAtFormerAddress(mb *member, url string, answer peers.Status) b
 // stopRaftIfReplaced waits until ctx, which is life.Serving, is done. If the cause is a recovery, it stops Raft,
 // so that the node neither votes nor changes its data. The process keeps running, so that it can report the
 // reason.
-func (n *Node) stopRaftIfReplaced(ctx context.Context, mb *member) {
+func (n *Node) stopRaftIfReplaced(ctx context.Context, mb *lifecycle.Member) {
 	<-ctx.Done()
 	why := n.life.Replaced()
 	if why == nil {
@@ -151,7 +152,7 @@ func (n *Node) stopRaftIfReplaced(ctx context.Context, mb *member) {
 	}
 	n.cfg.Logger.Error(why.Error())
 	n.machine.Feed.End(why) // closes all watches
-	if err := mb.raft.Shutdown().Error(); err != nil {
+	if err := mb.Raft.Shutdown().Error(); err != nil {
 		n.cfg.Logger.Error("stopping Raft failed", "error", err)
 	}
 }
@@ -159,10 +160,10 @@ func (n *Node) stopRaftIfReplaced(ctx context.Context, mb *member) {
 // otherClusterProblem returns a warning for the status if a node of another cluster answers at the recorded address
 // of the member with this id, and "" otherwise. answer is the status from that address, or zero if there was none.
 func (ro *roster) otherClusterProblem(id string, answer PeerStatus) string {
-	if ro.life.stopped() { // the advice applies only to a cluster that is still in service
+	if ro.life.Stopped() { // the advice applies only to a cluster that is still in service
 		return ""
 	}
-	if answer.ClusterID != "" && answer.ClusterID != ro.identity.get().ClusterID {
+	if answer.ClusterID != "" && answer.ClusterID != ro.identity.Get().ClusterID {
 		return peers.OtherClusterProblem(answer.Name, answer.ClusterID)
 	}
 	return ro.report.monitor.OtherCluster(id) // the same finding from the background checks, or ""

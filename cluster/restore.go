@@ -13,6 +13,7 @@ import (
 	"fencepost/cluster/backup"
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -74,8 +75,8 @@ type Restored struct {
 // restores takes backups of the stored keys, and restores them.
 type restores struct {
 	cfg       *Config
-	identity  *identity
-	life      *lifecycle
+	identity  *lifecycle.Identity
+	life      *lifecycle.Phase
 	machine   *machine.Machine
 	lead      *leadership
 	propose   proposeFunc
@@ -166,8 +167,8 @@ func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *Rest
 	if !spool.Kept() {
 		return fmt.Errorf("%w: %w: its key was known, and is no more", ErrBrokenOff, ErrOverloaded)
 	}
-	if header.ClusterId != rs.identity.get().ClusterID && !o.Force {
-		return fmt.Errorf("%w, %s, and this is %s", ErrForeignBackup, header.ClusterId, rs.identity.get().ClusterID)
+	if header.ClusterId != rs.identity.Get().ClusterID && !o.Force {
+		return fmt.Errorf("%w, %s, and this is %s", ErrForeignBackup, header.ClusterId, rs.identity.Get().ClusterID)
 	}
 	if o.Request != nil && counts.Requests >= rs.cfg.MaxRequests {
 		return &QuotaError{"requests", uint64(rs.cfg.MaxRequests), limitRequests}
@@ -269,7 +270,7 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 	if why := rs.life.Replaced(); why != nil {
 		return nil, why
 	}
-	id := rs.identity.get().ClusterID
+	id := rs.identity.Get().ClusterID
 	if id == "" {
 		return nil, ErrNoLeader // the node has no cluster yet
 	}
@@ -301,8 +302,8 @@ func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, e
 		return backup.VerifyOnly(upload)
 	}
 	dir := ""
-	if rs.identity.dir != nil {
-		dir = rs.identity.dir.Path
+	if rs.identity.Dir != nil {
+		dir = rs.identity.Dir.Path
 	}
 	// An upload may be as large as the quota on data, plus a backup's overhead. 1<<62 keeps the sum from overflowing.
 	s, err := backup.NewSpool(dir, int64(min(rs.cfg.MaxDataBytes, 1<<62))+fsm.BackupOverheadBytes, upload, rs.diskFree)

@@ -205,7 +205,7 @@ func TestP5_P8_RestoreOfARunningCluster(t *testing.T) {
 		s.sameEverywhere()
 		for range 3 {
 			for _, n := range s.nodes {
-				if err := n.life.Member().raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+				if err := n.life.Member().Raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 					t.Fatal(err)
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"fencepost/cluster/backup"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -30,7 +31,7 @@ func (e *shortage) Unwrap() error { return &e.quota }
 
 // checkRoom refuses a backup if any member lacks the memory, quota or disk space for it. The error lists every
 // shortage. A member that is down does not prevent a restore.
-func (rs *restores) checkRoom(ctx context.Context, mb *member, s *backup.Spool) error {
+func (rs *restores) checkRoom(ctx context.Context, mb *lifecycle.Member, s *backup.Spool) error {
 	own := rs.room()
 	own.DiskFree = nil // skip this node's disk: it was checked during the upload, which now takes some of it
 	all := own.shortages(rs.cfg.Name, s)
@@ -38,7 +39,7 @@ func (rs *restores) checkRoom(ctx context.Context, mb *member, s *backup.Spool) 
 	rooms := make([]*Room, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
-		if m.Id != rs.identity.get().ID {
+		if m.Id != rs.identity.Get().ID {
 			wg.Go(func() { rooms[i] = rs.roomOf(ctx, mb, m) })
 		}
 	}
@@ -59,13 +60,13 @@ func (rs *restores) checkRoom(ctx context.Context, mb *member, s *backup.Spool) 
 }
 
 // roomOf asks member m how much memory and disk space it has. It returns nil if the member does not say.
-func (rs *restores) roomOf(ctx context.Context, mb *member, m *fsmpb.Node) *Room {
+func (rs *restores) roomOf(ctx context.Context, mb *lifecycle.Member, m *fsmpb.Node) *Room {
 	for try := 1; ; try++ {
 		status, err := rs.askPeer(ctx, rs.cfg.url(m.HttpAddr))
 		if err == nil && status.ID == m.Id && status.Condition != nil {
 			return &status.Condition.Room
 		}
-		if err == nil || try == roomAttempts || !mb.answersHeartbeats(m.Id) {
+		if err == nil || try == roomAttempts || !mb.AnswersHeartbeats(m.Id) {
 			rs.cfg.Logger.Warn("cannot check whether the backup fits on a member: it does not answer", "name", m.Name, "error", err)
 			return nil
 		}

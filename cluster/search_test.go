@@ -81,7 +81,7 @@ func (s *sim) checkMoved(token uint64) {
 		if n.down {
 			continue
 		}
-		if err := l.Correct(s.t.Context(), n.cfg.ownRecord(n.identity.get())); err != nil {
+		if err := l.Correct(s.t.Context(), n.cfg.ownRecord(n.identity.Get())); err != nil {
 			s.t.Fatalf("record %s: %v", n.id, err)
 		}
 	}
@@ -90,11 +90,11 @@ func (s *sim) checkMoved(token uint64) {
 		s.t.Fatalf("renewal: %v, %v, in term %d after %d", o, err, l.Status().Term, term)
 	}
 	for _, n := range s.nodes {
-		server, _ := l.life.Member().server(n.id)
+		server, _ := l.life.Member().Server(n.id)
 		if server.ID == "" || server.Suffrage != raft.Voter || !n.down && string(server.Address) != n.cfg.RaftAddr {
 			s.t.Errorf("Raft has %s as %+v", n.id, server)
 		}
-		if routes, _ := n.life.Member().transport.Routes(); !n.down && len(routes) > 0 {
+		if routes, _ := n.life.Member().Transport.Routes(); !n.down && len(routes) > 0 {
 			s.t.Errorf("%s still has the routes %v", n.id, routes)
 		}
 	}
@@ -126,12 +126,12 @@ func TestP9_OneNodeIsNotCountedForTwo(t *testing.T) {
 		up, down := s.followers(l)[0], s.followers(l)[1]
 		down.crash()
 		l.trans.Connect(raft.ServerAddress(down.cfg.RaftAddr), up.trans)
-		index := l.life.Member().raft.LastIndex()
+		index := l.life.Member().Raft.LastIndex()
 		l.mustAcquire("db", time.Minute)
 		time.Sleep(5 * time.Second)
 		mb, term := l.life.Member(), l.Status().Term
-		if got := mb.transport.Matched(raft.ServerID(down.id), term); got > index || mb.answersHeartbeats(down.id) {
-			t.Errorf("the node that is down since entry %d has acknowledged %d; healthy: %v", index, got, mb.answersHeartbeats(down.id))
+		if got := mb.Transport.Matched(raft.ServerID(down.id), term); got > index || mb.AnswersHeartbeats(down.id) {
+			t.Errorf("the node that is down since entry %d has acknowledged %d; healthy: %v", index, got, mb.AnswersHeartbeats(down.id))
 		}
 	})
 }
@@ -187,7 +187,7 @@ func TestP9_AnAddressIsNotTakenFromAMemberThatAnswersThere(t *testing.T) {
 		if err := l.members.joinNow(t.Context(), mb, mistaken); !errors.Is(err, ErrUnproven) {
 			t.Errorf("got %v", err)
 		}
-		if server, _ := mb.server(victim.id); string(server.Address) != victim.cfg.RaftAddr {
+		if server, _ := mb.Server(victim.id); string(server.Address) != victim.cfg.RaftAddr {
 			t.Errorf("Raft has %+v", server)
 		}
 	})
@@ -207,7 +207,7 @@ func TestP9_AWipedNodeAtAnotherMembersAddressReplacesOnlyItself(t *testing.T) {
 		if err := l.Join(t.Context(), &fsmpb.Node{Name: "n4", Id: "new", RaftAddr: "n5", HttpAddr: "h:1"}); err != nil {
 			t.Fatal(err)
 		}
-		got := fmt.Sprint(l.life.Member().configuration().Servers[3:])
+		got := fmt.Sprint(l.life.Member().Configuration().Servers[3:])
 		if want := "[{Nonvoter down unknown/down} {Nonvoter new n5}]"; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -222,9 +222,9 @@ func TestP9_AMemberThatAnswersAtItsAddressGetsNoOther(t *testing.T) {
 		n := s.followers(l)[0]
 		l.trans.Connect("copy", n.trans)
 		mb := l.life.Member()
-		server, _ := mb.server(n.id)
+		server, _ := mb.Server(n.id)
 		found := l.locator.locate(t.Context(), mb, server, "copy")
-		if routes, _ := mb.transport.Routes(); len(routes) > 0 || found.speaker == nil || found.speaker.at != server.Address {
+		if routes, _ := mb.Transport.Routes(); len(routes) > 0 || found.speaker == nil || found.speaker.at != server.Address {
 			t.Errorf("got the routes %v, and %+v", routes, found)
 		}
 	})

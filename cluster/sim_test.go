@@ -283,7 +283,7 @@ func (s *sim) leader(except ...*simNode) *simNode {
 					continue nodes
 				}
 			}
-			if !n.down && n.life.Member().raft.State() == raft.Leader && n.lead.ready.term() != 0 {
+			if !n.down && n.life.Member().Raft.State() == raft.Leader && n.lead.ready.term() != 0 {
 				return n
 			}
 		}

@@ -9,16 +9,17 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 )
 
 // This file deals with a slow or full disk: it reports a slow one, lets a leader commit without waiting for its own,
 // and retries writes to a full one.
 
 // logSlowDisk runs until ctx is done, and logs when this node's disk becomes slow, and when it recovers.
-func logSlowDisk(ctx context.Context, mb *member, log hclog.Logger) {
+func logSlowDisk(ctx context.Context, mb *lifecycle.Member, log hclog.Logger) {
 	wasSlow := false
 	for await.Sleep(ctx, problemsCheckEvery) {
-		flush := mb.store.Flushes().Slow // the usual flush time of a slow disk; 0 if the disk is not slow
+		flush := mb.Store.Flushes().Slow // the usual flush time of a slow disk; 0 if the disk is not slow
 		switch {
 		case flush > 0 && !wasSlow:
 			log.Warn("this node's disk is slow: look for other load on it, or replace it", "flush", flush.Round(time.Millisecond))
@@ -31,11 +32,11 @@ func logSlowDisk(ctx context.Context, mb *member, log hclog.Logger) {
 
 // slowDiskProblem describes this node's slow disk for the status. It returns "" if the disk is not slow, or mb is
 // nil.
-func slowDiskProblem(mb *member) string {
+func slowDiskProblem(mb *lifecycle.Member) string {
 	if mb == nil {
 		return ""
 	}
-	slow := mb.store.Flushes().Slow // the usual flush time; 0 if the disk is not slow
+	slow := mb.Store.Flushes().Slow // the usual flush time; 0 if the disk is not slow
 	if slow == 0 {
 		return ""
 	}
@@ -51,16 +52,16 @@ func (n *Node) storedByFollowers(index, term uint64) bool {
 		return false
 	}
 	// Matched is the last index that a follower has acknowledged in that term.
-	stored := func(id raft.ServerID) bool { return mb.transport.Matched(id, term) >= index }
-	return mb.majorityWithout(n.identity.get().ID, stored)
+	stored := func(id raft.ServerID) bool { return mb.Transport.Matched(id, term) >= index }
+	return mb.MajorityWithout(n.identity.Get().ID, stored)
 }
 
 // retryFullDisk runs until ctx is done. Whenever the disk becomes full, it retries the failed write every second
 // until there is space again.
-func retryFullDisk(ctx context.Context, m *member) {
-	for await.Next(ctx, m.store.Filled()) { // waits until the disk becomes full
-		for m.store.Full() != nil && await.Sleep(ctx, time.Second) {
-			m.store.Retry()
+func retryFullDisk(ctx context.Context, m *lifecycle.Member) {
+	for await.Next(ctx, m.Store.Filled()) { // waits until the disk becomes full
+		for m.Store.Full() != nil && await.Sleep(ctx, time.Second) {
+			m.Store.Retry()
 		}
 	}
 }

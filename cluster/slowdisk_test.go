@@ -129,7 +129,7 @@ func TestP7_MembersChangeBesideASlowDiskAndCostNoLease(t *testing.T) {
 			defer s.every(300*time.Millisecond, func(int) { s.renewWithin(lockPatience/2, "job", token) })()
 			slow(flush, s.leader())
 			time.Sleep(handOverBound)
-			if err := s.leader().life.Member().raft.AddNonvoter("id9", "n9", 0, 0).Error(); err != nil {
+			if err := s.leader().life.Member().Raft.AddNonvoter("id9", "n9", 0, 0).Error(); err != nil {
 				t.Error(err)
 			}
 		})

@@ -37,16 +37,16 @@ func TestALeaderStaysWhileItsOnlyFollowerTakesALongSnapshot(t *testing.T) {
 		behind := s.followers(l)[0]
 		other := s.followers(l)[1]
 		mb := l.life.Member()
-		term := mb.raft.CurrentTerm()
+		term := mb.Raft.CurrentTerm()
 		behind.crash()
 		l.mustAcquire("db", time.Hour)
 		time.Sleep(5 * time.Second)
-		config := mb.raft.ReloadableConfig()
+		config := mb.Raft.ReloadableConfig()
 		config.TrailingLogs = 1
-		if err := mb.raft.ReloadConfig(config); err != nil {
+		if err := mb.Raft.ReloadConfig(config); err != nil {
 			t.Fatal(err)
 		}
-		if err := mb.raft.Snapshot().Error(); err != nil {
+		if err := mb.Raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		behind.restart()
@@ -61,7 +61,7 @@ func TestALeaderStaysWhileItsOnlyFollowerTakesALongSnapshot(t *testing.T) {
 			t.Fatal("the leader did not have to wait for the snapshot")
 		}
 		time.Sleep(10 * time.Second)
-		if !mb.leads(term) {
+		if !mb.Leads(term) {
 			t.Fatal("the leader has resigned")
 		}
 		s.servesWithin(time.Second)

@@ -62,7 +62,7 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 		return nil, fmt.Errorf("check the stored log: %w", err)
 	}
 	n := newNode(cfg, cmp.Or[http.RoundTripper](s.Peers, noPeers{}))
-	n.identity.set(datadir.Identity{Name: cfg.Name, ID: s.ID, ClusterID: s.ClusterID})
+	n.identity.Set(datadir.Identity{Name: cfg.Name, ID: s.ID, ClusterID: s.ClusterID})
 	if s.Clock != nil {
 		n.lead.clock = s.Clock
 	}

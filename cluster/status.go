@@ -105,7 +105,7 @@ func (rp *reporter) Status() Status {
 // conditionWithProblems returns the node's Condition, with the problems that an operator has to repair.
 func (rp *reporter) conditionWithProblems() *Condition {
 	c := rp.condition()
-	if full := rp.life.Member().diskError(); full != nil {
+	if full := rp.life.Member().DiskError(); full != nil {
 		state, remedy := noroom.Describe(full) // state is a phrase such as "is full"
 		c.Problems = append(c.Problems, "its disk "+state+", so its log can't grow. "+remedy)
 	}
@@ -151,8 +151,8 @@ func (rp *reporter) Ready() error {
 	switch s := rp.Status(); {
 	case rp.life.Closing():
 		return ErrShuttingDown
-	case rp.life.stopped():
-		return rp.life.whyStopped()
+	case rp.life.Stopped():
+		return rp.life.WhyStopped()
 	case mb == nil:
 		if why := rp.resolveError.Load(); why != nil {
 			return fmt.Errorf("waiting for a name to resolve: %w", *why)
@@ -164,17 +164,17 @@ func (rp *reporter) Ready() error {
 		return errors.New(clockProblem)
 	case rp.addresses.refusal() != "": // the leader refuses to record its addresses
 		return errors.New("not registered with the others: " + rp.addresses.refusal())
-	case !mb.votes(rp.identity.get().ID):
+	case !mb.Votes(rp.identity.Get().ID):
 		// An operator who replaces nodes one by one, and waits for each to be ready, must not lose the majority.
 		return errors.New("a member without a vote yet")
 	// The node's member record is missing or outdated. A simulated node, which has no data directory, needs none.
-	case rp.identity.dir != nil && !hasRecord(rp.machine, rp.cfg.ownRecord(rp.identity.get())):
+	case rp.identity.Dir != nil && !hasRecord(rp.machine, rp.cfg.ownRecord(rp.identity.Get())):
 		if s.LeaderID == "" { // it can't register without a leader
 			return errors.New("no leader is known")
 		}
 		return errors.New("not registered with the others yet")
-	case mb.store.Full() != nil:
-		return fmt.Errorf("no room on the disk for the log: %w", noroom.Explain(mb.store.Full()))
+	case mb.Store.Full() != nil:
+		return fmt.Errorf("no room on the disk for the log: %w", noroom.Explain(mb.Store.Full()))
 	case rp.cfg.certificateError() != nil:
 		return rp.cfg.certificateError()
 	case s.LeaderURL == "":
@@ -189,7 +189,7 @@ func (rp *reporter) Ready() error {
 		return ErrCatchingUp
 	}
 	const maxEntriesBehind = 10_000
-	if behind := mb.entriesBehind(); behind > maxEntriesBehind {
+	if behind := mb.EntriesBehind(); behind > maxEntriesBehind {
 		return fmt.Errorf("%d entries behind", behind)
 	}
 	return nil

@@ -84,7 +84,7 @@ func killedNode(t *testing.T) (dir string, snapshot uint64, acknowledged map[uin
 		t.Fatal(err)
 	}
 	n = started(t, n.cfg)
-	f := n.life.Member().raft.Snapshot()
+	f := n.life.Member().Raft.Snapshot()
 	if err := f.Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -281,7 +281,7 @@ func TestP1_ReadLogOverRestores(t *testing.T) {
 				}
 				step(fmt.Sprint("after", i))
 				if snapshot {
-					if err := n.life.Member().raft.Snapshot().Error(); err != nil {
+					if err := n.life.Member().Raft.Snapshot().Error(); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -382,7 +382,7 @@ func TestP9_StartingEndsARecovery(t *testing.T) {
 	}
 	n = startAlone(t, dir, "n1")
 	report := r.Report()
-	if id := n.identity.get(); id.ID != report.ID || id.ClusterID != report.ClusterID {
+	if id := n.identity.Get(); id.ID != report.ID || id.ClusterID != report.ClusterID {
 		t.Errorf("it started as %+v", id)
 	}
 	// Recorded under its own address, as the only member.

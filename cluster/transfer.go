@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/storage"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -52,7 +53,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 		return "", err
 	}
 	mb := ms.life.Member()
-	id, self := node.GetId(), ms.identity.get()
+	id, self := node.GetId(), ms.identity.Get()
 	switch {
 	case to == "":
 		if err := ms.transfers.handOverToAny(ctx, mb); err != nil {
@@ -82,8 +83,8 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 // transfers chooses a successor for this leader, and hands leadership over to it.
 type transfers struct {
 	cfg      *Config
-	identity *identity
-	life     *lifecycle
+	identity *lifecycle.Identity
+	life     *lifecycle.Phase
 	lead     *leadership
 	roster   *roster
 	rule     *eligibility
@@ -92,7 +93,7 @@ type transfers struct {
 
 // handOverWhenDue runs until ctx is done, and hands leadership over whenever the rule in leadrule.go says so. If no
 // other node can take over, this node keeps leading.
-func (tr *transfers) handOverWhenDue(ctx context.Context, mb *member) {
+func (tr *transfers) handOverWhenDue(ctx context.Context, mb *lifecycle.Member) {
 	tried := map[string]int{} // attempts so far, by the successor's id
 	for backoff := handOverRetry; await.Sleep(ctx, handOverCheckEvery); {
 		why := tr.rule.whyHandOver(ctx, mb)
@@ -100,7 +101,7 @@ func (tr *transfers) handOverWhenDue(ctx context.Context, mb *member) {
 		case why == "":
 			backoff = handOverRetry
 			clear(tried)
-		case mb.raft.State() != raft.Leader: // keep the backoff, or unfit nodes would pass leadership round quickly
+		case mb.Raft.State() != raft.Leader: // keep the backoff, or unfit nodes would pass leadership round quickly
 		case tr.tryHandOver(ctx, mb, why, tried):
 			await.Sleep(ctx, backoff)
 			backoff = min(2*backoff, handOverRetryMax)
@@ -112,8 +113,8 @@ func (tr *transfers) handOverWhenDue(ctx context.Context, mb *member) {
 
 // tryHandOver makes one attempt to hand over for the reason why, and reports whether it found a successor to ask. It
 // accepts a successor of unknown health only if this leader will soon fail anyway.
-func (tr *transfers) tryHandOver(ctx context.Context, mb *member, why string, tried map[string]int) (asked bool) {
-	term := mb.raft.CurrentTerm()
+func (tr *transfers) tryHandOver(ctx context.Context, mb *lifecycle.Member, why string, tried map[string]int) (asked bool) {
+	term := mb.Raft.CurrentTerm()
 	to, ok := tr.successor(ctx, mb, tried)
 	if !ok {
 		return false
@@ -132,8 +133,8 @@ func (tr *transfers) tryHandOver(ctx context.Context, mb *member, why string, tr
 
 // handOverToAny hands leadership to the best healthy voter (see successor). If that one does not catch up, it
 // tries the next, each at most once.
-func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
-	self := tr.identity.get().ID
+func (tr *transfers) handOverToAny(ctx context.Context, mb *lifecycle.Member) error {
+	self := tr.identity.Get().ID
 	// Wait until at least one other voter is known to work.
 	tr.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
 		delete(alive, self)
@@ -158,22 +159,22 @@ func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
 // If none is known to be healthy, it chooses one that answers heartbeats, even though its API does not answer: a
 // leader whose own certificate has expired may be unable to ask anybody. Ties go to the next voter after this
 // node in Raft's configuration, so that leadership goes round until it reaches a fit node.
-func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string]int) (to Member, ok bool) {
+func (tr *transfers) successor(ctx context.Context, mb *lifecycle.Member, tried map[string]int) (to Member, ok bool) {
 	list := tr.roster.Members(ctx)
-	servers, self := mb.configuration().Servers, tr.identity.get().ID
+	servers, self := mb.Configuration().Servers, tr.identity.Get().ID
 	position := func(id string) int {
 		return slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 	}
 	stepsAfterSelf := func(m Member) int { return (position(m.ID) - position(self) + len(servers)) % len(servers) }
 	// Keep the other voters that are fit to lead, are in Raft's configuration, and answer heartbeats.
 	list = slices.DeleteFunc(list, func(m Member) bool {
-		return !m.Voter || m.Unfit || m.ID == self || position(m.ID) < 0 || !mb.answersHeartbeats(m.ID)
+		return !m.Voter || m.Unfit || m.ID == self || position(m.ID) < 0 || !mb.AnswersHeartbeats(m.ID)
 	})
 	if len(list) == 0 {
 		return Member{}, false
 	}
 	quick := func(m Member) bool {
-		took, _ := mb.transport.AppendTime(raft.ServerID(m.ID))
+		took, _ := mb.Transport.AppendTime(raft.ServerID(m.ID))
 		return took < storage.SlowFlush
 	}
 	return slices.MinFunc(list, func(a, b Member) int {
@@ -199,13 +200,13 @@ func trueFirst(a, b bool) int {
 }
 
 // handOverTo hands leadership to a voter, and waits until this node knows the new leader.
-func (tr *transfers) handOverTo(ctx context.Context, mb *member, to Member) error {
+func (tr *transfers) handOverTo(ctx context.Context, mb *lifecycle.Member, to Member) error {
 	if err := tr.stepDownFor(ctx, mb, to); err != nil {
 		return err
 	}
 	// Allow extra time for this node's disk, which must first store its queued entries and its vote.
-	ownDiskTime := 2 * voteFlushes * mb.store.Flushes().Latest
-	if !await.Until(ctx, 4*tr.cfg.Election+ownDiskTime, func() bool { return mb.raft.State() != raft.Leader && tr.life.knowsLeader() }) {
+	ownDiskTime := 2 * voteFlushes * mb.Store.Flushes().Latest
+	if !await.Until(ctx, 4*tr.cfg.Election+ownDiskTime, func() bool { return mb.Raft.State() != raft.Leader && tr.life.KnowsLeader() }) {
 		return fmt.Errorf("%w: leadership was given up, and nobody is known to have it", ErrOutcomeUnknown)
 	}
 	return nil
@@ -217,14 +218,14 @@ func (tr *transfers) handOverTo(ctx context.Context, mb *member, to Member) erro
 //
 // It replaces Raft's LeadershipTransfer, which refuses all proposals while it waits for a stalled follower, and
 // can go on refusing them until the process exits (hashicorp/raft#696).
-func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) error {
+func (tr *transfers) stepDownFor(ctx context.Context, mb *lifecycle.Member, to Member) error {
 	if tr.life.Closed.Err() != nil {
 		return ErrShuttingDown
 	}
-	term, last := mb.raft.CurrentTerm(), mb.raft.LastIndex()
+	term, last := mb.Raft.CurrentTerm(), mb.Raft.LastIndex()
 	// Matched is the last index that the successor has acknowledged in this term.
-	successorHas := func(index uint64) bool { return mb.transport.Matched(raft.ServerID(to.ID), term) >= index }
-	ready := await.Until(ctx, tr.cfg.Election, func() bool { return successorHas(last) || !mb.leads(term) })
+	successorHas := func(index uint64) bool { return mb.Transport.Matched(raft.ServerID(to.ID), term) >= index }
+	ready := await.Until(ctx, tr.cfg.Election, func() bool { return successorHas(last) || !mb.Leads(term) })
 	if ready {
 		defer tr.lead.steppingDown.Add(-1)
 		if tr.lead.steppingDown.Add(1) > 1 {
@@ -232,11 +233,11 @@ func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) err
 		}
 		// Give the proposals in flight time to finish, so that they get a definite answer. Go on even if they
 		// don't finish: this node's own slow disk is no reason to stay the leader.
-		await.Until(ctx, tr.cfg.Election, func() bool { return tr.atRaft() == 0 && successorHas(mb.raft.LastIndex()) || !mb.leads(term) })
-		ready = successorHas(mb.raft.LastIndex())
+		await.Until(ctx, tr.cfg.Election, func() bool { return tr.atRaft() == 0 && successorHas(mb.Raft.LastIndex()) || !mb.Leads(term) })
+		ready = successorHas(mb.Raft.LastIndex())
 	}
 	switch {
-	case !mb.leads(term):
+	case !mb.Leads(term):
 		return ErrNoLeader
 	case !ready:
 		return fmt.Errorf("%w: %s did not catch up with the log within %s", ErrNotEligible, to.Name, tr.cfg.Election)
@@ -245,17 +246,17 @@ func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) err
 }
 
 // callElection tells a voter to start an election immediately, and waits until this node no longer leads in term.
-func (tr *transfers) callElection(ctx context.Context, mb *member, term uint64, to Member) error {
+func (tr *transfers) callElection(ctx context.Context, mb *lifecycle.Member, term uint64, to Member) error {
 	tr.cfg.Logger.Info("handing leadership over", "to", to.Name)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() { // TimeoutNow may block until the transport's timeout, which is too long to pause proposals for
-		request := &raft.TimeoutNowRequest{RPCHeader: mb.rpcHeader(tr.identity.get().ID)}
-		if mb.transport.TimeoutNow(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr), request, new(raft.TimeoutNowResponse)) != nil {
+		request := &raft.TimeoutNowRequest{RPCHeader: mb.RPCHeader(tr.identity.Get().ID)}
+		if mb.Transport.TimeoutNow(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr), request, new(raft.TimeoutNowResponse)) != nil {
 			cancel()
 		}
 	}()
-	if !await.Until(ctx, tr.cfg.Election, func() bool { return !mb.leads(term) }) {
+	if !await.Until(ctx, tr.cfg.Election, func() bool { return !mb.Leads(term) }) {
 		return fmt.Errorf("%w: %s was told to take over, and has not done so yet", ErrOutcomeUnknown, to.Name)
 	}
 	return nil
@@ -263,15 +264,15 @@ func (tr *transfers) callElection(ctx context.Context, mb *member, term uint64, 
 
 // handOverBeforeStop is called when a leader is closed. It hands leadership to a follower that has caught up, so
 // that a planned stop costs milliseconds instead of a failover. It gives up after four election timeouts.
-func (tr *transfers) handOverBeforeStop(mb *member) {
+func (tr *transfers) handOverBeforeStop(mb *lifecycle.Member) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*tr.cfg.Election)
 	defer cancel()
-	if len(mb.configuration().Servers) == 1 { // nobody can take over, so only wait for what is in flight
+	if len(mb.Configuration().Servers) == 1 { // nobody can take over, so only wait for what is in flight
 		await.Until(ctx, 4*tr.cfg.Election, func() bool { return tr.atRaft() == 0 })
 		return
 	}
 	tried := map[string]int{}
-	for mb.raft.State() == raft.Leader {
+	for mb.Raft.State() == raft.Leader {
 		askCtx, cancelAsk := context.WithTimeout(ctx, tr.cfg.Election) // successor also asks nodes that are down
 		to, ok := tr.successor(askCtx, mb, tried)
 		cancelAsk()

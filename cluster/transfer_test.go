@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -109,7 +110,7 @@ func TestP10_TransferThatMayStillHappen(t *testing.T) {
 
 // isMember says what the leader knows of a node: in Raft, and in the state.
 func (s *sim) isMember(l *simNode, id string) (inRaft, inState bool) {
-	_, inRaft = l.life.Member().server(id)
+	_, inRaft = l.life.Member().Server(id)
 	for _, m := range l.machine.Members() {
 		inState = inState || m.Id == id
 	}
@@ -158,7 +159,7 @@ func TestP10_RemovalThatIsCutOff(t *testing.T) {
 			default:
 				t.Fatalf("round %d: %v", round, err)
 			}
-			time.Sleep(3 * memberCheckEvery)
+			time.Sleep(3 * lifecycle.MemberCheckEvery)
 			if next = s.leader(); next == victim {
 				if _, err := victim.Transfer(t.Context(), ""); err != nil {
 					t.Fatal(err)
@@ -175,11 +176,11 @@ func TestP10_RemovalThatIsCutOff(t *testing.T) {
 			if err := next.Join(t.Context(), node); err != nil {
 				t.Fatalf("round %d: join again: %v", round, err)
 			}
-			for i := 0; !next.life.Member().votes(server); i++ {
+			for i := 0; !next.life.Member().Votes(server); i++ {
 				if i > 100 {
 					t.Fatalf("round %d: not promoted", round)
 				}
-				time.Sleep(memberCheckEvery / 4)
+				time.Sleep(lifecycle.MemberCheckEvery / 4)
 			}
 		}
 		t.Logf("%v", seen)
@@ -206,14 +207,14 @@ func TestRemovalKeepsAQuorum(t *testing.T) {
 		if err := l.Remove(t.Context(), down.cfg.Name, false); err != nil {
 			t.Fatalf("remove what is down: %v", err)
 		}
-		if err := l.Correct(t.Context(), down.cfg.ownRecord(down.identity.get())); !errors.Is(err, ErrRemoved) {
+		if err := l.Correct(t.Context(), down.cfg.ownRecord(down.identity.Get())); !errors.Is(err, ErrRemoved) {
 			t.Fatalf("one that was removed asks: %v", err)
 		}
-		if err := l.Correct(t.Context(), up.cfg.ownRecord(up.identity.get())); err != nil {
+		if err := l.Correct(t.Context(), up.cfg.ownRecord(up.identity.Get())); err != nil {
 			t.Fatalf("a member asks: %v", err)
 		}
 		s.cut(l) // it does not know that others may have changed the members
-		if err := l.Correct(t.Context(), down.cfg.ownRecord(down.identity.get())); !errors.Is(err, ErrNoLeader) {
+		if err := l.Correct(t.Context(), down.cfg.ownRecord(down.identity.Get())); !errors.Is(err, ErrNoLeader) {
 			t.Fatalf("a deposed leader is asked: %v", err)
 		}
 		s.connectAll()
@@ -241,13 +242,13 @@ func TestRemovalIsFinishedByTheNextLeader(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		victim, next := s.followers(l)[0], s.followers(l)[1]
-		if err := l.life.Member().raft.RemoveServer(raft.ServerID(victim.id), 0, time.Second).Error(); err != nil {
+		if err := l.life.Member().Raft.RemoveServer(raft.ServerID(victim.id), 0, time.Second).Error(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := l.Transfer(t.Context(), next.cfg.Name); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(3 * memberCheckEvery)
+		time.Sleep(3 * lifecycle.MemberCheckEvery)
 		var names []string
 		next.machine.View(func(st *fsm.State) {
 			for _, m := range st.Nodes() {
@@ -271,9 +272,9 @@ func TestP10_AJoinIsAcknowledgedWhenItIsCommitted(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.cut(l)
-		added := l.life.Member().raft.AddNonvoter("id4", "n4", 0, time.Second)
+		added := l.life.Member().Raft.AddNonvoter("id4", "n4", 0, time.Second)
 		for i := 0; ; i++ {
-			if _, ok := l.life.Member().server("id4"); ok {
+			if _, ok := l.life.Member().Server("id4"); ok {
 				break
 			} else if i > 1000 {
 				t.Fatal("the change did not come into the log")
@@ -301,12 +302,12 @@ func TestReadyOnlyWithAVote(t *testing.T) {
 		if f == l {
 			f = s.nodes[1]
 		}
-		id := f.identity.get().ID
-		if err := l.life.Member().raft.DemoteVoter(raft.ServerID(id), 0, time.Second).Error(); err != nil {
+		id := f.identity.Get().ID
+		if err := l.life.Member().Raft.DemoteVoter(raft.ServerID(id), 0, time.Second).Error(); err != nil {
 			t.Fatal(err)
 		}
 		for range 1000 { // it learns of that, and is promoted again soon after
-			if !f.life.Member().votes(id) {
+			if !f.life.Member().Votes(id) {
 				break
 			}
 			time.Sleep(100 * time.Microsecond)
@@ -363,7 +364,7 @@ func TestTheOnlyMemberStopsWithoutLookingForASuccessor(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		for _, follower := range s.followers(l) {
-			if err := l.life.Member().raft.RemoveServer(raft.ServerID(follower.id), 0, 0).Error(); err != nil {
+			if err := l.life.Member().Raft.RemoveServer(raft.ServerID(follower.id), 0, 0).Error(); err != nil {
 				t.Fatal(err)
 			}
 			follower.stop()

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -44,7 +45,7 @@ func ownSchema() schema { return schema{fsm.Understands, fsm.Needs} }
 // understoodByAll returns nil if every member has announced that it can apply the command, and otherwise a
 // *NotUnderstoodError. If an older node joins between this check and the command's entry, it exits at that entry.
 // That is safe, because it never applies the entry wrongly, and it tells its operator why (P14).
-func (pr *proposer) understoodByAll(mb *member, c *fsmpb.Command) error {
+func (pr *proposer) understoodByAll(mb *lifecycle.Member, c *fsmpb.Command) error {
 	name, lowest := oldestMember(pr.machine, mb)
 	if lowest >= pr.schema.newest {
 		return nil
@@ -70,7 +71,7 @@ func (pr *proposer) allUnderstand(version uint32) bool {
 // oldestMember returns the member that understands the lowest log format, and that format. It includes members
 // that are only in Raft's configuration, and names those by their id. A record without a format counts as
 // format 1.
-func oldestMember(state *machine.Machine, mb *member) (name string, lowest uint32) {
+func oldestMember(state *machine.Machine, mb *lifecycle.Member) (name string, lowest uint32) {
 	lowest = math.MaxUint32
 	consider := func(memberName string, understands uint32) {
 		if understands = max(understands, 1); understands < lowest {
@@ -81,7 +82,7 @@ func oldestMember(state *machine.Machine, mb *member) (name string, lowest uint3
 	for _, m := range members {
 		consider(m.Name, m.Understands)
 	}
-	for _, s := range mb.configuration().Servers {
+	for _, s := range mb.Configuration().Servers {
 		if !slices.ContainsFunc(members, func(m *fsmpb.Node) bool { return m.Id == string(s.ID) }) {
 			consider(string(s.ID), baseFormat)
 		}

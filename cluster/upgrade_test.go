@@ -55,7 +55,7 @@ func TestP14_NewCommandsWaitForTheLastMember(t *testing.T) {
 			if !errors.As(err, &older) || upgraded[older.Member] || older.Understands != fsm.Understands || older.Need != next || !strings.Contains(err.Error(), "upgrade") {
 				t.Fatalf("%d members upgraded: %v", i, err)
 			}
-			if l.life.Member().raft.LastIndex() != before {
+			if l.life.Member().Raft.LastIndex() != before {
 				t.Fatalf("%d members upgraded: it was refused and proposed", i)
 			}
 			l.mustAcquire("old/"+server.Addr, time.Hour)

@@ -123,7 +123,7 @@ func killedDirectory(t *testing.T) (dir string) {
 	}
 	n = startAlone(t, live, "n1")
 	work(t, n, "in-snapshot")
-	if err := n.life.Member().raft.Snapshot().Error(); err != nil {
+	if err := n.life.Member().Raft.Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
 	work(t, n, "behind-it")

@@ -37,7 +37,7 @@ func (n *Node) Watch(from uint64, selection feed.Selection) (*feed.Watcher, erro
 	switch {
 	case n.life.Closing():
 		err = ErrShuttingDown
-	case !n.life.knowsLeader():
+	case !n.life.KnowsLeader():
 		err = ErrNoLeader
 	case replaying:
 		err = ErrCatchingUp
@@ -68,7 +68,7 @@ func (n *Node) checkWatchLag() error {
 	// The lag counts from when this node last had everything that was committed, or from its start if it never had.
 	case time.Since(cmp.Or(n.report.currentAt(), n.report.started)) < n.cfg.maxWatchLag():
 		return nil
-	case n.life.knowsLeader():
+	case n.life.KnowsLeader():
 		return ErrCatchingUp
 	}
 	return ErrNoLeader

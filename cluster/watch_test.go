@@ -152,7 +152,7 @@ func TestP13_AfterASnapshotANodeSaysWhatIsGone(t *testing.T) {
 		for i := range 5 {
 			l.mustAcquire(fmt.Sprint("l", i), time.Minute)
 		}
-		if err := l.life.Member().raft.Snapshot().Error(); err != nil {
+		if err := l.life.Member().Raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		at := l.Status().Index
@@ -230,7 +230,7 @@ func TestP13_ANodeWithoutALeaderEndsItsWatches(t *testing.T) {
 			s.connectAll()
 			s.sameEverywhere()
 			for range 100 {
-				if lost.life.knowsLeader() && lost.checkWatchLag() == nil {
+				if lost.life.KnowsLeader() && lost.checkWatchLag() == nil {
 					break
 				}
 				time.Sleep(50 * time.Millisecond)
@@ -397,7 +397,7 @@ func TestP13_ACutOffNodesWatchEndsAndIsResumed(t *testing.T) {
 		}
 		s.connectAll()
 		s.sameEverywhere()
-		for !lost.life.knowsLeader() {
+		for !lost.life.KnowsLeader() {
 			time.Sleep(50 * time.Millisecond)
 		}
 		if got := story(lost); got != want {

@@ -9,6 +9,7 @@ import (
 	"fencepost/cluster/feed"
 	"fencepost/cluster/internal/clock"
 	"fencepost/cluster/internal/history"
+	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -38,7 +39,7 @@ func TestQuotasWithoutANode(t *testing.T) {
 
 // Only an entry of the leader's own term moves its reading of the clock.
 func TestLeadershipWithoutANode(t *testing.T) {
-	l := newLeadership(newLifecycle(), time.Second)
+	l := newLeadership(lifecycle.NewPhase(), time.Second)
 	if l.committed(1) {
 		t.Error("a follower takes an entry for its own")
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/lifecycle"
 )
 
 const (
@@ -26,7 +27,7 @@ const (
 // disk hangs. Raft itself keeps a leader as long as its heartbeats are answered, even if its entries don't get
 // through, or one of its goroutines is stuck. resignWhenStalled takes no lock that such a goroutine could hold. self
 // is this node's id.
-func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *member, self string) {
+func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *lifecycle.Member, self string) {
 	interval := max(minStallCheckEvery, w.cfg.Election/2)
 	var term, applied, begun uint64 // as of the previous check: Raft's term, entries applied, proposals begun
 	// stalled counts the checks without progress. w.lead.ready.term() is 0 until this node is ready as leader.
@@ -35,15 +36,15 @@ func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *member, self str
 		// A new leader's first entries are Raft's own, which the state machine does not count, and each takes two
 		// flushes. So until the leader is ready, commits count as progress too.
 		if w.lead.ready.term() == 0 {
-			nowApplied += mb.raft.CommitIndex()
+			nowApplied += mb.Raft.CommitIndex()
 		}
 		switch {
-		case mb.leads(term) && mb.store.Flushes().Slow >= stallChecks*interval:
+		case mb.Leads(term) && mb.Store.Flushes().Slow >= stallChecks*interval:
 			// The disk hangs: a flush takes as long as all stallChecks checks together. Two such checks make the
 			// leader resign. That holds even while entries are applied, because commits can bypass the leader's disk
 			// only until its write queue is full.
 			stalled += stallChecks / 2
-		case !mb.leads(term) || nowApplied != applied:
+		case !mb.Leads(term) || nowApplied != applied:
 			stalled = 0
 		case w.awaitsWallClock.Load(): // it commits nothing on purpose, and hands over if another node has a good clock
 			stalled = 0
@@ -59,7 +60,7 @@ func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *member, self str
 		if stalled >= stallChecks {
 			w.resign(ctx, mb, term)
 		}
-		term, applied, begun = mb.raft.CurrentTerm(), nowApplied, nowBegun
+		term, applied, begun = mb.Raft.CurrentTerm(), nowApplied, nowBegun
 	}
 }
 
@@ -70,16 +71,16 @@ func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *member, self str
 //   - This leader's entries do reach a majority, which is still catching up.
 //
 // Only the followers' answers within the last window count.
-func anotherMayDoBetter(m *member, self string, term uint64, window time.Duration) bool {
+func anotherMayDoBetter(m *lifecycle.Member, self string, term uint64, window time.Duration) bool {
 	// majority reports whether this leader, and the followers that have disk space and satisfy matches, are a
 	// majority.
 	majority := func(matches func(raft.ServerID) bool) bool {
-		others, matching := m.countVoters(self, func(id raft.ServerID) bool { return !m.transport.IsFull(id, window) && matches(id) })
+		others, matching := m.CountVoters(self, func(id raft.ServerID) bool { return !m.Transport.IsFull(id, window) && matches(id) })
 		return others > 0 && matching+1 > (others+1)/2
 	}
 	withRoom := majority(func(raft.ServerID) bool { return true })
-	reached := majority(func(id raft.ServerID) bool { return m.transport.Receives(id, window) })
-	caughtUp := majority(func(id raft.ServerID) bool { return m.transport.Matched(id, term) >= m.raft.LastIndex() })
+	reached := majority(func(id raft.ServerID) bool { return m.Transport.Receives(id, window) })
+	caughtUp := majority(func(id raft.ServerID) bool { return m.Transport.Matched(id, term) >= m.Raft.LastIndex() })
 	// If a majority has room, this leader is at fault either because its entries don't reach a majority, or because a
 	// majority has its whole log, and still nothing is applied.
 	return withRoom && (!reached || caughtUp)
@@ -87,17 +88,17 @@ func anotherMayDoBetter(m *member, self string, term uint64, window time.Duratio
 
 // resign stops this leader's heartbeats in term, so that the others elect a new leader, and waits for Raft to
 // step down. If Raft does not, it is stuck, and the process exits.
-func (w *leaderWork) resign(ctx context.Context, mb *member, term uint64) {
+func (w *leaderWork) resign(ctx context.Context, mb *lifecycle.Member, term uint64) {
 	w.cfg.Logger.Error("this leader cannot commit, and resigns: check its disk, and that large packets reach the other nodes", "term", term)
 	w.lead.steppingDown.Add(1)
 	defer w.lead.steppingDown.Add(-1)
 	// Let the others stand for election first.
 	w.rule.abstain(term, "it could not commit as leader. Check its disk, and that large packets reach the other nodes")
 	const noTransportAbstention = 0
-	mb.transport.Resign(term, noTransportAbstention)
+	mb.Transport.Resign(term, noTransportAbstention)
 	bound := stuckDiskBounds*w.cfg.DiskBound + 2*w.cfg.LeaderLease
 	for range bound / leaderRetry { // polls every leaderRetry, for bound in total
-		if !await.Sleep(ctx, leaderRetry) || !mb.leads(term) {
+		if !await.Sleep(ctx, leaderRetry) || !mb.Leads(term) {
 			return
 		}
 	}
