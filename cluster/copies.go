@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/datadir"
@@ -29,12 +30,12 @@ const copyKey = "copy"
 // Of two twins, the one that outranks the other has the better claim to the id: its log is newer, or the logs are
 // equal and only the other is known to be a copy.
 type copyGuard struct {
-	cfg      *Config
+	cfg      copiesConfig
 	identity *lifecycle.Identity
 	life     *lifecycle.Phase
-	notices  *notices // short-lived warnings about members, for the status
-	boot     string   // this process's boot id: random, and new at each start, so it tells twins apart
-	witness  witness  // the results of looking for other members' twins, at their request (clones.go)
+	notices  notices // short-lived warnings about members, for the status
+	boot     string  // this process's boot id: random, and new at each start, so it tells twins apart
+	witness  witness // the results of looking for other members' twins, at their request (clones.go)
 
 	// storing is a lock, held while evidence is changed and saved. It is a channel, because waiting for a mutex would
 	// stop the simulator's fake clock.
@@ -42,9 +43,23 @@ type copyGuard struct {
 	evidence atomic.Pointer[string] // why this node is a copy; nil if it is not one
 }
 
-func newCopyGuard(cfg *Config, id *lifecycle.Identity, life *lifecycle.Phase, notices *notices) *copyGuard {
-	return &copyGuard{cfg: cfg, identity: id, life: life, notices: notices, boot: datadir.RandomHex(8), storing: make(chan struct{}, 1)}
+// copiesConfig holds the node's settings that this package needs.
+type copiesConfig struct {
+	Logger             hclog.Logger
+	RaftAddr, HTTPAddr string                      // the addresses that this node advertises
+	URL                func(address string) string // returns the URL of the API at a host:port
 }
+
+// newCopyGuard returns the guard of a node. Call Load before Raft starts.
+func newCopyGuard(cfg copiesConfig, id *lifecycle.Identity, life *lifecycle.Phase) *copyGuard {
+	return &copyGuard{cfg: cfg, identity: id, life: life, boot: datadir.RandomHex(8), storing: make(chan struct{}, 1)}
+}
+
+// BootID returns this process's boot id.
+func (g *copyGuard) BootID() string { return g.boot }
+
+// Notice returns a recent warning about the member with this id, such as that a copy of it runs, or "".
+func (g *copyGuard) Notice(id string) string { return g.notices.get(id) }
 
 // load reads whether an earlier run has marked this node as a copy. It must be called before Raft starts.
 func (g *copyGuard) load(store raft.StableStore) {
@@ -129,7 +144,7 @@ func (e electionGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, qu
 	_ = json.Unmarshal(question, &note) // Transport.Identify sends no note
 	switch {
 	case note.Copy == g.boot: // the sender has found this process to be a copy
-		g.markCopy(mb, note.Why[:min(len(note.Why), maxReasonBytes)])
+		g.markCopy(mb, note.Why[:min(len(note.Why), maxNoticeBytes)])
 	case string(id) == g.identity.Get().ID && note.From != "" && note.From != g.boot: // the sender is a twin
 		g.notices.set(string(id), copyNotice(from))
 	}
@@ -147,6 +162,16 @@ func (e electionGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, qu
 // probe asks the process at an address to describe itself. It fails unless that process has this member id.
 func (g *copyGuard) probe(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, at raft.ServerAddress) (process, error) {
 	return sendProbe(ctx, mb, id, at, probeNote{From: g.boot})
+}
+
+// AskHasMajority asks the follower s whether it reaches a majority without its leader. It returns nil if s does not
+// answer, does not know, or is a copy.
+func (g *copyGuard) AskHasMajority(ctx context.Context, mb *lifecycle.Member, s raft.Server) *bool {
+	follower, err := g.probe(ctx, mb, s.ID, s.Address)
+	if err != nil || follower.Copy {
+		return nil
+	}
+	return follower.HasMajority
 }
 
 // tellCopy tells process p that it is a copy, with why as the evidence. It reports whether p now abstains.
@@ -171,7 +196,7 @@ func (g *copyGuard) yieldsToTwin(ctx context.Context, mb *lifecycle.Member) bool
 		return false
 	}
 	if g.self(mb).outranks(twin) {
-		g.tellCopy(ctx, mb, id, twin, twinEvidence(raft.ServerAddress(g.cfg.advertiseRaft())))
+		g.tellCopy(ctx, mb, id, twin, twinEvidence(raft.ServerAddress(g.cfg.RaftAddr)))
 		return false
 	}
 	g.markCopy(mb, twinEvidence(recorded))

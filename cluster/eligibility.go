@@ -128,11 +128,11 @@ func (e *eligibility) followersHaveMajority(ctx context.Context, mb *lifecycle.M
 		if s.Suffrage != raft.Voter || string(s.ID) == self || !answers(s.ID) {
 			continue
 		}
-		follower, err := e.copies.probe(ctx, mb, s.ID, s.Address)
-		if err != nil || follower.HasMajority == nil || follower.Copy {
+		hasMajority := e.copies.AskHasMajority(ctx, mb, s)
+		if hasMajority == nil {
 			continue
 		}
-		if *follower.HasMajority {
+		if *hasMajority {
 			return true
 		}
 		guess = false

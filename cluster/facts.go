@@ -53,9 +53,6 @@ func (f *facts) status() Status {
 	return s
 }
 
-// ErrCatchingUp means that this node has not applied all that the cluster has committed.
-var ErrCatchingUp = errors.New("this node is still catching up with the log")
-
 // caughtUp reports whether this node has applied everything that was committed when it first heard from a leader
 // after its start. Until then, its state may be older than what it served before the restart.
 func (f *facts) caughtUp() bool {

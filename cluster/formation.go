@@ -106,14 +106,14 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	if s.Removed {
 		return status
 	}
-	status.Boot, status.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
+	status.Boot, status.LeaderCheck = rp.copies.BootID(), (*LeaderCheck)(rp.monitor.LeaderCheck())
 	mb := rp.life.Member()
 	// Raft keeps its commit index only in memory, so a value above 0 must have come from a leader since the
 	// start.
 	status.NoLeaderYet = s.LeaderID == "" && (mb == nil || mb.Raft.CommitIndex() == 0)
 	// Report the first of: lost files, a fault that forbids leading, a warning such as that a copy of this node runs,
 	// a slow disk, and abstaining after a failure as leader.
-	status.Problem = cmp.Or(rp.files.problem(), verdict.problem, rp.copies.notices.get(id.ID), slowDiskProblem(mb), verdict.abstention)
+	status.Problem = cmp.Or(rp.files.problem(), verdict.problem, rp.copies.Notice(id.ID), slowDiskProblem(mb), verdict.abstention)
 	if s.ReplacedBy != "" {
 		status.Problem = rp.life.WhyStopped().Error()
 		status.Unfit = true

@@ -37,7 +37,6 @@ const forgetEvery = 250 * time.Millisecond
 // A probe's answer is a process. Its field at is the address that was probed, advertised is the address that it gives
 // as its own, and Recorded is the member's address in that process's own Raft configuration.
 type locator struct {
-	cfg    *Config
 	life   *lifecycle.Phase
 	copies *copyGuard
 
@@ -48,8 +47,9 @@ type locator struct {
 	ledSince time.Time                            // when mayCatchUp first saw this node lead in that term
 }
 
-func newLocator(cfg *Config, life *lifecycle.Phase, copies *copyGuard) *locator {
-	return &locator{cfg: cfg, life: life, copies: copies, speakers: map[raft.ServerID]raft.ServerAddress{}, checking: map[raft.ServerID]bool{}}
+// newLocator returns the locator of the node that copies guards.
+func newLocator(copies *copyGuard) *locator {
+	return &locator{life: copies.life, copies: copies, speakers: map[raft.ServerID]raft.ServerAddress{}, checking: map[raft.ServerID]bool{}}
 }
 
 // A location is the result of probing the addresses that a member may have.
@@ -193,7 +193,7 @@ func (lo *locator) choose(mb *lifecycle.Member, s raft.Server, p process, former
 		route = noRoute
 	}
 	if route != noRoute && route != formerRoute {
-		lo.cfg.Logger.Info("found a member at a new address", "id", s.ID, "recorded", s.Address, "raft", route)
+		lo.copies.cfg.Logger.Info("found a member at a new address", "id", s.ID, "recorded", s.Address, "raft", route)
 	}
 	mb.Transport.SetRoute(s.ID, route)
 	lo.mu.Lock()
@@ -261,6 +261,11 @@ type electionGuard struct {
 	*copyGuard
 	*locator
 	monitor *peers.Monitor // tells whether this follower reaches a majority without its leader, for the answers to probes
+}
+
+// ElectionGuard returns the checks that the transport makes in elections, and its answers to probes.
+func (lo *locator) ElectionGuard(monitor *peers.Monitor) transport.Identity {
+	return electionGuard{lo.copies, lo, monitor}
 }
 
 // speaksAt returns nil if the speaker is the process that advertises this address, and otherwise the reason why

@@ -33,8 +33,12 @@ const (
 	activeWithin = 250 * time.Millisecond
 )
 
-// ErrNameInUse means that another running member has the name or Raft address of the node that wants to join.
-var ErrNameInUse = errors.New("another member has this name or Raft address")
+// These errors refuse a change of a member's record: see Node.Join. ErrCatchingUp is also a result of Node.Ready.
+var (
+	ErrUnproven   = errUnproven
+	ErrNameInUse  = errNameInUse
+	ErrCatchingUp = errCatchingUp
+)
 
 // membership handles the requests that add, update and remove members, or transfer leadership. They run on the
 // leader, one at a time. A change of members takes several steps, because both Raft's configuration and the
@@ -48,21 +52,12 @@ type membership struct {
 	report    *reporter
 	roster    *roster
 	transfers *transfers
-	locator   *locator
-	notices   *notices
+	prover    *prover
 	propose   proposeFunc
 	read      func(context.Context, func(*fsm.State)) (ReadInfo, error) // a linearizable read
 	changing  chan struct{}                                             // a lock, held during a change: see lockMembership
 
 	tooOld tooOldNodes // the nodes that were refused for their log format, for the status
-}
-
-// hasRecord reports whether the state has a member record equal to want.
-func hasRecord(m *machine.Machine, want *fsmpb.Node) bool {
-	var record *fsmpb.Node
-	m.View(func(s *fsm.State) { record, _ = s.Node(want.Name) })
-	return record != nil && record.Id == want.Id && record.RaftAddr == want.RaftAddr && record.HttpAddr == want.HttpAddr &&
-		record.Voter == want.Voter && record.Version == want.Version && record.Understands == want.Understands
 }
 
 // Join makes a node a member, or updates its member record. It is called on the leader.
@@ -88,7 +83,7 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 	if err := ms.awaitRecords(ctx); err != nil {
 		return err
 	}
-	if err := ms.proveAddresses(ctx, node); err != nil {
+	if err := ms.prover.proveAddresses(ctx, node); err != nil {
 		return err
 	}
 	unlock, err := ms.lockMembership(ctx)
@@ -124,7 +119,7 @@ func (ms *membership) joinNow(ctx context.Context, mb *lifecycle.Member, node *f
 	// join, was wiped again, and has since become a voter under a newer id. Its delayed first request must not remove
 	// that voter.
 	if slices.ContainsFunc(formerIDs, mb.Votes) {
-		if _, err := ms.checkAPIAnswers(ctx, node); err != nil {
+		if _, err := ms.prover.checkAPIAnswers(ctx, node); err != nil {
 			return err
 		}
 	}
@@ -175,7 +170,7 @@ func (ms *membership) predecessors(mb *lifecycle.Member, node *fsmpb.Node) (form
 // its vote, and gets its real address when it next registers.
 func (ms *membership) displace(ctx context.Context, mb *lifecycle.Member, node *fsmpb.Node, other raft.Server) error {
 	if _, isMember := mb.Server(node.Id); isMember {
-		if err := ms.checkRaftAnswers(mb, raft.ServerID(node.Id), other.Address); err != nil {
+		if err := ms.prover.checkRaftAnswers(mb, raft.ServerID(node.Id), other.Address); err != nil {
 			return err
 		}
 	} else if mb.AnswersHeartbeats(string(other.ID)) { // a new node runs no Raft yet, so it can't prove the address
@@ -206,7 +201,7 @@ func (ms *membership) joinSteps(ctx context.Context, mb *lifecycle.Member, node 
 			commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: m.Name, Id: m.Id}}})
 		}
 	}
-	if !hasRecord(ms.machine, node) {
+	if !ms.machine.HasRecord(node) {
 		commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: ms.identity.Get().ClusterID}}})
 	}
 	for _, c := range commands {
@@ -263,7 +258,7 @@ func (ms *membership) promote(ctx context.Context, mb *lifecycle.Member) {
 		status, err := ms.peers.ask(ctx, ms.cfg.url(record.HttpAddr))
 		answersAsMember := err == nil && status.ID == record.Id && !status.Removed
 		caughtUp := status.Index+transport.CaughtUp >= leaderIndex
-		if !answersAsMember || !caughtUp || ms.checkRaftAnswers(mb, s.ID, s.Address) != nil {
+		if !answersAsMember || !caughtUp || ms.prover.checkRaftAnswers(mb, s.ID, s.Address) != nil {
 			continue
 		}
 		if err := awaitRaft(ctx, mb.Raft.AddVoter(s.ID, s.Address, anyConfiguration, gate.Bound)); err != nil {
@@ -282,7 +277,7 @@ type roster struct {
 	machine  *machine.Machine
 	peers    peerAPI
 	report   *reporter
-	notices  *notices
+	copies   *copyGuard
 	foundAt  func(id string) string // returns the URL at which a moved member was found, or ""
 }
 
@@ -355,7 +350,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			list[i].Problem = own.Problem
 			continue
 		}
-		list[i].Problem = ro.notices.get(node.Id) // a recent warning, such as that a copy of it runs
+		list[i].Problem = ro.copies.Notice(node.Id) // a recent warning, such as that a copy of it runs
 		if ctx.Value(withoutProbes{}) != nil {
 			continue
 		}

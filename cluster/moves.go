@@ -10,16 +10,18 @@ import (
 
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/lifecycle"
+	"fencepost/cluster/internal/machine"
 	"fencepost/fsm/fsmpb"
+	"fencepost/internal/peers"
 )
 
 // This file has the checks that the leader makes before it changes a member's record, above all when the member
 // has moved to new addresses. The member proves the addresses by answering at them, and must not be a copy:
 // another process with the member's id, on a copied data directory.
 //
-// The checks use two kinds of answer: a PeerStatus from the member's API, and a process from a probe of its Raft
+// The checks use two kinds of answer: a peers.Status from the member's API, and a process from a probe of its Raft
 // address. Both have the field Boot, a random id that is new at each start, and so tells twins apart. A copy of a
-// follower is refused with ErrNameInUse, unless it may take the place of a member that no longer answers (locate.go).
+// follower is refused with errNameInUse, unless it may take the place of a member that no longer answers (locate.go).
 // twinEvidence returns the reason for such a refusal as text.
 
 const (
@@ -30,9 +32,28 @@ const (
 	catchUpPollEvery = 50 * time.Millisecond
 )
 
-// ErrUnproven means that a member did not answer at the addresses that were to be recorded for it. Nothing has
-// changed.
-var ErrUnproven = errors.New("the member itself does not answer at these addresses")
+// These errors refuse a change of a member's record. Nothing has changed then.
+var (
+	// errUnproven means that a member did not answer at the addresses that were to be recorded for it.
+	errUnproven = errors.New("the member itself does not answer at these addresses")
+	// errNameInUse means that another running member has the name or Raft address of the node that wants to join.
+	errNameInUse = errors.New("another member has this name or Raft address")
+	// errCatchingUp means that the node has not applied all that the cluster has committed.
+	errCatchingUp = errors.New("this node is still catching up with the log")
+)
+
+// prover makes the leader's checks of a member's addresses.
+type prover struct {
+	copies  *copyGuard
+	locator *locator
+	machine *machine.Machine
+	peers   *peers.Client
+}
+
+// newProver returns the prover of the node that locator belongs to. It calls the members' APIs through client.
+func newProver(locator *locator, state *machine.Machine, client *peers.Client) *prover {
+	return &prover{copies: locator.copies, locator: locator, machine: state, peers: client}
+}
 
 // proveAddresses allows a change of a member's record only if the member answers at the new addresses, no other
 // process has a better claim to its id, and it has caught up. Wrong addresses for two of three nodes would leave the
@@ -41,27 +62,27 @@ var ErrUnproven = errors.New("the member itself does not answer at these address
 //
 // It is called on the leader, before the lock for changes of members is taken, because a probe of a dead address may
 // take long to time out.
-func (ms *membership) proveAddresses(ctx context.Context, node *fsmpb.Node) error {
-	mb := ms.life.Member()
+func (pv *prover) proveAddresses(ctx context.Context, node *fsmpb.Node) error {
+	mb := pv.copies.life.Member()
 	if mb == nil || mb.Raft.State() != raft.Leader {
-		return ErrNoLeader
+		return lifecycle.ErrNoLeader
 	}
 	server, isMember := mb.Server(node.Id)
 	switch {
-	case !isMember || hasRecord(ms.machine, node) && string(server.Address) == node.RaftAddr: // new, or unchanged
+	case !isMember || pv.machine.HasRecord(node) && string(server.Address) == node.RaftAddr: // new, or unchanged
 		return nil
-	case node.Id == ms.identity.Get().ID:
-		return ms.proveLeaderAddresses(ctx, mb, server, node)
+	case node.Id == pv.copies.identity.Get().ID:
+		return pv.proveLeaderAddresses(ctx, mb, server, node)
 	}
 	// The result sets or clears the member's notice: a warning that the status shows for a while.
-	err := ms.proveFollowerAddresses(ctx, mb, server, node)
+	err := pv.proveFollowerAddresses(ctx, mb, server, node)
 	switch {
 	case err == nil:
-		ms.notices.clear(node.Id)
-	case errors.Is(err, ErrNameInUse):
-		ms.notices.set(node.Id, copyNotice(raft.ServerAddress(node.RaftAddr)))
+		pv.copies.notices.clear(node.Id)
+	case errors.Is(err, errNameInUse):
+		pv.copies.notices.set(node.Id, copyNotice(raft.ServerAddress(node.RaftAddr)))
 	case ctx.Err() == nil:
-		ms.notices.set(node.Id, addressNotice(node.HttpAddr, node.RaftAddr, err))
+		pv.copies.notices.set(node.Id, addressNotice(node.HttpAddr, node.RaftAddr, err))
 	}
 	return err
 }
@@ -73,71 +94,71 @@ func addressNotice(httpAddr, raftAddr string, why error) string {
 
 // proveFollowerAddresses is proveAddresses for a member other than this leader. server is the member's current entry in
 // Raft's configuration, and node is the record that it asks for.
-func (ms *membership) proveFollowerAddresses(ctx context.Context, mb *lifecycle.Member, server raft.Server, node *fsmpb.Node) error {
+func (pv *prover) proveFollowerAddresses(ctx context.Context, mb *lifecycle.Member, server raft.Server, node *fsmpb.Node) error {
 	at := raft.ServerAddress(node.RaftAddr)
 	// If the Raft address is unchanged, only probe it. Otherwise locate probes the old address too, chooses the
 	// speaker among the processes that answer, and sets a route to it.
 	var found location
 	if at == server.Address {
-		found = ms.locator.probeAll(ctx, mb, server.ID, []raft.ServerAddress{at})
+		found = pv.locator.probeAll(ctx, mb, server.ID, []raft.ServerAddress{at})
 	} else {
-		found = ms.locator.locate(ctx, mb, server, at)
+		found = pv.locator.locate(ctx, mb, server, at)
 	}
 	requester, err := found.answerAt(at)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
+		return fmt.Errorf("%w: Raft at %s: %w", errUnproven, at, err)
 	case found.outdatedCopy != nil:
-		return fmt.Errorf("%w: %w. It takes over once the member has been silent for %s", ErrNameInUse, found.outdatedCopy, takeOverAfter)
+		return fmt.Errorf("%w: %w. It takes over once the member has been silent for %s", errNameInUse, found.outdatedCopy, takeOverAfter)
 	case found.speaker != nil && !found.speaker.is(requester): // a twin has the better claim
-		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(found.speaker.at))
+		return fmt.Errorf("%w: %s", errNameInUse, twinEvidence(found.speaker.at))
 	}
-	status, err := ms.checkAPIAnswers(ctx, node)
+	status, err := pv.checkAPIAnswers(ctx, node)
 	if err != nil {
 		return err
 	}
 	if at == server.Address {
 		return checkSameProcess(status, requester)
 	}
-	return ms.awaitCatchUp(ctx, node, status)
+	return pv.awaitCatchUp(ctx, node, status)
 }
 
 // checkAPIAnswers checks that the API at node.HttpAddr describes itself as that node, and returns its answer.
-func (ms *membership) checkAPIAnswers(ctx context.Context, node *fsmpb.Node) (PeerStatus, error) {
-	status, err := ms.peers.ask(ctx, ms.cfg.url(node.HttpAddr))
+func (pv *prover) checkAPIAnswers(ctx context.Context, node *fsmpb.Node) (peers.Status, error) {
+	status, err := pv.peers.Status(ctx, pv.copies.cfg.URL(node.HttpAddr))
 	if err != nil {
-		return status, fmt.Errorf("%w: %w", ErrUnproven, err)
+		return status, fmt.Errorf("%w: %w", errUnproven, err)
 	}
 	return status, checkDescribes(status, node)
 }
 
-// checkDescribes returns ErrUnproven unless status has the id, name and addresses of node.
-func checkDescribes(status PeerStatus, node *fsmpb.Node) error {
+// checkDescribes returns errUnproven unless status has the id, name and addresses of node.
+func checkDescribes(status peers.Status, node *fsmpb.Node) error {
 	if status.ID != node.Id || status.Name != node.Name || status.RaftAddr != node.RaftAddr || status.HTTPAddr != node.HttpAddr {
-		return fmt.Errorf("%w: node %s at %s has the Raft address %s", ErrUnproven, status.Name, status.HTTPAddr, status.RaftAddr)
+		return fmt.Errorf("%w: node %s at %s has the Raft address %s", errUnproven, status.Name, status.HTTPAddr, status.RaftAddr)
 	}
 	return nil
 }
 
 // checkSameProcess checks that one and the same process has answered at the node's API (atAPI) and at its Raft address
 // (atRaft). It refuses a copy that advertises the member's Raft address, but has an API address of its own.
-func checkSameProcess(atAPI PeerStatus, atRaft process) error {
+func checkSameProcess(atAPI peers.Status, atRaft process) error {
 	if atAPI.Boot != atRaft.Boot {
-		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(atRaft.at))
+		return fmt.Errorf("%w: %s", errNameInUse, twinEvidence(atRaft.at))
 	}
 	return nil
 }
 
 // awaitCatchUp waits until a member at a new Raft address has applied everything that this leader has applied now.
 // The entries reach it through the route that locate has set. status is the member's latest answer. After
-// catchUpTimeout, it returns ErrCatchingUp.
-func (ms *membership) awaitCatchUp(ctx context.Context, node *fsmpb.Node, status PeerStatus) (err error) {
-	target := ms.report.Status().Index
+// catchUpTimeout, it returns errCatchingUp.
+func (pv *prover) awaitCatchUp(ctx context.Context, node *fsmpb.Node, status peers.Status) (err error) {
+	target := pv.machine.Index.Load()
 	for began := time.Now(); status.Index < target; {
 		if time.Since(began) >= catchUpTimeout || !await.Sleep(ctx, catchUpPollEvery) {
-			return fmt.Errorf("%w: it has applied entry %d of %d", ErrCatchingUp, status.Index, target)
+			return fmt.Errorf("%w: it has applied entry %d of %d", errCatchingUp, status.Index, target)
 		}
-		if status, err = ms.checkAPIAnswers(ctx, node); err != nil {
+		if status, err = pv.checkAPIAnswers(ctx, node); err != nil {
 			return err
 		}
 	}
@@ -146,8 +167,9 @@ func (ms *membership) awaitCatchUp(ctx context.Context, node *fsmpb.Node, status
 
 // proveLeaderAddresses is proveAddresses for the leader itself. It checks that its new addresses lead to this process.
 // Only the followers can tell whether they also work from other machines (eligibility.go).
-func (ms *membership) proveLeaderAddresses(ctx context.Context, mb *lifecycle.Member, server raft.Server, node *fsmpb.Node) error {
-	own := ms.report.PeerStatus()
+func (pv *prover) proveLeaderAddresses(ctx context.Context, mb *lifecycle.Member, server raft.Server, node *fsmpb.Node) error {
+	id, cfg := pv.copies.identity.Get(), pv.copies.cfg
+	own := peers.Status{Name: id.Name, ID: id.ID, RaftAddr: cfg.RaftAddr, HTTPAddr: cfg.HTTPAddr, Boot: pv.copies.boot}
 	if err := checkDescribes(own, node); err != nil {
 		return err
 	}
@@ -155,32 +177,32 @@ func (ms *membership) proveLeaderAddresses(ctx context.Context, mb *lifecycle.Me
 	if len(mb.Configuration().Servers) == 1 {
 		return nil
 	}
-	if ms.machine.Member(node.Id).GetHttpAddr() != node.HttpAddr {
-		status, err := ms.checkAPIAnswers(ctx, node)
+	if pv.machine.Member(node.Id).GetHttpAddr() != node.HttpAddr {
+		status, err := pv.checkAPIAnswers(ctx, node)
 		if err != nil {
 			return err
 		}
 		if status.Boot != own.Boot {
-			return fmt.Errorf("%w: a copy of this node answers at %s", ErrUnproven, node.HttpAddr)
+			return fmt.Errorf("%w: a copy of this node answers at %s", errUnproven, node.HttpAddr)
 		}
 	}
 	if string(server.Address) == node.RaftAddr {
 		return nil
 	}
-	p, err := ms.locator.copies.probe(ctx, mb, server.ID, raft.ServerAddress(node.RaftAddr))
+	p, err := pv.copies.probe(ctx, mb, server.ID, raft.ServerAddress(node.RaftAddr))
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, node.RaftAddr, err)
+		return fmt.Errorf("%w: Raft at %s: %w", errUnproven, node.RaftAddr, err)
 	case p.Boot != own.Boot:
-		return fmt.Errorf("%w: a copy of this node answers at %s", ErrUnproven, node.RaftAddr)
+		return fmt.Errorf("%w: a copy of this node answers at %s", errUnproven, node.RaftAddr)
 	}
 	return nil
 }
 
 // checkRaftAnswers checks that the node at a Raft address has this id.
-func (ms *membership) checkRaftAnswers(mb *lifecycle.Member, id raft.ServerID, at raft.ServerAddress) error {
+func (pv *prover) checkRaftAnswers(mb *lifecycle.Member, id raft.ServerID, at raft.ServerAddress) error {
 	if err := mb.Transport.Identify(id, at); err != nil {
-		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
+		return fmt.Errorf("%w: Raft at %s: %w", errUnproven, at, err)
 	}
 	return nil
 }

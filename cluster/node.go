@@ -167,10 +167,9 @@ func (n *Node) createRequestParts() {
 func (n *Node) createMembershipParts(network http.RoundTripper) {
 	cfg, id, life, m := &n.cfg, n.identity, n.life, n.machine
 	own := &facts{cfg: cfg, identity: id, life: life, machine: m, lead: n.lead, firstJump: firstJump{cfg: cfg, machine: m}, started: time.Now()}
-	notices := new(notices)
 	n.addresses = new(addresses)
-	n.copies = newCopyGuard(cfg, id, life, notices)
-	n.locator = newLocator(cfg, life, n.copies)
+	n.copies = newCopyGuard(copiesConfig{Logger: cfg.Logger, RaftAddr: cfg.advertiseRaft(), HTTPAddr: cfg.HTTPAddr, URL: cfg.url}, id, life)
+	n.locator = newLocator(n.copies)
 	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout(), own.stopServingIfReplaced)}
 	n.monitor = peers.NewMonitor(peers.Config{
 		Client: n.peers.Client, View: own.peerView, URLs: own.PeerURLs, Log: cfg.Logger,
@@ -183,11 +182,11 @@ func (n *Node) createMembershipParts(network http.RoundTripper) {
 		facts: own, copies: n.copies, addresses: n.addresses, monitor: n.monitor, rule: n.rule,
 		condition: n.quotas.condition, files: &lostFiles{life: life, log: cfg.Logger},
 	}
-	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: n.monitor.URLOf}
+	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, copies: n.copies, foundAt: n.monitor.URLOf}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: n.lead, roster: n.roster, rule: n.rule, atRaft: n.proposer.atRaft.Load}
 	n.members = &membership{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
-		locator: n.locator, notices: notices, propose: n.proposer.propose, read: n.reader.read, changing: make(chan struct{}, 1),
+		prover: newProver(n.locator, m, n.peers.Client), propose: n.proposer.propose, read: n.reader.read, changing: make(chan struct{}, 1),
 	}
 	n.registrar = &registrar{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report,
@@ -296,7 +295,7 @@ func (n *Node) startRaftOn(p *parts) error {
 	}
 	n.copies.load(p.store)
 	raftTransport := transport.New(n.life.Closed, p.transport, transport.Node{
-		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.copies, n.locator, n.monitor},
+		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: n.locator.ElectionGuard(n.monitor),
 		// CommitLimit keeps the leader from announcing a commit that depends on its own unfinished write.
 		// HandleHeartbeat lets a heartbeat bypass Raft's main goroutine when that is safe.
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.LeadsNode, Raft: runningRaft.Load, SnapshotIdle: n.cfg.raftTimeout(),

@@ -10,6 +10,9 @@ import (
 // again, because nodes repeat their probes and registrations about once a second.
 const noticeTTL = 10 * time.Second
 
+// maxNoticeBytes limits the length of a notice, and of the evidence that another node sends.
+const maxNoticeBytes = 1000
+
 // notices holds short-lived warnings about members, this node included, which the status shows as Member.Problem.
 // An example is that a copy of the member is running. Each member has at most one notice.
 type notices struct {
@@ -30,7 +33,7 @@ func (n *notices) set(id, text string) {
 		n.byID = map[string]notice{}
 	}
 	maps.DeleteFunc(n.byID, func(_ string, old notice) bool { return time.Since(old.at) > noticeTTL })
-	n.byID[id] = notice{text[:min(len(text), maxReasonBytes)], time.Now()} // long texts are cut off
+	n.byID[id] = notice{text[:min(len(text), maxNoticeBytes)], time.Now()} // long texts are cut off
 }
 
 func (n *notices) clear(id string) {

@@ -54,20 +54,20 @@ func (rg *registrar) register(ctx context.Context, mb *lifecycle.Member) {
 func (rg *registrar) recorded(mb *lifecycle.Member) bool {
 	self := rg.cfg.ownRecord(rg.identity.Get())
 	server, isMember := mb.Server(self.Id)
-	return hasRecord(rg.machine, self) && isMember && string(server.Address) == self.RaftAddr
+	return rg.machine.HasRecord(self) && isMember && string(server.Address) == self.RaftAddr
 }
 
 // registerOnce is one round of register. There is nothing to ask if the record is correct, the node has heard from
 // the leader within the last second, and it is not marked as a copy (copies.Abstains returns nil). Otherwise it asks
 // the leader to record this node. A copy that the leader accepts as the member loses its mark here (markMember).
 func (rg *registrar) registerOnce(ctx context.Context, mb *lifecycle.Member) error {
-	copies := rg.copies
+	guard := rg.copies
 	switch {
-	case rg.recorded(mb) && mb.InTouch() && copies.Abstains() == nil:
+	case rg.recorded(mb) && mb.InTouch() && guard.Abstains() == nil:
 		rg.rememberOthers()
 		return nil
 	// A twin with a better claim answers at the recorded address, so this node is a copy, and must not ask.
-	case copies.yieldsToTwin(ctx, mb):
+	case guard.yieldsToTwin(ctx, mb):
 		return ErrNameInUse
 	case rg.report.Status().IsLeader:
 		err := rg.join(ctx, rg.cfg.ownRecord(rg.identity.Get()))
@@ -75,13 +75,13 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *lifecycle.Member) err
 			rg.cfg.Logger.Debug("registering this node failed", "error", err)
 			return err
 		}
-		copies.markMember(mb)
+		guard.markMember(mb)
 		return nil
 	}
 	if err := rg.askToJoin(ctx); err != nil {
 		return err
 	}
-	if isCopy := copies.Abstains() != nil; !isCopy {
+	if isCopy := guard.Abstains() != nil; !isCopy {
 		return nil
 	}
 	// This node is marked as a copy, but the leader has accepted its record, and has answered with its own index
@@ -89,7 +89,7 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *lifecycle.Member) err
 	// entries only to the process that it treats as the member.
 	index := rg.recordedAtIndex.Load()
 	if index > 0 && await.Until(ctx, lifecycle.MemberCheckEvery, func() bool { return rg.machine.Index.Load() >= index }) {
-		copies.markMember(mb)
+		guard.markMember(mb)
 	}
 	return nil
 }

@@ -222,10 +222,9 @@ func TestP9_AMemberThatAnswersAtItsAddressGetsNoOther(t *testing.T) {
 		n := s.followers(l)[0]
 		l.trans.Connect("copy", n.trans)
 		mb := l.life.Member()
-		server, _ := mb.Server(n.id)
-		found := l.locator.locate(t.Context(), mb, server, "copy")
-		if routes, _ := mb.Transport.Routes(); len(routes) > 0 || found.speaker == nil || found.speaker.at != server.Address {
-			t.Errorf("got the routes %v, and %+v", routes, found)
+		err := l.locator.locateMember(t.Context(), n.id, []string{"copy"})
+		if routes, _ := mb.Transport.Routes(); len(routes) > 0 || err != nil {
+			t.Errorf("got the routes %v, and %v", routes, err)
 		}
 	})
 }

@@ -168,7 +168,7 @@ func (rp *reporter) Ready() error {
 		// An operator who replaces nodes one by one, and waits for each to be ready, must not lose the majority.
 		return errors.New("a member without a vote yet")
 	// The node's member record is missing or outdated. A simulated node, which has no data directory, needs none.
-	case rp.identity.Dir != nil && !hasRecord(rp.machine, rp.cfg.ownRecord(rp.identity.Get())):
+	case rp.identity.Dir != nil && !rp.machine.HasRecord(rp.cfg.ownRecord(rp.identity.Get())):
 		if s.LeaderID == "" { // it can't register without a leader
 			return errors.New("no leader is known")
 		}

@@ -122,6 +122,8 @@ type Status struct {
 	RaftAddr        string       `json:"raft_addr"`
 	HTTPAddr        string       `json:"http_addr"`         // the host:port that it advertises for its API
 	ClusterID       string       `json:"cluster_id"`        // "" if it is in no cluster
+	Boot string `json:"boot"` // a random id that is new at each start
+	Index uint64 `json:"index"` // the public index of its last applied entry
 	LastContactMS   int64        `json:"last_contact_ms"`   // how long ago it heard from the leader
 	Removed         bool         `json:"removed"`           // it was removed from its cluster
 	LeaderCheck     *LeaderCheck `json:"leader_check"`      // whether it reaches the leader's addresses, or nil

@@ -292,3 +292,11 @@ func (p pendingSnapshot) Persist(sink raft.SnapshotSink) error {
 }
 
 func (p pendingSnapshot) Release() {}
+
+// HasRecord reports whether the state has a member record equal to want.
+func (m *Machine) HasRecord(want *fsmpb.Node) bool {
+	var record *fsmpb.Node
+	m.View(func(s *fsm.State) { record, _ = s.Node(want.Name) })
+	return record != nil && record.Id == want.Id && record.RaftAddr == want.RaftAddr && record.HttpAddr == want.HttpAddr &&
+		record.Voter == want.Voter && record.Version == want.Version && record.Understands == want.Understands
+}
