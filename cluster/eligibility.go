@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/copies"
 	"fencepost/cluster/internal/election"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
@@ -47,7 +48,7 @@ type eligibility struct {
 	life      *lifecycle.Phase
 	machine   *machine.Machine
 	addresses *addresses     // whether the leader refuses to record this node's addresses
-	copies    *copyGuard     // whether this node is a copy; also sends probes
+	copies    *copies.Guard  // whether this node is a copy; also sends probes
 	monitor   *peers.Monitor // whether the followers reach this node while it leads
 
 	clockProblem func() string // why this node's wall clock keeps it from starting a new cluster, or ""

@@ -18,6 +18,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/copies"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm/fsmpb"
@@ -139,7 +140,7 @@ type registrar struct {
 	machine   *machine.Machine
 	peers     peerAPI
 	report    *reporter
-	copies    *copyGuard
+	copies    *copies.Guard
 	addresses *addresses
 	join      func(context.Context, *fsmpb.Node) error // membership.Join, for when this node is the leader itself
 

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/copies"
 	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
@@ -35,9 +36,9 @@ const (
 
 // These errors refuse a change of a member's record: see Node.Join. ErrCatchingUp is also a result of Node.Ready.
 var (
-	ErrUnproven   = errUnproven
-	ErrNameInUse  = errNameInUse
-	ErrCatchingUp = errCatchingUp
+	ErrUnproven   = copies.ErrUnproven
+	ErrNameInUse  = copies.ErrNameInUse
+	ErrCatchingUp = copies.ErrCatchingUp
 )
 
 // membership handles the requests that add, update and remove members, or transfer leadership. They run on the
@@ -52,7 +53,7 @@ type membership struct {
 	report    *reporter
 	roster    *roster
 	transfers *transfers
-	prover    *prover
+	prover    *copies.Prover
 	propose   proposeFunc
 	read      func(context.Context, func(*fsm.State)) (ReadInfo, error) // a linearizable read
 	changing  chan struct{}                                             // a lock, held during a change: see lockMembership
@@ -83,7 +84,7 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 	if err := ms.awaitRecords(ctx); err != nil {
 		return err
 	}
-	if err := ms.prover.proveAddresses(ctx, node); err != nil {
+	if err := ms.prover.ProveAddresses(ctx, node); err != nil {
 		return err
 	}
 	unlock, err := ms.lockMembership(ctx)
@@ -119,7 +120,7 @@ func (ms *membership) joinNow(ctx context.Context, mb *lifecycle.Member, node *f
 	// join, was wiped again, and has since become a voter under a newer id. Its delayed first request must not remove
 	// that voter.
 	if slices.ContainsFunc(formerIDs, mb.Votes) {
-		if _, err := ms.prover.checkAPIAnswers(ctx, node); err != nil {
+		if _, err := ms.prover.CheckAPIAnswers(ctx, node); err != nil {
 			return err
 		}
 	}
@@ -170,7 +171,7 @@ func (ms *membership) predecessors(mb *lifecycle.Member, node *fsmpb.Node) (form
 // its vote, and gets its real address when it next registers.
 func (ms *membership) displace(ctx context.Context, mb *lifecycle.Member, node *fsmpb.Node, other raft.Server) error {
 	if _, isMember := mb.Server(node.Id); isMember {
-		if err := ms.prover.checkRaftAnswers(mb, raft.ServerID(node.Id), other.Address); err != nil {
+		if err := ms.prover.CheckRaftAnswers(mb, raft.ServerID(node.Id), other.Address); err != nil {
 			return err
 		}
 	} else if mb.AnswersHeartbeats(string(other.ID)) { // a new node runs no Raft yet, so it can't prove the address
@@ -258,7 +259,7 @@ func (ms *membership) promote(ctx context.Context, mb *lifecycle.Member) {
 		status, err := ms.peers.ask(ctx, ms.cfg.url(record.HttpAddr))
 		answersAsMember := err == nil && status.ID == record.Id && !status.Removed
 		caughtUp := status.Index+transport.CaughtUp >= leaderIndex
-		if !answersAsMember || !caughtUp || ms.prover.checkRaftAnswers(mb, s.ID, s.Address) != nil {
+		if !answersAsMember || !caughtUp || ms.prover.CheckRaftAnswers(mb, s.ID, s.Address) != nil {
 			continue
 		}
 		if err := awaitRaft(ctx, mb.Raft.AddVoter(s.ID, s.Address, anyConfiguration, gate.Bound)); err != nil {
@@ -277,7 +278,7 @@ type roster struct {
 	machine  *machine.Machine
 	peers    peerAPI
 	report   *reporter
-	copies   *copyGuard
+	copies   *copies.Guard
 	foundAt  func(id string) string // returns the URL at which a moved member was found, or ""
 }
 

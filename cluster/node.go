@@ -15,6 +15,7 @@ import (
 	"fencepost/cluster/feed"
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/batch"
+	"fencepost/cluster/internal/copies"
 	"fencepost/cluster/internal/election"
 	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/internal/lifecycle"
@@ -57,16 +58,16 @@ type Node struct {
 	restores                   *restores // takes and restores backups
 
 	// These parts manage membership and leadership.
-	peers     peerAPI        // asks other nodes for their status
-	monitor   *peers.Monitor // checks in the background where the other nodes can be reached
-	addresses *addresses     // whether the leader refuses this node's addresses
-	copies    *copyGuard     // keeps this node out of elections if it is a copy
-	roster    *roster        // lists the members and their health
-	transfers *transfers     // hands leadership over
-	members   *membership    // adds, updates and removes members, on the leader
-	registrar *registrar     // finds a cluster, and keeps this node's member record up to date
-	locator   *locator       // finds moved members, and chooses each member's speaker
-	rule      *eligibility   // decides whether this node may lead
+	peers     peerAPI         // asks other nodes for their status
+	monitor   *peers.Monitor  // checks in the background where the other nodes can be reached
+	addresses *addresses      // whether the leader refuses this node's addresses
+	copies    *copies.Guard   // keeps this node out of elections if it is a copy
+	roster    *roster         // lists the members and their health
+	transfers *transfers      // hands leadership over
+	members   *membership     // adds, updates and removes members, on the leader
+	registrar *registrar      // finds a cluster, and keeps this node's member record up to date
+	locator   *copies.Locator // finds moved members, and chooses each member's speaker
+	rule      *eligibility    // decides whether this node may lead
 
 	wg        sync.WaitGroup // the background goroutines
 	closeOnce func() error   // calls shutDown once
@@ -168,12 +169,12 @@ func (n *Node) createMembershipParts(network http.RoundTripper) {
 	cfg, id, life, m := &n.cfg, n.identity, n.life, n.machine
 	own := &facts{cfg: cfg, identity: id, life: life, machine: m, lead: n.lead, firstJump: firstJump{cfg: cfg, machine: m}, started: time.Now()}
 	n.addresses = new(addresses)
-	n.copies = newCopyGuard(copiesConfig{Logger: cfg.Logger, RaftAddr: cfg.advertiseRaft(), HTTPAddr: cfg.HTTPAddr, URL: cfg.url}, id, life)
-	n.locator = newLocator(n.copies)
+	n.copies = copies.NewGuard(copies.Config{Logger: cfg.Logger, RaftAddr: cfg.advertiseRaft(), HTTPAddr: cfg.HTTPAddr, URL: cfg.url}, id, life)
+	n.locator = copies.NewLocator(n.copies)
 	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout(), own.stopServingIfReplaced)}
 	n.monitor = peers.NewMonitor(peers.Config{
 		Client: n.peers.Client, View: own.peerView, URLs: own.PeerURLs, Log: cfg.Logger,
-		Probe: n.locator.probeMember, ProbeVoter: n.locator.probeVoter, Locate: n.locator.locateMember,
+		Probe: n.locator.ProbeMember, ProbeVoter: n.locator.ProbeVoter, Locate: n.locator.LocateMember,
 	})
 	n.rule = &eligibility{
 		cfg: cfg, identity: id, life: life, machine: m, addresses: n.addresses, copies: n.copies, monitor: n.monitor, clockProblem: own.clockProblem,
@@ -186,7 +187,7 @@ func (n *Node) createMembershipParts(network http.RoundTripper) {
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: n.lead, roster: n.roster, rule: n.rule, atRaft: n.proposer.atRaft.Load}
 	n.members = &membership{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
-		prover: newProver(n.locator, m, n.peers.Client), propose: n.proposer.propose, read: n.reader.read, changing: make(chan struct{}, 1),
+		prover: copies.NewProver(n.locator, m, n.peers.Client), propose: n.proposer.propose, read: n.reader.read, changing: make(chan struct{}, 1),
 	}
 	n.registrar = &registrar{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report,
@@ -293,7 +294,7 @@ func (n *Node) startRaftOn(p *parts) error {
 		r := runningRaft.Load()
 		return r != nil && r.State() == raft.Follower
 	}
-	n.copies.load(p.store)
+	n.copies.Load(p.store)
 	raftTransport := transport.New(n.life.Closed, p.transport, transport.Node{
 		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: n.locator.ElectionGuard(n.monitor),
 		// CommitLimit keeps the leader from announcing a commit that depends on its own unfinished write.
@@ -351,9 +352,9 @@ func (n *Node) startLeadingLoops(mb *lifecycle.Member) {
 
 // startMembershipLoops starts the loops that track who the members are, and at which addresses.
 func (n *Node) startMembershipLoops(mb *lifecycle.Member) {
-	n.wg.Go(func() { n.locator.forgetOutdatedLocations(n.life.Serving, mb) })
+	n.wg.Go(func() { n.locator.ForgetOutdatedLocations(n.life.Serving, mb) })
 	n.wg.Go(func() { n.roster.checkOwnMemberList(n.life.Serving, mb) })
-	n.wg.Go(func() { n.copies.watchForTwin(n.life.Serving, mb, n.peers.ShortTimeout) })
+	n.wg.Go(func() { n.copies.WatchForTwin(n.life.Serving, mb, n.peers.ShortTimeout) })
 	n.wg.Go(func() { n.stopRaftIfReplaced(n.life.Serving, mb) })
 	if n.identity.Dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.Serving, mb) })

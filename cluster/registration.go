@@ -8,6 +8,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/copies"
 	"fencepost/cluster/internal/lifecycle"
 )
 
@@ -32,7 +33,7 @@ func (rg *registrar) register(ctx context.Context, mb *lifecycle.Member) {
 		// leading.
 		if refusal.code == unprovenCode || errors.Is(err, ErrUnproven) {
 			refused = true
-			rg.addresses.noteRefusal(addressNotice(rg.cfg.HTTPAddr, rg.cfg.advertiseRaft(), err))
+			rg.addresses.noteRefusal(copies.AddressNotice(rg.cfg.HTTPAddr, rg.cfg.advertiseRaft(), err))
 		}
 		switch {
 		case errors.Is(err, ErrRemoved):
@@ -59,7 +60,7 @@ func (rg *registrar) recorded(mb *lifecycle.Member) bool {
 
 // registerOnce is one round of register. There is nothing to ask if the record is correct, the node has heard from
 // the leader within the last second, and it is not marked as a copy (copies.Abstains returns nil). Otherwise it asks
-// the leader to record this node. A copy that the leader accepts as the member loses its mark here (markMember).
+// the leader to record this node. A copy that the leader accepts as the member loses its mark here (MarkMember).
 func (rg *registrar) registerOnce(ctx context.Context, mb *lifecycle.Member) error {
 	guard := rg.copies
 	switch {
@@ -67,7 +68,7 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *lifecycle.Member) err
 		rg.rememberOthers()
 		return nil
 	// A twin with a better claim answers at the recorded address, so this node is a copy, and must not ask.
-	case guard.yieldsToTwin(ctx, mb):
+	case guard.YieldsToTwin(ctx, mb):
 		return ErrNameInUse
 	case rg.report.Status().IsLeader:
 		err := rg.join(ctx, rg.cfg.ownRecord(rg.identity.Get()))
@@ -75,7 +76,7 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *lifecycle.Member) err
 			rg.cfg.Logger.Debug("registering this node failed", "error", err)
 			return err
 		}
-		guard.markMember(mb)
+		guard.MarkMember(mb)
 		return nil
 	}
 	if err := rg.askToJoin(ctx); err != nil {
@@ -89,7 +90,7 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *lifecycle.Member) err
 	// entries only to the process that it treats as the member.
 	index := rg.recordedAtIndex.Load()
 	if index > 0 && await.Until(ctx, lifecycle.MemberCheckEvery, func() bool { return rg.machine.Index.Load() >= index }) {
-		guard.markMember(mb)
+		guard.MarkMember(mb)
 	}
 	return nil
 }

@@ -222,7 +222,7 @@ func TestP9_AMemberThatAnswersAtItsAddressGetsNoOther(t *testing.T) {
 		n := s.followers(l)[0]
 		l.trans.Connect("copy", n.trans)
 		mb := l.life.Member()
-		err := l.locator.locateMember(t.Context(), n.id, []string{"copy"})
+		err := l.locator.LocateMember(t.Context(), n.id, []string{"copy"})
 		if routes, _ := mb.Transport.Routes(); len(routes) > 0 || err != nil {
 			t.Errorf("got the routes %v, and %v", routes, err)
 		}

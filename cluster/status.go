@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fencepost/cluster/internal/clock"
+	"fencepost/cluster/internal/copies"
 	"fencepost/fsm"
 	"fencepost/internal/noroom"
 	"fencepost/internal/peers"
@@ -18,7 +19,7 @@ import (
 type reporter struct {
 	*facts
 	condition func() *Condition // the use of each limit, and the state of the permissions and TLS files
-	copies    *copyGuard
+	copies    *copies.Guard
 	addresses *addresses
 	monitor   *peers.Monitor
 	rule      *eligibility // whether this node may lead

@@ -1,4 +1,4 @@
-package cluster
+package copies
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 // known to be a copy.
 //
 // Processes are told apart by their boot id, process.Boot, which is random and new at each start. The methods below
-// belong to copyGuard, the part of a node that keeps it out of elections if it is a copy.
+// belong to Guard, the part of a node that keeps it out of elections if it is a copy.
 
 // witness holds the latest twinCheck that this node has made for each member that asked for one.
 type witness struct {
@@ -41,7 +41,7 @@ type twinCheck struct {
 // twinOf does not block. It starts a probe for the next call, and returns the twin that the previous probe found
 // for the same asking process, or nil. That twin answered between two requests of the asking process, so both ran
 // at the same time: they are not one node before and after a restart.
-func (g *copyGuard) twinOf(mb *lifecycle.Member, id raft.ServerID, from raft.ServerAddress, askedBy string) *process {
+func (g *Guard) twinOf(mb *lifecycle.Member, id raft.ServerID, from raft.ServerAddress, askedBy string) *process {
 	server, isMember := mb.Server(string(id))
 	// A process that advertises another address is no clone. The leader deals with such copies (locate.go).
 	if !isMember || from != server.Address {
@@ -66,7 +66,7 @@ func (g *copyGuard) twinOf(mb *lifecycle.Member, id raft.ServerID, from raft.Ser
 }
 
 // lookForTwin probes a member's recorded address, and stores the result for twinOf.
-func (g *copyGuard) lookForTwin(mb *lifecycle.Member, server raft.Server, askedBy string) {
+func (g *Guard) lookForTwin(mb *lifecycle.Member, server raft.Server, askedBy string) {
 	p, err := g.probe(g.life.Closed, mb, server.ID, server.Address)
 	seen := twinCheck{askedBy: askedBy, ended: time.Now()}
 	if err == nil && p.Boot != askedBy {
@@ -77,9 +77,9 @@ func (g *copyGuard) lookForTwin(mb *lifecycle.Member, server raft.Server, askedB
 	g.witness.byID[server.ID] = seen
 }
 
-// watchForTwin runs until ctx is done or the node is removed. Every MemberCheckEvery, if this node neither leads
+// WatchForTwin runs until ctx is done or the node is removed. Every MemberCheckEvery, if this node neither leads
 // nor has heard from the leader in that time, it asks all other members to look for a twin at its address.
-func (g *copyGuard) watchForTwin(ctx context.Context, mb *lifecycle.Member, timeout func() time.Duration) {
+func (g *Guard) WatchForTwin(ctx context.Context, mb *lifecycle.Member, timeout func() time.Duration) {
 	for await.Sleep(ctx, lifecycle.MemberCheckEvery) && !g.life.Removed() {
 		if mb.InTouch() {
 			continue
@@ -98,7 +98,7 @@ func (g *copyGuard) watchForTwin(ctx context.Context, mb *lifecycle.Member, time
 
 // askWitness asks member s to look for a twin. If s has found one, this node marks itself as a copy, unless it
 // has the better claim to the id.
-func (g *copyGuard) askWitness(ctx context.Context, mb *lifecycle.Member, s raft.Server) {
+func (g *Guard) askWitness(ctx context.Context, mb *lifecycle.Member, s raft.Server) {
 	answer, err := sendProbe(ctx, mb, s.ID, s.Address, probeNote{From: g.boot, FindTwin: true})
 	if err != nil || answer.Twin == nil {
 		return

@@ -1,4 +1,4 @@
-package cluster
+package copies
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 // node.json, as the field Copy.
 const copyKey = "copy"
 
-// copyGuard keeps this node out of elections once it is known to be a copy: a process that runs on a copy of a
+// Guard keeps this node out of elections once it is known to be a copy: a process that runs on a copy of a
 // member's data directory. It also sends and answers the probes by which copies are found (probes.go).
 //
 // A copy lacks the entries that the member has acknowledged since the copying, so its vote could elect a leader
@@ -29,8 +29,8 @@ const copyKey = "copy"
 //
 // Of two twins, the one that outranks the other has the better claim to the id: its log is newer, or the logs are
 // equal and only the other is known to be a copy.
-type copyGuard struct {
-	cfg      copiesConfig
+type Guard struct {
+	cfg      Config
 	identity *lifecycle.Identity
 	life     *lifecycle.Phase
 	notices  notices // short-lived warnings about members, for the status
@@ -43,26 +43,26 @@ type copyGuard struct {
 	evidence atomic.Pointer[string] // why this node is a copy; nil if it is not one
 }
 
-// copiesConfig holds the node's settings that this package needs.
-type copiesConfig struct {
+// Config holds the node's settings that this package needs.
+type Config struct {
 	Logger             hclog.Logger
 	RaftAddr, HTTPAddr string                      // the addresses that this node advertises
 	URL                func(address string) string // returns the URL of the API at a host:port
 }
 
-// newCopyGuard returns the guard of a node. Call Load before Raft starts.
-func newCopyGuard(cfg copiesConfig, id *lifecycle.Identity, life *lifecycle.Phase) *copyGuard {
-	return &copyGuard{cfg: cfg, identity: id, life: life, boot: datadir.RandomHex(8), storing: make(chan struct{}, 1)}
+// NewGuard returns the guard of a node. Call Load before Raft starts.
+func NewGuard(cfg Config, id *lifecycle.Identity, life *lifecycle.Phase) *Guard {
+	return &Guard{cfg: cfg, identity: id, life: life, boot: datadir.RandomHex(8), storing: make(chan struct{}, 1)}
 }
 
 // BootID returns this process's boot id.
-func (g *copyGuard) BootID() string { return g.boot }
+func (g *Guard) BootID() string { return g.boot }
 
 // Notice returns a recent warning about the member with this id, such as that a copy of it runs, or "".
-func (g *copyGuard) Notice(id string) string { return g.notices.get(id) }
+func (g *Guard) Notice(id string) string { return g.notices.get(id) }
 
-// load reads whether an earlier run has marked this node as a copy. It must be called before Raft starts.
-func (g *copyGuard) load(store raft.StableStore) {
+// Load reads whether an earlier run has marked this node as a copy. It must be called before Raft starts.
+func (g *Guard) Load(store raft.StableStore) {
 	why := g.identity.Get().Copy
 	if g.identity.Dir == nil {
 		stored, _ := store.Get([]byte(copyKey)) // "not found" is the only error
@@ -75,7 +75,7 @@ func (g *copyGuard) load(store raft.StableStore) {
 }
 
 // save stores the evidence that this node is a copy. "" clears it.
-func (g *copyGuard) save(mb *lifecycle.Member, why string) error {
+func (g *Guard) save(mb *lifecycle.Member, why string) error {
 	if g.identity.Dir == nil {
 		return mb.Store.Set([]byte(copyKey), []byte(why))
 	}
@@ -83,7 +83,7 @@ func (g *copyGuard) save(mb *lifecycle.Member, why string) error {
 }
 
 // Abstains returns an error that explains why this node takes no part in elections, or nil if it is not a copy.
-func (g *copyGuard) Abstains() error {
+func (g *Guard) Abstains() error {
 	why := g.evidence.Load()
 	if why == nil {
 		return nil
@@ -94,7 +94,7 @@ func (g *copyGuard) Abstains() error {
 
 // markCopy marks this node as a copy, with why as the evidence. A leader is never marked: either it has all
 // writes, or it is about to be deposed.
-func (g *copyGuard) markCopy(mb *lifecycle.Member, why string) {
+func (g *Guard) markCopy(mb *lifecycle.Member, why string) {
 	g.storing <- struct{}{}
 	defer func() { <-g.storing }()
 	if g.evidence.Load() != nil || mb.Raft.State() == raft.Leader {
@@ -107,9 +107,9 @@ func (g *copyGuard) markCopy(mb *lifecycle.Member, why string) {
 	g.cfg.Logger.Error(g.Abstains().Error())
 }
 
-// markMember clears the mark of a copy. It is called once the leader has recorded this node as the member, and
+// MarkMember clears the mark of a copy. It is called once the leader has recorded this node as the member, and
 // the node has caught up.
-func (g *copyGuard) markMember(mb *lifecycle.Member) {
+func (g *Guard) MarkMember(mb *lifecycle.Member) {
 	g.storing <- struct{}{}
 	defer func() { <-g.storing }()
 	if g.evidence.Load() == nil {
@@ -124,7 +124,7 @@ func (g *copyGuard) markMember(mb *lifecycle.Member) {
 }
 
 // self returns the description that this process gives in answer to a probe.
-func (g *copyGuard) self(mb *lifecycle.Member) process {
+func (g *Guard) self(mb *lifecycle.Member) process {
 	server, _ := mb.Server(g.identity.Get().ID)
 	return process{Boot: g.boot, Log: ownLogEnd(mb), Recorded: server.Address, Copy: g.evidence.Load() != nil}
 }
@@ -135,7 +135,7 @@ func (g *copyGuard) self(mb *lifecycle.Member) process {
 //   - Copy, if set, is the boot id of a process that the sender has found to be a copy. Why is the evidence.
 //   - FindTwin asks this node to look for a twin of the sender (clones.go).
 func (e electionGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, question []byte) ([]byte, error) {
-	g := e.copyGuard
+	g := e.Guard
 	mb := g.life.Member()
 	if mb == nil {
 		return nil, errors.New("this node is starting")
@@ -160,13 +160,13 @@ func (e electionGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, qu
 }
 
 // probe asks the process at an address to describe itself. It fails unless that process has this member id.
-func (g *copyGuard) probe(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, at raft.ServerAddress) (process, error) {
+func (g *Guard) probe(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, at raft.ServerAddress) (process, error) {
 	return sendProbe(ctx, mb, id, at, probeNote{From: g.boot})
 }
 
 // AskHasMajority asks the follower s whether it reaches a majority without its leader. It returns nil if s does not
 // answer, does not know, or is a copy.
-func (g *copyGuard) AskHasMajority(ctx context.Context, mb *lifecycle.Member, s raft.Server) *bool {
+func (g *Guard) AskHasMajority(ctx context.Context, mb *lifecycle.Member, s raft.Server) *bool {
 	follower, err := g.probe(ctx, mb, s.ID, s.Address)
 	if err != nil || follower.Copy {
 		return nil
@@ -175,7 +175,7 @@ func (g *copyGuard) AskHasMajority(ctx context.Context, mb *lifecycle.Member, s 
 }
 
 // tellCopy tells process p that it is a copy, with why as the evidence. It reports whether p now abstains.
-func (g *copyGuard) tellCopy(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, p process, why string) bool {
+func (g *Guard) tellCopy(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, p process, why string) bool {
 	if p.Copy { // p knows already
 		return true
 	}
@@ -184,9 +184,9 @@ func (g *copyGuard) tellCopy(ctx context.Context, mb *lifecycle.Member, id raft.
 	return err == nil && answer.is(p) && answer.Copy
 }
 
-// yieldsToTwin probes this node's own recorded address for a twin: another process with the same id. If there is
+// YieldsToTwin probes this node's own recorded address for a twin: another process with the same id. If there is
 // one, the process with the weaker claim to the id is marked as a copy. It reports whether that is this process.
-func (g *copyGuard) yieldsToTwin(ctx context.Context, mb *lifecycle.Member) bool {
+func (g *Guard) YieldsToTwin(ctx context.Context, mb *lifecycle.Member) bool {
 	id, recorded := raft.ServerID(g.identity.Get().ID), g.self(mb).Recorded
 	if recorded == "" {
 		return false

@@ -1,4 +1,4 @@
-package cluster
+package copies
 
 import (
 	"context"
@@ -24,10 +24,10 @@ const takeOverAfter = 10 * time.Second
 // noRoute makes the transport use a member's recorded address.
 const noRoute raft.ServerAddress = ""
 
-// forgetEvery is how often forgetOutdatedLocations runs.
+// forgetEvery is how often ForgetOutdatedLocations runs.
 const forgetEvery = 250 * time.Millisecond
 
-// locator finds members that have moved to another address, and decides which process speaks for a member when
+// Locator finds members that have moved to another address, and decides which process speaks for a member when
 // several have its id, because its data directory was copied.
 //
 // Only that process, the speaker, is sent the member's messages, and only it gets votes under the member's id. So
@@ -36,9 +36,9 @@ const forgetEvery = 250 * time.Millisecond
 //
 // A probe's answer is a process. Its field at is the address that was probed, advertised is the address that it gives
 // as its own, and Recorded is the member's address in that process's own Raft configuration.
-type locator struct {
+type Locator struct {
 	life   *lifecycle.Phase
-	copies *copyGuard
+	copies *Guard
 
 	mu       sync.Mutex                           // guards the fields below
 	speakers map[raft.ServerID]raft.ServerAddress // the address that each member's chosen speaker advertises
@@ -47,9 +47,9 @@ type locator struct {
 	ledSince time.Time                            // when mayCatchUp first saw this node lead in that term
 }
 
-// newLocator returns the locator of the node that copies guards.
-func newLocator(copies *copyGuard) *locator {
-	return &locator{life: copies.life, copies: copies, speakers: map[raft.ServerID]raft.ServerAddress{}, checking: map[raft.ServerID]bool{}}
+// NewLocator returns the locator of the node that copies guards.
+func NewLocator(copies *Guard) *Locator {
+	return &Locator{life: copies.life, copies: copies, speakers: map[raft.ServerID]raft.ServerAddress{}, checking: map[raft.ServerID]bool{}}
 }
 
 // A location is the result of probing the addresses that a member may have.
@@ -71,7 +71,7 @@ func (l location) answerAt(at raft.ServerAddress) (process, error) {
 // locate finds the speaker for member s, and routes the member's messages to it. It probes the member's recorded
 // address, its current route, and the addresses in hints. If several processes answer, it chooses the one with
 // the newest log, or the first among equals, and tells the others that they are copies.
-func (lo *locator) locate(ctx context.Context, mb *lifecycle.Member, s raft.Server, hints ...raft.ServerAddress) location {
+func (lo *Locator) locate(ctx context.Context, mb *lifecycle.Member, s raft.Server, hints ...raft.ServerAddress) location {
 	routes, _ := mb.Transport.Routes()
 	known := knowledgeOf(mb, s.ID)
 	found := lo.probeAll(ctx, mb, s.ID, append([]raft.ServerAddress{s.Address, routes[s.ID]}, hints...))
@@ -107,7 +107,7 @@ func (lo *locator) locate(ctx context.Context, mb *lifecycle.Member, s raft.Serv
 }
 
 // probeAll probes the addresses concurrently, skipping empty and repeated ones. It chooses no speaker.
-func (lo *locator) probeAll(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, addresses []raft.ServerAddress) location {
+func (lo *Locator) probeAll(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, addresses []raft.ServerAddress) location {
 	answers, errs := make([]process, len(addresses)), make([]error, len(addresses))
 	skipped := func(i int) bool { return addresses[i] == "" || slices.Contains(addresses[:i], addresses[i]) }
 	var wg sync.WaitGroup
@@ -171,7 +171,7 @@ func (k knowledge) whyOutdated(p process) string {
 //
 // If the entries already go to the copy (alreadyRouted), they may continue to. Otherwise this node must have led for
 // takeOverAfter, and the member must have answered no append for as long.
-func (lo *locator) mayCatchUp(mb *lifecycle.Member, id raft.ServerID, alreadyRouted bool) bool {
+func (lo *Locator) mayCatchUp(mb *lifecycle.Member, id raft.ServerID, alreadyRouted bool) bool {
 	term := mb.Raft.CurrentTerm()
 	if !mb.Leads(term) {
 		return false
@@ -187,7 +187,7 @@ func (lo *locator) mayCatchUp(mb *lifecycle.Member, id raft.ServerID, alreadyRou
 
 // choose makes p the speaker for member s. It sets a route to p, or clears the route if p is at the recorded
 // address.
-func (lo *locator) choose(mb *lifecycle.Member, s raft.Server, p process, formerRoute raft.ServerAddress) {
+func (lo *Locator) choose(mb *lifecycle.Member, s raft.Server, p process, formerRoute raft.ServerAddress) {
 	route := p.at
 	if route == s.Address {
 		route = noRoute
@@ -201,10 +201,10 @@ func (lo *locator) choose(mb *lifecycle.Member, s raft.Server, p process, former
 	lo.speakers[s.ID] = p.advertised
 }
 
-// forgetOutdatedLocations runs until ctx is done, and drops the routes of former members. While a leader is known, it
+// ForgetOutdatedLocations runs until ctx is done, and drops the routes of former members. While a leader is known, it
 // also forgets the chosen speakers. So in the next election, a candidate at a new address is checked again: the real
 // member may have come back by then.
-func (lo *locator) forgetOutdatedLocations(ctx context.Context, mb *lifecycle.Member) {
+func (lo *Locator) ForgetOutdatedLocations(ctx context.Context, mb *lifecycle.Member) {
 	for await.Sleep(ctx, forgetEvery) {
 		routes, _ := mb.Transport.Routes()
 		for id := range routes {
@@ -225,7 +225,7 @@ func (lo *locator) forgetOutdatedLocations(ctx context.Context, mb *lifecycle.Me
 //
 // A candidate that is neither at its recorded address nor the known speaker is located first, in the background.
 // Only one such check runs for each member at a time.
-func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, done func(error)) {
+func (lo *Locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, done func(error)) {
 	mb := lo.life.Member()
 	if mb == nil {
 		done(errors.New("this node is starting"))
@@ -258,13 +258,13 @@ func (lo *locator) CheckCandidate(id raft.ServerID, from raft.ServerAddress, don
 // electionGuard combines the checks that the transport makes in an election: whether this node is a copy, and
 // whether a candidate speaks for its member.
 type electionGuard struct {
-	*copyGuard
-	*locator
+	*Guard
+	*Locator
 	monitor *peers.Monitor // tells whether this follower reaches a majority without its leader, for the answers to probes
 }
 
 // ElectionGuard returns the checks that the transport makes in elections, and its answers to probes.
-func (lo *locator) ElectionGuard(monitor *peers.Monitor) transport.Identity {
+func (lo *Locator) ElectionGuard(monitor *peers.Monitor) transport.Identity {
 	return electionGuard{lo.copies, lo, monitor}
 }
 

@@ -1,4 +1,4 @@
-package cluster
+package copies
 
 import (
 	"cmp"
@@ -11,16 +11,16 @@ import (
 
 // This file has the functions by which the peer monitor (internal/peers) probes members, and searches for them.
 
-// probeMember returns nil if a process with this member id answers at the Raft address. It implements
+// ProbeMember returns nil if a process with this member id answers at the Raft address. It implements
 // peers.Config.Probe.
-func (lo *locator) probeMember(ctx context.Context, id, address string) error {
+func (lo *Locator) ProbeMember(ctx context.Context, id, address string) error {
 	_, err := lo.copies.probe(ctx, lo.life.Member(), raft.ServerID(id), raft.ServerAddress(address))
 	return err
 }
 
-// probeVoter is like probeMember, but also fails if the process is a copy, which does not vote. It implements
+// ProbeVoter is like ProbeMember, but also fails if the process is a copy, which does not vote. It implements
 // peers.Config.ProbeVoter.
-func (lo *locator) probeVoter(ctx context.Context, id, address string) error {
+func (lo *Locator) ProbeVoter(ctx context.Context, id, address string) error {
 	p, err := lo.copies.probe(ctx, lo.life.Member(), raft.ServerID(id), raft.ServerAddress(address))
 	if err == nil && p.Copy {
 		return errors.New("it is a copy")
@@ -28,13 +28,13 @@ func (lo *locator) probeVoter(ctx context.Context, id, address string) error {
 	return err
 }
 
-// locateMember searches for a member that may have moved, and sets a route to it. advertised has the Raft addresses
+// LocateMember searches for a member that may have moved, and sets a route to it. advertised has the Raft addresses
 // that the monitor has read in the PeerStatus of nodes with this id. It returns an error if it finds no process that
 // may speak for the member. It implements peers.Config.Locate.
 //
 // Recording a new address takes a leader, and electing a leader takes the right addresses. Routes break that
 // circle, by telling the transport where the members are until the addresses are recorded.
-func (lo *locator) locateMember(ctx context.Context, id string, advertised []string) error {
+func (lo *Locator) LocateMember(ctx context.Context, id string, advertised []string) error {
 	mb := lo.life.Member()
 	server, isMember := mb.Server(id)
 	if !isMember {

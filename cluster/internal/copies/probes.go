@@ -1,4 +1,4 @@
-package cluster
+package copies
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 )
 
 // A probe is a message to a Raft address that asks the process there to describe itself. Nodes use probes to find
-// members that have moved, and to tell a member from copies of it (locate.go, copies.go, clones.go).
+// members that have moved, and to tell a member from copies of it (locate.go, guard.go, clones.go).
 
 // logEnd identifies the last entry of a log.
 type logEnd struct {
