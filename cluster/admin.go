@@ -16,11 +16,6 @@ import (
 //
 // In each command, the field Request has the idempotency key, and is nil if there is none.
 
-// maintenanceRequests is a last reserve of remembered requests, which only an admin's maintenance may use. It comes on
-// top of Config.MaxRequests and Config.ReservedRequests. So maintenance works on a full cluster, and its retries still
-// get the first outcome (P11).
-const maintenanceRequests = 10_000
-
 // DeletePrefix proposes one step of a deletion by prefix, which deletes a limited number of keys. Deleting frees
 // space, so the quotas on data and memory don't apply.
 func (n *Node) DeletePrefix(ctx context.Context, received time.Time, c *fsmpb.DeletePrefix) (reply Reply[*fsmpb.Outcome], err error) {
@@ -28,7 +23,7 @@ func (n *Node) DeletePrefix(ctx context.Context, received time.Time, c *fsmpb.De
 	if err := n.proposer.mayPropose(command); err != nil {
 		return reply, err
 	}
-	if err := n.checkMaintenanceRoom(c.Principal, c.Request); err != nil {
+	if err := n.quotas.checkMaintenanceRoom(c.Principal, c.Request); err != nil {
 		return reply, err
 	}
 	if err := n.checkOwnersAreKept(ctx); err != nil {
@@ -52,7 +47,7 @@ func (n *Node) checkOwnersAreKept(ctx context.Context) error {
 
 // Unblock proposes to free lease names that are blocked by leases from before a restore or recovery.
 func (n *Node) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock) (reply Reply[*fsmpb.Outcome], err error) {
-	if err := n.checkMaintenanceRoom(c.Principal, c.Request); err != nil {
+	if err := n.quotas.checkMaintenanceRoom(c.Principal, c.Request); err != nil {
 		return reply, err
 	}
 	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}})
@@ -61,27 +56,10 @@ func (n *Node) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock
 // RecordBackup records that a client has just stored a complete backup. It sets the command's time from the wall
 // clock.
 func (n *Node) RecordBackup(ctx context.Context, received time.Time, c *fsmpb.BackupSaved) (reply Reply[*fsmpb.Outcome], err error) {
-	n.machine.View(func(s *fsm.State) {
-		// Refuse a new request with an idempotency key if even Config.ReservedRequests is used up. A caller need not
-		// be an admin to record a backup, so this request must not use maintenanceRequests.
-		if c.Request != nil && n.quotas.reserveFull(s, c.Principal) && !s.Remembers(c.Principal, c.Request) {
-			err = n.quotas.requestsFull(s, c.Principal, c.Request)
-		}
-	})
-	if err != nil {
+	// A caller need not be an admin to record a backup, so this request must not use the room for maintenance.
+	if err := n.quotas.checkReserve(c.Principal, c.Request); err != nil {
 		return reply, err
 	}
 	c.UnixMs = uint64(max(0, n.cfg.WallClock().UnixMilli()))
 	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: c}})
-}
-
-// checkMaintenanceRoom refuses an admin's new request if the state has no capacity left to remember its outcome.
-func (n *Node) checkMaintenanceRoom(principal string, id *fsmpb.Request) (err error) {
-	n.machine.View(func(s *fsm.State) {
-		full := s.Counts().Requests >= n.cfg.MaxRequests+n.cfg.ReservedRequests+maintenanceRequests
-		if full && id != nil && !s.Remembers(principal, id) {
-			err = n.quotas.requestsFull(s, principal, id)
-		}
-	})
-	return err
 }

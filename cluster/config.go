@@ -57,21 +57,10 @@ type Config struct {
 	RPC         time.Duration // timeout of one Raft dial or exchange; raised to Election if that is longer
 	DiskBound   time.Duration // the process exits if a write to the log takes longer than this
 
-	// MemoryUse returns how many bytes of memory the node's data takes, and how many it may take. A limit of 0 means
-	// no limit.
-	MemoryUse func() (used, limit uint64)
-	// MeasureMemory updates what MemoryUse returns, which is expensive. It is nil if MemoryUse is always current.
-	MeasureMemory func()
+	Limits // on the size of the state, such as MaxLeases
 
-	MaxInFlightBytes int64  // total size of the commands that the leader has accepted, and Raft has not yet answered
-	MaxLeases        int    // leases in the state, including ended ones that it still keeps
-	MaxDataBytes     uint64 // total size of the stored keys and values
-	MaxRequests      int    // remembered requests
-	ReservedRequests int    // remembered requests beyond MaxRequests, for deletes and releases, which free capacity
-	MaxWatchers      int    // watches open on this node at a time
-	WatchHistory     int    // events kept for watchers; renewals are counted separately, with the same limit
-	MaxQueue         int    // waiters for one lease
-	MaxWaiters       int    // waiters for all leases together
+	MaxInFlightBytes int64 // total size of the commands that the leader has accepted, and Raft has not yet answered
+	WatchHistory     int   // events kept for watchers; renewals are counted separately, with the same limit
 
 	MaxHistoryBytes uint64 // disk space for the history of past holders and refused writes; 0 turns it off
 
@@ -114,16 +103,8 @@ func DefaultConfig() Config {
 		RPC:              2 * time.Second,
 		DiskBound:        5 * time.Second,
 		Permissions:      func() string { return "" },
-		MemoryUse:        func() (uint64, uint64) { return 0, 0 },
 		MaxInFlightBytes: 16 << 20,
-		MaxLeases:        2_000_000,
-		MaxDataBytes:     2 << 30,
-		MaxRequests:      1_000_000,
-		ReservedRequests: 100_000,
-		MaxQueue:         10_000,
-		MaxWaiters:       100_000,
 		WaiterGrace:      2 * time.Second,
-		MaxWatchers:      10_000,
 		WatchHistory:     65_536,
 		MaxHistoryBytes:  256 << 20,
 		SnapshotEntries:  500_000,
@@ -134,6 +115,16 @@ func DefaultConfig() Config {
 		WallClock:        time.Now,
 		Version:          "dev",
 		Logger:           hclog.NewNullLogger(),
+		Limits: Limits{
+			MemoryUse:        func() (uint64, uint64) { return 0, 0 },
+			MaxLeases:        2_000_000,
+			MaxDataBytes:     2 << 30,
+			MaxRequests:      1_000_000,
+			ReservedRequests: 100_000,
+			MaxWatchers:      10_000,
+			MaxQueue:         10_000,
+			MaxWaiters:       100_000,
+		},
 	}
 }
 

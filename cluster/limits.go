@@ -1,19 +1,14 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
-	"strings"
 	"time"
 
-	"fencepost/cluster/backup"
-	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
 )
 
 // This file describes a node's limits and their use, for errors, the status and metrics. quota.go enforces the
-// limits, with the type quotas. This file also reports the state of the files that a node reloads while it runs: its
-// permissions and its TLS certificates.
+// limits, with the type quotas.
 
 // A Limit is something that a node can run out of.
 type Limit struct {
@@ -157,81 +152,4 @@ func (q *quotas) usages() (list []Usage) {
 	})
 	addCount(limitWatchers, q.machine.Feed.Watchers(), q.cfg.MaxWatchers, "")
 	return list
-}
-
-// maxReasonBytes limits the length of a reason in the status. A rejected file, for example, can have an error in
-// every line.
-const maxReasonBytes = 1000
-
-// A Condition is what a node reports about its limits and its files.
-type Condition struct {
-	Limits []Usage        `json:"limits"`
-	Files  []ReloadedFile `json:"files,omitempty"`
-	Room   Room           `json:"room"`
-	// Problems are human-readable warnings: a full disk, certificates that are about to expire, or a wrong clock.
-	Problems []string `json:"problems,omitempty"`
-}
-
-// A ReloadedFile is a file, or a set of TLS files, that a node reloads while it runs.
-type ReloadedFile struct {
-	Use      string `json:"use"`                // what the file is for: "permissions", "http" or "raft"
-	Rejected string `json:"rejected,omitempty"` // why the node can't load the file on disk; "" if it has loaded it
-	// Digest is a hash of the TLS files in use, by which 'fencepost init push' sees whether the node has loaded new
-	// ones.
-	Digest string `json:"digest,omitempty"`
-}
-
-// Room has the figures, in bytes, by which the leader decides whether a backup fits on a node (restoreroom.go).
-type Room struct {
-	MemoryUsed   uint64  `json:"memory_used"`  // excludes the keys of an unfinished restore
-	MemoryLimit  uint64  `json:"memory_limit"` // how much memory the data may take; 0 means no limit
-	MaxDataBytes uint64  `json:"max_data_bytes"`
-	DiskFree     *uint64 `json:"disk_free,omitempty"` // nil if unknown
-}
-
-func (q *quotas) condition() *Condition {
-	return &Condition{Limits: q.usages(), Files: q.cfg.reloadedFiles(), Room: q.room()}
-}
-
-// reloadedFiles returns the state of the permissions file and of the certificates, with each reason shortened to
-// one line.
-func (c *Config) reloadedFiles() (list []ReloadedFile) {
-	add := func(use, digest string, err error) {
-		reason := ""
-		if err != nil {
-			reason = strings.Join(strings.Fields(err.Error()), " ")
-		}
-		if len(reason) > maxReasonBytes {
-			reason = reason[:maxReasonBytes] + "…"
-		}
-		list = append(list, ReloadedFile{use, strings.ToValidUTF8(reason, "?"), digest})
-	}
-	if c.PermissionsRejected != nil {
-		add("permissions", "", c.PermissionsRejected()) // it has no digest here
-	}
-	for _, cert := range c.certificates() {
-		add(cert.Use, cert.Digest(), cert.Rejected())
-	}
-	return list
-}
-
-func (q *quotas) room() Room {
-	r := Room{DiskFree: q.diskFreeBytes.Load()}
-	q.machine.View(func(s *fsm.State) {
-		r.MaxDataBytes = q.cfg.MaxDataBytes
-		r.MemoryUsed, r.MemoryLimit = q.memoryUse(s)
-		// Subtract the keys of an unfinished restore, which the next restore discards, but don't go below 0.
-		r.MemoryUsed -= min(r.MemoryUsed, s.StagedBytes())
-	})
-	return r
-}
-
-// watchDiskSpace measures the free space in dir every second until ctx is done. It runs in the background, so
-// that a hung disk does not block the status.
-func (q *quotas) watchDiskSpace(ctx context.Context, dir string) {
-	for running := true; running; running = await.Sleep(ctx, time.Second) {
-		if free, known := backup.DiskFree(dir); known {
-			q.diskFreeBytes.Store(&free)
-		}
-	}
 }

@@ -207,9 +207,9 @@ func TestP15_ARestoreThatDoesNotFitIsRefused(t *testing.T) {
 			flag, _ := strconv.ParseUint(advice[1], 10, 64)
 			memory[n.cfg.Name].limit.Store(flag << 20 / 4 * 3)
 		}
-		f.quotas.diskFreeBytes.Store(new(uint64(100 << 20)))
+		f.quotas.noteDiskFree(new(uint64(100 << 20)))
 		refused(f, "137 MiB free on the disk of its --data-dir")
-		f.quotas.diskFreeBytes.Store(nil)
+		f.quotas.noteDiskFree(nil)
 		f.setLimits(func(c *Config) { c.MaxDataBytes = 1000 })
 		refused(f, "--max-data-bytes 500067")
 		f.crash() // a member that is down prevents nothing

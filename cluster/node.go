@@ -128,10 +128,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	n.createRequestParts()
 	n.createMembershipParts(network)
-	n.restores = &restores{
-		cfg: &n.cfg, identity: n.identity, life: n.life, machine: n.machine, lead: n.lead, propose: n.proposer.propose, room: n.quotas.room, askPeer: n.peers.ask,
-		backups: make(chan struct{}, backupsAtOnce),
-	}
+	n.restores = newRestores(restoreConfig{Logger: n.cfg.Logger, WallClock: n.cfg.WallClock}, n.identity, n.life, n.machine, n.quotas, restoringLeader{n.proposer, n.peers})
 	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages), n.machine.LeaseTimes)
 	return n
 }
@@ -161,7 +158,7 @@ func (n *Node) createRequestParts() {
 	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.passToRaft, &p.inFlightBytes, p.appendGap)
 	n.reader = &reader{life: life, machine: m, lead: lead, timeout: cfg.peerTimeout()}
 	n.mirrors = mirror.NewSource(m, mirror.PieceItems)
-	n.quotas = &quotas{cfg: cfg, machine: m}
+	n.quotas = newQuotas(&cfg.Limits, m)
 }
 
 // createMembershipParts creates the parts that manage membership and leadership, and the reporter.
@@ -181,7 +178,7 @@ func (n *Node) createMembershipParts(network http.RoundTripper) {
 	}
 	n.report = &reporter{
 		facts: own, copies: n.copies, addresses: n.addresses, monitor: n.monitor, rule: n.rule,
-		condition: n.quotas.condition, files: &lostFiles{life: life, log: cfg.Logger},
+		quotas: n.quotas, files: &lostFiles{life: life, log: cfg.Logger},
 	}
 	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, copies: n.copies, foundAt: n.monitor.URLOf}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: n.lead, roster: n.roster, rule: n.rule, atRaft: n.proposer.atRaft.Load}

@@ -13,13 +13,30 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
+// Limits holds the settings that limit the size of the state.
+type Limits struct {
+	// MemoryUse returns how many bytes of memory the node's data takes, and how many it may take. A limit of 0 means
+	// no limit.
+	MemoryUse func() (used, limit uint64)
+	// MeasureMemory updates what MemoryUse returns, which is expensive. It is nil if MemoryUse is always current.
+	MeasureMemory func()
+
+	MaxLeases        int    // leases in the state, including ended ones that it still keeps
+	MaxDataBytes     uint64 // total size of the stored keys and values
+	MaxRequests      int    // remembered requests
+	ReservedRequests int    // remembered requests beyond MaxRequests, for deletes and releases, which free capacity
+	MaxWatchers      int    // watches open on this node at a time
+	MaxQueue         int    // waiters for one lease
+	MaxWaiters       int    // waiters for all leases together
+}
+
 // quotas enforces the limits on the size of the state: memory, stored data, leases, waiters and remembered
 // requests. Its methods whose names end in Full return nil or false while there is capacity left.
 //
 // A QuotaError's fields are what has run out, the limit, and the limit's name. A command's field Request has its
 // idempotency key, and is nil if there is none.
 type quotas struct {
-	cfg     *Config
+	cfg     *Limits
 	machine *machine.Machine
 
 	memory        memoryBaseline
@@ -28,12 +45,17 @@ type quotas struct {
 	diskFreeBytes atomic.Pointer[uint64]       // nil if unknown
 }
 
+// newQuotas returns the quotas of a node with this state.
+func newQuotas(limits *Limits, state *machine.Machine) *quotas {
+	return &quotas{cfg: limits, machine: state}
+}
+
 // checkQuota refuses a command that would make the state larger than this node's flags allow. The leader checks
 // this before it proposes the command. In the state machine, the check would make replicas with different flags
 // diverge.
 //
 // A retry of a remembered request is never refused. Deletes and releases free capacity, so they may use a reserve
-// of remembered requests (Config.ReservedRequests). When memory runs short, values are refused first, and
+// of remembered requests (Limits.ReservedRequests). When memory runs short, values are refused first, and
 // acquisitions later. One principal gets at most half of all leases and remembered requests.
 func (q *quotas) checkQuota(c *fsmpb.Command) (refused error) {
 	q.machine.View(func(s *fsm.State) {
@@ -155,6 +177,40 @@ func (q *quotas) reserveFull(s *fsm.State, principal string) bool {
 	return s.Counts().Requests >= limit || s.UseOf(principal).Requests > limit/2
 }
 
+// checkReserve refuses a new request with an idempotency key if even Limits.ReservedRequests is used up.
+func (q *quotas) checkReserve(principal string, id *fsmpb.Request) (err error) {
+	q.machine.View(func(s *fsm.State) {
+		if id != nil && q.reserveFull(s, principal) && !s.Remembers(principal, id) {
+			err = q.requestsFull(s, principal, id)
+		}
+	})
+	return err
+}
+
+// maintenanceRequests is a last reserve of remembered requests, which only an admin's maintenance may use. It comes on
+// top of Limits.MaxRequests and Limits.ReservedRequests. So maintenance works on a full cluster, and its retries still
+// get the first outcome (P11).
+const maintenanceRequests = 10_000
+
+// checkMaintenanceRoom refuses an admin's new request if the state has no capacity left to remember its outcome.
+func (q *quotas) checkMaintenanceRoom(principal string, id *fsmpb.Request) (err error) {
+	q.machine.View(func(s *fsm.State) {
+		full := s.Counts().Requests >= q.cfg.MaxRequests+q.cfg.ReservedRequests+maintenanceRequests
+		if full && id != nil && !s.Remembers(principal, id) {
+			err = q.requestsFull(s, principal, id)
+		}
+	})
+	return err
+}
+
+// checkRestoreRequest refuses a restore that has an idempotency key, id, if no more requests can be remembered.
+func (q *quotas) checkRestoreRequest(counts fsm.Counts, id *fsmpb.Request) error {
+	if id != nil && counts.Requests >= q.cfg.MaxRequests {
+		return &QuotaError{"requests", uint64(q.cfg.MaxRequests), limitRequests}
+	}
+	return nil
+}
+
 // queueFull refuses an acquisition that would have to wait, if its lease's queue is full or there are too many
 // waiters in total.
 func (q *quotas) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error {
@@ -200,11 +256,11 @@ func opBytes(op *fsmpb.WriteOp) uint64 {
 	return uint64(len(op.Key) + len(op.Value) + len(op.ContentType))
 }
 
-// valueMemory returns the memory use from which values are refused, given the limit from Config.MemoryUse. The
+// valueMemory returns the memory use from which values are refused, given the limit from Limits.MemoryUse. The
 // rest is kept for leases. That limit is 75% of --memory-limit, so the result is 60% of the flag.
 func valueMemory(limit uint64) uint64 { return limit / 5 * 4 }
 
-// memoryFlagFor returns the value of --memory-limit at which Config.MemoryUse reports this limit: 4/3 of it, rounded
+// memoryFlagFor returns the value of --memory-limit at which Limits.MemoryUse reports this limit: 4/3 of it, rounded
 // up.
 func memoryFlagFor(limit uint64) uint64 { return (limit + 2) / 3 * 4 }
 
@@ -220,7 +276,7 @@ type memoryBaseline struct {
 // keyBytes returns the size of the stored keys and values, including those staged by a restore in progress.
 func keyBytes(s *fsm.State) uint64 { return s.Counts().DataBytes + s.StagedBytes() }
 
-// memoryUse returns Config.MemoryUse, corrected for the keys that were written or deleted since the measurement.
+// memoryUse returns Limits.MemoryUse, corrected for the keys that were written or deleted since the measurement.
 // Go measures live memory only when it collects garbage, which can be two minutes ago. A limit of 0 means no
 // limit.
 func (q *quotas) memoryUse(s *fsm.State) (used, limit uint64) {

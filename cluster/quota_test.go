@@ -108,7 +108,7 @@ func TestQuota(t *testing.T) {
 	if err := write(put); err != nil {
 		t.Fatal(err)
 	}
-	n.machine.ViewExclusive(func(s *fsm.State) { n.cfg.MaxDataBytes = s.Counts().DataBytes + opBytes(put) }) // no room for the name of the lease
+	n.machine.ViewExclusive(func(s *fsm.State) { n.cfg.MaxDataBytes = s.Counts().DataBytes + uint64(len(put.Key)+len(put.Value)) }) // no room for the name of the lease
 	if _, ok := write(put).(*QuotaError); !ok {
 		t.Fatal("a put above the quota went through")
 	}

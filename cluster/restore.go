@@ -8,11 +8,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
 	"fencepost/cluster/backup"
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
@@ -74,17 +76,37 @@ type Restored struct {
 
 // restores takes backups of the stored keys, and restores them.
 type restores struct {
-	cfg       *Config
-	identity  *lifecycle.Identity
-	life      *lifecycle.Phase
-	machine   *machine.Machine
-	lead      *leadership
-	propose   proposeFunc
-	room      func() Room // this node's free memory, quota and disk space
-	askPeer   func(ctx context.Context, url string) (PeerStatus, error)
-	diskFree  backup.FreeSpace // nil means to ask the file system
+	cfg      restoreConfig
+	identity *lifecycle.Identity
+	life     *lifecycle.Phase
+	machine  *machine.Machine
+	quotas   *quotas
+	leader   restoreLeader
+
 	restoring oneRestore
 	backups   chan struct{} // a semaphore, with one element for each backup that is being written
+}
+
+// restoreConfig holds the node's settings that this package needs.
+type restoreConfig struct {
+	Logger    hclog.Logger
+	WallClock func() time.Time
+	DiskFree  backup.FreeSpace // nil means to ask the file system
+}
+
+// restoreLeader is what a restore needs of the node as leader.
+type restoreLeader interface {
+	// IsReady reports whether the node leads, and has applied all entries of earlier terms.
+	IsReady() bool
+	// Propose takes a command through the log, and returns its outcome and the index of its entry. It modifies c.
+	Propose(ctx context.Context, c *fsmpb.Command) (outcome *fsmpb.Outcome, index uint64, err error)
+	// AskRoom asks another member for its Room. It returns nil, nil if a different node answers.
+	AskRoom(ctx context.Context, member *fsmpb.Node) (*Room, error)
+}
+
+// newRestores returns the part of a node that takes and restores its backups.
+func newRestores(cfg restoreConfig, id *lifecycle.Identity, life *lifecycle.Phase, state *machine.Machine, quotas *quotas, leader restoreLeader) *restores {
+	return &restores{cfg: cfg, identity: id, life: life, machine: state, quotas: quotas, leader: leader, backups: make(chan struct{}, backupsAtOnce)}
 }
 
 // Restore replaces all stored keys with those of a verified backup. It is called on the leader. After any error
@@ -94,10 +116,6 @@ type restores struct {
 // before, by this cluster or by the backup's (P1, P5). The jump's target depends on the wall clock, the backup's
 // index and o.Above. All leases end. Nobody can acquire one of them until its former holders' TTL and grace would
 // have passed.
-func (n *Node) Restore(ctx context.Context, spool *backup.Spool, o RestoreOptions) (Restored, error) {
-	return n.restores.Restore(ctx, spool, o)
-}
-
 func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreOptions) (Restored, error) {
 	end, err := rs.restoring.begin(ctx, rs.life.Closed, o.Request)
 	if err != nil {
@@ -123,19 +141,19 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 		SinceMs: fsm.SinceJumpEpochMS(rs.cfg.WallClock().UnixMilli()), Above: o.Above, Request: o.Request,
 	}
 	rs.machine.View(func(s *fsm.State) { c.Base = s.Base() }) // the offset of public indexes before the jump
-	r, err := rs.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
-	if errors.Is(err, ErrOutcomeUnknown) {
+	outcome, index, err := rs.leader.Propose(ctx, &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
+	if errors.Is(err, lifecycle.ErrOutcomeUnknown) {
 		rs.cfg.Logger.Warn("restore outcome unknown", "staging", stagingID, "error", err)
 		return result, err
 	}
 	if err == nil {
-		err = commitError(r.Outcome)
+		err = commitError(outcome)
 	}
 	if err != nil {
 		rs.cfg.Logger.Warn("restore refused: nothing was replaced", "staging", stagingID, "error", err)
 		return result, err
 	}
-	result.Index = min(r.Index, r.Outcome.Index) // the outcome's index is lower if an earlier attempt did the restore
+	result.Index = min(index, outcome.Index) // the outcome's index is lower if an earlier attempt did the restore
 	rs.cfg.Logger.Info("restored a backup", "staging", stagingID, "floor", result.Index, "took", time.Since(began))
 	return result, nil
 }
@@ -145,8 +163,8 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 // its index.
 func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *RestoreOptions, result *Restored) error {
 	mb := rs.life.Member()
-	if mb == nil || rs.lead.clockReading.Load() == nil || rs.lead.ready.term() == 0 { // not a ready leader
-		return ErrNoLeader
+	if mb == nil || !rs.leader.IsReady() {
+		return lifecycle.ErrNoLeader
 	}
 	header := spool.Backup.Header
 	var decided *fsmpb.Outcome
@@ -165,13 +183,13 @@ func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *Rest
 	// it since, so there is neither an outcome to repeat nor a file to restore. ErrOverloaded tells the client that
 	// it may retry, with a new upload.
 	if !spool.Kept() {
-		return fmt.Errorf("%w: %w: its key was known, and is no more", ErrBrokenOff, ErrOverloaded)
+		return fmt.Errorf("%w: %w: its key was known, and is no more", ErrBrokenOff, gate.ErrOverloaded)
 	}
 	if header.ClusterId != rs.identity.Get().ClusterID && !o.Force {
 		return fmt.Errorf("%w, %s, and this is %s", ErrForeignBackup, header.ClusterId, rs.identity.Get().ClusterID)
 	}
-	if o.Request != nil && counts.Requests >= rs.cfg.MaxRequests {
-		return &QuotaError{"requests", uint64(rs.cfg.MaxRequests), limitRequests}
+	if err := rs.quotas.checkRestoreRequest(counts, o.Request); err != nil {
+		return err
 	}
 	if jumpError != nil {
 		return jumpError
@@ -216,16 +234,16 @@ func (rs *restores) stage(ctx context.Context, id string, spool *backup.Spool) e
 // ErrOutcomeUnknown: whether or not the entry is applied, clients see no change.
 func (rs *restores) stageStep(ctx context.Context, c *fsmpb.Command) error {
 	for tries := 1; ; tries++ {
-		r, err := rs.propose(ctx, time.Now(), proto.CloneOf(c)) // a clone, because propose modifies the command
+		outcome, _, err := rs.leader.Propose(ctx, proto.CloneOf(c)) // a clone, because Propose modifies the command
 		switch {
-		case errors.Is(err, ErrOverloaded) && tries < chunkAttempts && await.Sleep(ctx, 10*time.Millisecond):
+		case errors.Is(err, gate.ErrOverloaded) && tries < chunkAttempts && await.Sleep(ctx, 10*time.Millisecond):
 			continue
-		case errors.Is(err, ErrOutcomeUnknown): // reported as ErrNoLeader, which the client may retry
-			return fmt.Errorf("%w: %w: %v", ErrBrokenOff, ErrNoLeader, err)
+		case errors.Is(err, lifecycle.ErrOutcomeUnknown): // reported as ErrNoLeader, which the client may retry
+			return fmt.Errorf("%w: %w: %v", ErrBrokenOff, lifecycle.ErrNoLeader, err)
 		case err != nil:
 			return fmt.Errorf("%w: %w", ErrBrokenOff, err)
-		case r.Outcome.Code != fsmpb.Code_CODE_OK: // another leader's restore has replaced this staging
-			return fmt.Errorf("%w: %w: the staging was refused: %s %s", ErrBrokenOff, ErrRestoreRunning, r.Outcome.Code, r.Outcome.Field)
+		case outcome.Code != fsmpb.Code_CODE_OK: // another leader's restore has replaced this staging
+			return fmt.Errorf("%w: %w: the staging was refused: %s %s", ErrBrokenOff, ErrRestoreRunning, outcome.Code, outcome.Field)
 		}
 		return nil
 	}
@@ -260,11 +278,9 @@ var ErrTooManyBackups = errors.New("too many backups are being written by this n
 // Any node can take a backup, and Node.Ready tells whether this one is close to the leader's state. The error is
 // ErrTooManyBackups, ErrShuttingDown or ErrNoLeader. The last means that the node has no cluster yet, or that a
 // recovery has replaced its cluster.
-func (n *Node) Backup() (*backup.Backup, error) { return n.restores.Backup() }
-
 func (rs *restores) Backup() (*backup.Backup, error) {
 	if rs.life.Closing() {
-		return nil, ErrShuttingDown
+		return nil, lifecycle.ErrShuttingDown
 	}
 	// A node of a replaced cluster refuses: if it was restarted, its state may be only that of an old snapshot.
 	if why := rs.life.Replaced(); why != nil {
@@ -272,7 +288,7 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 	}
 	id := rs.identity.Get().ClusterID
 	if id == "" {
-		return nil, ErrNoLeader // the node has no cluster yet
+		return nil, lifecycle.ErrNoLeader // the node has no cluster yet
 	}
 	select {
 	case rs.backups <- struct{}{}:
@@ -293,10 +309,6 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 // An upload is normally refused if it is too large, or the disk is full. But another attempt with the same
 // idempotency key may be running here, or may have been decided during this upload. Spool then returns
 // ErrOutcomeUnknown, because a refusal would wrongly suggest that nothing was restored (P10).
-func (n *Node) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, error) {
-	return n.restores.Spool(upload, id)
-}
-
 func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, error) {
 	if rs.knowsRestore(id) {
 		return backup.VerifyOnly(upload)
@@ -306,11 +318,11 @@ func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, e
 		dir = rs.identity.Dir.Path
 	}
 	// An upload may be as large as the quota on data, plus a backup's overhead. 1<<62 keeps the sum from overflowing.
-	s, err := backup.NewSpool(dir, int64(min(rs.cfg.MaxDataBytes, 1<<62))+fsm.BackupOverheadBytes, upload, rs.diskFree)
+	s, err := backup.NewSpool(dir, int64(min(rs.quotas.maxDataBytes(), 1<<62))+fsm.BackupOverheadBytes, upload, rs.cfg.DiskFree)
 	_, tooLarge := errors.AsType[*backup.TooLargeError](err)
 	noRoom := tooLarge || errors.Is(err, backup.ErrDiskFull)
 	if noRoom && (rs.restoring.runs(id) || rs.knowsRestore(id)) {
-		return nil, fmt.Errorf("%w: it is under way: %w", ErrOutcomeUnknown, err)
+		return nil, fmt.Errorf("%w: it is under way: %w", lifecycle.ErrOutcomeUnknown, err)
 	}
 	return s, err
 }
@@ -337,9 +349,9 @@ func (o *oneRestore) begin(ctx, closed context.Context, id *fsmpb.Request) (end 
 		select {
 		case <-ended:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: it is under way: %w", ErrOutcomeUnknown, context.Cause(ctx))
+			return nil, fmt.Errorf("%w: it is under way: %w", lifecycle.ErrOutcomeUnknown, context.Cause(ctx))
 		case <-closed.Done():
-			return nil, fmt.Errorf("%w: the node is going down", ErrOutcomeUnknown)
+			return nil, fmt.Errorf("%w: the node is going down", lifecycle.ErrOutcomeUnknown)
 		}
 	}
 }

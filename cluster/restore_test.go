@@ -378,7 +378,9 @@ func TestP10_P11_RestoreRepeatedOnADiskThatItFilled(t *testing.T) {
 		saved := l.backedUp()
 		var room atomic.Uint64
 		room.Store(1 << 40)
-		l.restores.diskFree = func(string) (uint64, bool) { return room.Load(), true }
+		diskFree := func(string) (uint64, bool) { return room.Load(), true }
+		cfg := restoreConfig{Logger: l.cfg.Logger, WallClock: l.cfg.WallClock, DiskFree: diskFree}
+		l.restores = newRestores(cfg, l.identity, l.life, l.machine, l.quotas, restoringLeader{l.proposer, l.peers})
 		done := l.mustRestore(saved, restoreUnder("mine", 1))
 		room.Store(0)
 		if _, err := l.restore(t.Context(), saved, restoreUnder("another", 1)); !errors.Is(err, backup.ErrDiskFull) {

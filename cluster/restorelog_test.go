@@ -5,12 +5,25 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/fsm/fsmpb"
 )
+
+// failingCommit accepts all of a restore but its commit, without proposing anything.
+type failingCommit struct {
+	restoringLeader
+	code fsmpb.Code
+	err  error
+}
+
+func (l failingCommit) Propose(_ context.Context, c *fsmpb.Command) (*fsmpb.Outcome, uint64, error) {
+	if c.GetRestoreCommit() == nil {
+		return &fsmpb.Outcome{Code: fsmpb.Code_CODE_OK}, 0, nil
+	}
+	return &fsmpb.Outcome{Code: l.code}, 0, l.err
+}
 
 func TestP10_TheLogTellsARefusedRestoreFromAnUnknownOne(t *testing.T) {
 	const refused, unknown = "restore refused", "restore outcome unknown"
@@ -34,16 +47,9 @@ func TestP10_TheLogTellsARefusedRestoreFromAnUnknownOne(t *testing.T) {
 			{err: ErrOutcomeUnknown, want: unknown},
 		} {
 			var log strings.Builder
-			cfg := *l.restores.cfg
-			cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn})
-			rs := l.restores // only this test's goroutine uses it
-			rs.cfg = &cfg
-			rs.propose = func(_ context.Context, _ time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
-				if c.GetRestoreCommit() == nil {
-					return Reply[*fsmpb.Outcome]{Outcome: &fsmpb.Outcome{Code: fsmpb.Code_CODE_OK}}, nil
-				}
-				return Reply[*fsmpb.Outcome]{Outcome: &fsmpb.Outcome{Code: tt.code}}, tt.err
-			}
+			cfg := restoreConfig{Logger: hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn}), WallClock: l.cfg.WallClock}
+			leader := failingCommit{restoringLeader{l.proposer, l.peers}, tt.code, tt.err}
+			rs := newRestores(cfg, l.identity, l.life, l.machine, l.quotas, leader)
 
 			_, err := rs.Restore(t.Context(), spool, RestoreOptions{})
 

@@ -18,7 +18,7 @@ import (
 // node's other parts. None of those parts reads the reporter.
 type reporter struct {
 	*facts
-	condition func() *Condition // the use of each limit, and the state of the permissions and TLS files
+	quotas    *quotas
 	copies    *copies.Guard
 	addresses *addresses
 	monitor   *peers.Monitor
@@ -105,7 +105,7 @@ func (rp *reporter) Status() Status {
 
 // conditionWithProblems returns the node's Condition, with the problems that an operator has to repair.
 func (rp *reporter) conditionWithProblems() *Condition {
-	c := rp.condition()
+	c := &Condition{Limits: rp.quotas.usages(), Files: rp.cfg.reloadedFiles(), Room: rp.quotas.room()}
 	if full := rp.life.Member().DiskError(); full != nil {
 		state, remedy := noroom.Describe(full) // state is a phrase such as "is full"
 		c.Problems = append(c.Problems, "its disk "+state+", so its log can't grow. "+remedy)

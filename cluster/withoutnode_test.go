@@ -20,7 +20,7 @@ func TestQuotasWithoutANode(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxLeases = 1
 	m := machine.New(func(uint64, *machine.Grant) bool { return false }, func(err error) { t.Error(err) }, feed.New(1, 1), history.New("", 0, nil, nil))
-	q := &quotas{cfg: &cfg, machine: m}
+	q := newQuotas(&cfg.Limits, m)
 	acquire := func(name string) *fsmpb.Command {
 		return &fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: &fsmpb.Acquire{Name: name, Holder: "h", TtlMs: 60_000}}}
 	}
