@@ -23,7 +23,7 @@ func (n *Node) DeletePrefix(ctx context.Context, received time.Time, c *fsmpb.De
 	if err := n.proposer.mayPropose(command); err != nil {
 		return reply, err
 	}
-	if err := n.quotas.checkMaintenanceRoom(c.Principal, c.Request); err != nil {
+	if err := n.quotas.CheckMaintenanceRoom(c.Principal, c.Request); err != nil {
 		return reply, err
 	}
 	if err := n.checkOwnersAreKept(ctx); err != nil {
@@ -47,7 +47,7 @@ func (n *Node) checkOwnersAreKept(ctx context.Context) error {
 
 // Unblock proposes to free lease names that are blocked by leases from before a restore or recovery.
 func (n *Node) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock) (reply Reply[*fsmpb.Outcome], err error) {
-	if err := n.quotas.checkMaintenanceRoom(c.Principal, c.Request); err != nil {
+	if err := n.quotas.CheckMaintenanceRoom(c.Principal, c.Request); err != nil {
 		return reply, err
 	}
 	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}})
@@ -57,7 +57,7 @@ func (n *Node) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock
 // clock.
 func (n *Node) RecordBackup(ctx context.Context, received time.Time, c *fsmpb.BackupSaved) (reply Reply[*fsmpb.Outcome], err error) {
 	// A caller need not be an admin to record a backup, so this request must not use the room for maintenance.
-	if err := n.quotas.checkReserve(c.Principal, c.Request); err != nil {
+	if err := n.quotas.CheckReserve(c.Principal, c.Request); err != nil {
 		return reply, err
 	}
 	c.UnixMs = uint64(max(0, n.cfg.WallClock().UnixMilli()))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fencepost/cluster/backup"
+	"fencepost/cluster/internal/quota"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -42,7 +43,7 @@ func (l restoringLeader) Propose(ctx context.Context, c *fsmpb.Command) (*fsmpb.
 	return reply.Outcome, reply.Index, err
 }
 
-func (l restoringLeader) AskRoom(ctx context.Context, member *fsmpb.Node) (*Room, error) {
+func (l restoringLeader) AskRoom(ctx context.Context, member *fsmpb.Node) (*quota.Room, error) {
 	status, err := l.peers.ask(ctx, l.proposer.cfg.url(member.HttpAddr))
 	if err != nil || status.ID != member.Id || status.Condition == nil {
 		return nil, err

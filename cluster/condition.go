@@ -1,9 +1,22 @@
 package cluster
 
-import "strings"
+import (
+	"strings"
+
+	"fencepost/cluster/internal/quota"
+)
 
 // This file has a node's Condition: the use of its limits, and the state of the files that it reloads while it runs,
 // which are its permissions and its TLS certificates.
+
+// These types describe a node's limits, and the refusals at them. Package quota has their fields.
+type (
+	Limit          = quota.Limit
+	Usage          = quota.Usage
+	Room           = quota.Room
+	QuotaError     = quota.QuotaError
+	QueueFullError = quota.QueueFullError
+)
 
 // maxReasonBytes limits the length of a reason in the status. A rejected file, for example, can have an error in
 // every line.
@@ -11,9 +24,9 @@ const maxReasonBytes = 1000
 
 // A Condition is what a node reports about its limits and its files.
 type Condition struct {
-	Limits []Usage        `json:"limits"`
+	Limits []quota.Usage  `json:"limits"`
 	Files  []ReloadedFile `json:"files,omitempty"`
-	Room   Room           `json:"room"`
+	Room   quota.Room     `json:"room"`
 	// Problems are human-readable warnings: a full disk, certificates that are about to expire, or a wrong clock.
 	Problems []string `json:"problems,omitempty"`
 }

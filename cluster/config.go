@@ -14,6 +14,7 @@ import (
 
 	"fencepost/cluster/certs"
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/quota"
 	"fencepost/cluster/transport"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -57,7 +58,7 @@ type Config struct {
 	RPC         time.Duration // timeout of one Raft dial or exchange; raised to Election if that is longer
 	DiskBound   time.Duration // the process exits if a write to the log takes longer than this
 
-	Limits // on the size of the state, such as MaxLeases
+	quota.Limits // on the size of the state, such as MaxLeases
 
 	MaxInFlightBytes int64 // total size of the commands that the leader has accepted, and Raft has not yet answered
 	WatchHistory     int   // events kept for watchers; renewals are counted separately, with the same limit
@@ -115,7 +116,7 @@ func DefaultConfig() Config {
 		WallClock:        time.Now,
 		Version:          "dev",
 		Logger:           hclog.NewNullLogger(),
-		Limits: Limits{
+		Limits: quota.Limits{
 			MemoryUse:        func() (uint64, uint64) { return 0, 0 },
 			MaxLeases:        2_000_000,
 			MaxDataBytes:     2 << 30,

@@ -58,10 +58,10 @@ func wantFlag(t *testing.T, err error, flag string) {
 }
 
 func TestP15_ValuesAreRefusedBeforeLeases(t *testing.T) {
-	for _, limit := range []string{limitMemory, limitData} {
+	for _, limit := range []string{"memory-limit", "max-data-bytes"} {
 		inSimWithMemory(t, 100_000, func(t *testing.T, s *sim, _ map[string]*fakeMemory) {
 			l := s.leader()
-			if limit == limitData {
+			if limit == "max-data-bytes" {
 				l.setLimits(func(c *Config) { c.MaxDataBytes = 55_000 })
 			}
 			token := l.mustAcquire("db", time.Hour).Token
@@ -105,6 +105,13 @@ func TestP15_AClusterOutOfMemoryCanBeEmptied(t *testing.T) {
 	})
 }
 
+// The sizes of the reserves in package quota.
+const (
+	cleanupLeases       = 64
+	cleanupReuse        = 6 * time.Second
+	maintenanceRequests = 10_000
+)
+
 func TestP15_TheCleanupReserveIsBounded(t *testing.T) {
 	inSimWithMemory(t, 1<<20, func(t *testing.T, s *sim, memory map[string]*fakeMemory) {
 		l := s.leader()
@@ -139,9 +146,9 @@ func TestFullMemoryIsMeasuredAgain(t *testing.T) {
 
 func TestP15_EveryLimitIsNamedShownAndHasAWayOut(t *testing.T) {
 	for limit, set := range map[string]func(*Config){
-		limitLeases: func(c *Config) { c.MaxLeases = 4 }, limitPrincipalLeases: func(c *Config) { c.MaxLeases = 4 },
-		limitRequests: func(c *Config) { c.MaxRequests = 4 }, limitPrincipalRequests: func(c *Config) { c.MaxRequests = 4 },
-		limitQueue: func(c *Config) { c.MaxQueue = 1 }, limitWaiters: func(c *Config) { c.MaxWaiters = 1 },
+		"max-leases": func(c *Config) { c.MaxLeases = 4 }, "max-leases per principal": func(c *Config) { c.MaxLeases = 4 },
+		"max-requests": func(c *Config) { c.MaxRequests = 4 }, "max-requests per principal": func(c *Config) { c.MaxRequests = 4 },
+		"max-queue": func(c *Config) { c.MaxQueue = 1 }, "max-waiters": func(c *Config) { c.MaxWaiters = 1 },
 	} {
 		slow := func(c *Config) { // so that ten minutes are few heartbeats
 			set(c)
@@ -155,7 +162,7 @@ func TestP15_EveryLimitIsNamedShownAndHasAWayOut(t *testing.T) {
 				return err
 			}
 			wayOut := func() { time.Sleep(10*time.Minute + 10*time.Second) }
-			if limit == limitQueue || limit == limitWaiters {
+			if limit == "max-queue" || limit == "max-waiters" {
 				l.mustAcquire("db", time.Hour)
 				goAway := l.leave("db", "first", time.Minute, time.Hour)
 				try = func(key string) error {
@@ -172,7 +179,7 @@ func TestP15_EveryLimitIsNamedShownAndHasAWayOut(t *testing.T) {
 			if ratio := gauge(t, l.Node, "fencepost_limit_used_ratio", limit); ratio != 1 || !l.showsFull(limit) {
 				t.Errorf("%s: ratio %v, full %v", limit, ratio, l.showsFull(limit))
 			}
-			if testing.Short() && (flag == limitLeases || principal != "") {
+			if testing.Short() && (flag == "max-leases" || principal != "") {
 				return // the way out takes ten minutes, so only the limit of requests tries it
 			}
 			wayOut()
@@ -207,9 +214,9 @@ func TestP15_ARestoreThatDoesNotFitIsRefused(t *testing.T) {
 			flag, _ := strconv.ParseUint(advice[1], 10, 64)
 			memory[n.cfg.Name].limit.Store(flag << 20 / 4 * 3)
 		}
-		f.quotas.noteDiskFree(new(uint64(100 << 20)))
+		f.quotas.NoteDiskFree(new(uint64(100 << 20)))
 		refused(f, "137 MiB free on the disk of its --data-dir")
-		f.quotas.noteDiskFree(nil)
+		f.quotas.NoteDiskFree(nil)
 		f.setLimits(func(c *Config) { c.MaxDataBytes = 1000 })
 		refused(f, "--max-data-bytes 500067")
 		f.crash() // a member that is down prevents nothing

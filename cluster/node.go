@@ -21,6 +21,7 @@ import (
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/logpace"
 	"fencepost/cluster/internal/machine"
+	"fencepost/cluster/internal/quota"
 	"fencepost/cluster/internal/waits"
 	"fencepost/cluster/mirror"
 	"fencepost/cluster/recovery"
@@ -49,7 +50,7 @@ type Node struct {
 	report   *reporter        // status, readiness and lag
 
 	// These parts serve clients' requests. The batchers let several commands share one log entry.
-	quotas                     *quotas
+	quotas                     *quota.Quotas
 	proposer                   *proposer
 	renewals, writes, releases *batch.Batcher
 	waits                      *waits.Waits // tracks acquires in progress, and cancels abandoned ones
@@ -129,7 +130,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.createRequestParts()
 	n.createMembershipParts(network)
 	n.restores = newRestores(restoreConfig{Logger: n.cfg.Logger, WallClock: n.cfg.WallClock}, n.identity, n.life, n.machine, n.quotas, restoringLeader{n.proposer, n.peers})
-	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages), n.machine.LeaseTimes)
+	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.Usages), n.machine.LeaseTimes)
 	return n
 }
 
@@ -158,7 +159,7 @@ func (n *Node) createRequestParts() {
 	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.passToRaft, &p.inFlightBytes, p.appendGap)
 	n.reader = &reader{life: life, machine: m, lead: lead, timeout: cfg.peerTimeout()}
 	n.mirrors = mirror.NewSource(m, mirror.PieceItems)
-	n.quotas = newQuotas(&cfg.Limits, m)
+	n.quotas = quota.New(&cfg.Limits, m)
 }
 
 // createMembershipParts creates the parts that manage membership and leadership, and the reporter.
@@ -201,10 +202,10 @@ func (n *Node) startLoopsBeforeRaft() {
 	n.wg.Go(func() { n.monitor.Run(n.life.Closed) })
 	n.wg.Go(func() { serveWatches(n.life.Closed, n.machine.Feed, n.checkWatchLag) })
 	if n.cfg.MeasureMemory != nil {
-		n.wg.Go(func() { n.quotas.watchMemory(n.life.Closed) })
+		n.wg.Go(func() { n.quotas.WatchMemory(n.life.Closed) })
 	}
 	if n.identity.Dir != nil {
-		n.wg.Go(func() { n.quotas.watchDiskSpace(n.life.Closed, n.identity.Dir.Path) })
+		n.wg.Go(func() { n.quotas.WatchDiskSpace(n.life.Closed, n.identity.Dir.Path) })
 	}
 	for _, c := range n.cfg.certificates() { // reload changed files even while nobody connects
 		n.wg.Go(func() {

@@ -165,7 +165,7 @@ func (n *Node) Withdraw(ctx context.Context, c *fsmpb.Cancel) (none Reply[*fsmpb
 // key that the node made up.
 func (n *Node) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (Reply[*fsmpb.Outcome], error) {
 	command := &fsmpb.Command{Op: &fsmpb.Command_Write{Write: c}}
-	if err := n.quotas.checkQuota(command); err != nil {
+	if err := n.quotas.Check(command); err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
 	if err := n.proposer.mayPropose(command); err != nil {
@@ -182,7 +182,7 @@ func (n *Node) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (R
 func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release) (Reply[*fsmpb.Outcome], error) {
 	var hasWaiters bool
 	n.machine.View(func(s *fsm.State) {
-		if !n.quotas.canRemember(s, c) {
+		if !n.quotas.CanRemember(s, c) {
 			c.Request = nil // release without remembering it: a retry can't release the same token twice
 		}
 		hasWaiters = s.QueueLength(c.Name) > 0
@@ -198,7 +198,7 @@ func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release
 }
 
 func (n *Node) proposeWithinQuota(ctx context.Context, received time.Time, c *fsmpb.Command, placed func()) (Reply[*fsmpb.Outcome], error) {
-	if err := n.quotas.checkQuota(c); err != nil {
+	if err := n.quotas.Check(c); err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
 	return n.proposer.proposeInOrder(ctx, received, c, placed)

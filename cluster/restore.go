@@ -17,6 +17,7 @@ import (
 	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
+	"fencepost/cluster/internal/quota"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -80,7 +81,7 @@ type restores struct {
 	identity *lifecycle.Identity
 	life     *lifecycle.Phase
 	machine  *machine.Machine
-	quotas   *quotas
+	quotas   *quota.Quotas
 	leader   restoreLeader
 
 	restoring oneRestore
@@ -101,11 +102,11 @@ type restoreLeader interface {
 	// Propose takes a command through the log, and returns its outcome and the index of its entry. It modifies c.
 	Propose(ctx context.Context, c *fsmpb.Command) (outcome *fsmpb.Outcome, index uint64, err error)
 	// AskRoom asks another member for its Room. It returns nil, nil if a different node answers.
-	AskRoom(ctx context.Context, member *fsmpb.Node) (*Room, error)
+	AskRoom(ctx context.Context, member *fsmpb.Node) (*quota.Room, error)
 }
 
 // newRestores returns the part of a node that takes and restores its backups.
-func newRestores(cfg restoreConfig, id *lifecycle.Identity, life *lifecycle.Phase, state *machine.Machine, quotas *quotas, leader restoreLeader) *restores {
+func newRestores(cfg restoreConfig, id *lifecycle.Identity, life *lifecycle.Phase, state *machine.Machine, quotas *quota.Quotas, leader restoreLeader) *restores {
 	return &restores{cfg: cfg, identity: id, life: life, machine: state, quotas: quotas, leader: leader, backups: make(chan struct{}, backupsAtOnce)}
 }
 
@@ -188,7 +189,7 @@ func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *Rest
 	if header.ClusterId != rs.identity.Get().ClusterID && !o.Force {
 		return fmt.Errorf("%w, %s, and this is %s", ErrForeignBackup, header.ClusterId, rs.identity.Get().ClusterID)
 	}
-	if err := rs.quotas.checkRestoreRequest(counts, o.Request); err != nil {
+	if err := rs.quotas.CheckRestoreRequest(counts, o.Request); err != nil {
 		return err
 	}
 	if jumpError != nil {
@@ -318,7 +319,7 @@ func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, e
 		dir = rs.identity.Dir.Path
 	}
 	// An upload may be as large as the quota on data, plus a backup's overhead. 1<<62 keeps the sum from overflowing.
-	s, err := backup.NewSpool(dir, int64(min(rs.quotas.maxDataBytes(), 1<<62))+fsm.BackupOverheadBytes, upload, rs.cfg.DiskFree)
+	s, err := backup.NewSpool(dir, int64(min(rs.quotas.MaxDataBytes(), 1<<62))+fsm.BackupOverheadBytes, upload, rs.cfg.DiskFree)
 	_, tooLarge := errors.AsType[*backup.TooLargeError](err)
 	noRoom := tooLarge || errors.Is(err, backup.ErrDiskFull)
 	if noRoom && (rs.restoring.runs(id) || rs.knowsRestore(id)) {

@@ -6,6 +6,7 @@ import (
 
 	"fencepost/cluster/backup"
 	"fencepost/cluster/internal/lifecycle"
+	"fencepost/cluster/internal/quota"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -20,12 +21,12 @@ const roomAttempts = 2
 // checkRoom refuses a backup if any member lacks the memory, quota or disk space for it. The error lists every
 // shortage. A member that is down does not prevent a restore.
 func (rs *restores) checkRoom(ctx context.Context, mb *lifecycle.Member, s *backup.Spool) error {
-	own := rs.quotas.room()
+	own := rs.quotas.Room()
 	own.DiskFree = nil // skip this node's disk: it was checked during the upload, which now takes some of it
 	self := rs.identity.Get()
-	known := []NodeRoom{{Name: self.Name, Room: own}}
+	known := []quota.NodeRoom{{Name: self.Name, Room: own}}
 	members := rs.machine.Members()
-	rooms := make([]*Room, len(members))
+	rooms := make([]*quota.Room, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.Id != self.ID {
@@ -35,14 +36,14 @@ func (rs *restores) checkRoom(ctx context.Context, mb *lifecycle.Member, s *back
 	wg.Wait()
 	for i, r := range rooms {
 		if r != nil {
-			known = append(known, NodeRoom{Name: members[i].Name, Room: *r})
+			known = append(known, quota.NodeRoom{Name: members[i].Name, Room: *r})
 		}
 	}
-	return checkFit(s, known)
+	return quota.CheckFit(s, known)
 }
 
 // roomOf asks member m how much memory and disk space it has. It returns nil if the member does not say.
-func (rs *restores) roomOf(ctx context.Context, mb *lifecycle.Member, m *fsmpb.Node) *Room {
+func (rs *restores) roomOf(ctx context.Context, mb *lifecycle.Member, m *fsmpb.Node) *quota.Room {
 	for try := 1; ; try++ {
 		room, err := rs.leader.AskRoom(ctx, m)
 		if room != nil {

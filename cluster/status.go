@@ -9,6 +9,7 @@ import (
 
 	"fencepost/cluster/internal/clock"
 	"fencepost/cluster/internal/copies"
+	"fencepost/cluster/internal/quota"
 	"fencepost/fsm"
 	"fencepost/internal/noroom"
 	"fencepost/internal/peers"
@@ -18,7 +19,7 @@ import (
 // node's other parts. None of those parts reads the reporter.
 type reporter struct {
 	*facts
-	quotas    *quotas
+	quotas    *quota.Quotas
 	copies    *copies.Guard
 	addresses *addresses
 	monitor   *peers.Monitor
@@ -105,7 +106,7 @@ func (rp *reporter) Status() Status {
 
 // conditionWithProblems returns the node's Condition, with the problems that an operator has to repair.
 func (rp *reporter) conditionWithProblems() *Condition {
-	c := &Condition{Limits: rp.quotas.usages(), Files: rp.cfg.reloadedFiles(), Room: rp.quotas.room()}
+	c := &Condition{Limits: rp.quotas.Usages(), Files: rp.cfg.reloadedFiles(), Room: rp.quotas.Room()}
 	if full := rp.life.Member().DiskError(); full != nil {
 		state, remedy := noroom.Describe(full) // state is a phrase such as "is full"
 		c.Problems = append(c.Problems, "its disk "+state+", so its log can't grow. "+remedy)

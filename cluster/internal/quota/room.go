@@ -1,4 +1,4 @@
-package cluster
+package quota
 
 import (
 	"context"
@@ -21,9 +21,9 @@ type Room struct {
 	DiskFree     *uint64 `json:"disk_free,omitempty"` // nil if unknown
 }
 
-// room returns this node's Room.
-func (q *quotas) room() Room {
-	r := Room{DiskFree: q.diskFreeBytes.Load()}
+// Room returns this node's Room.
+func (q *Quotas) Room() Room {
+	r := Room{DiskFree: q.DiskFreeBytes.Load()}
 	q.machine.View(func(s *fsm.State) {
 		r.MaxDataBytes = q.cfg.MaxDataBytes
 		r.MemoryUsed, r.MemoryLimit = q.memoryUse(s)
@@ -33,21 +33,21 @@ func (q *quotas) room() Room {
 	return r
 }
 
-// watchDiskSpace measures the free space in dir every second until ctx is done. It runs in the background, so
+// WatchDiskSpace measures the free space in dir every second until ctx is done. It runs in the background, so
 // that a hung disk does not block the status.
-func (q *quotas) watchDiskSpace(ctx context.Context, dir string) {
+func (q *Quotas) WatchDiskSpace(ctx context.Context, dir string) {
 	for running := true; running; running = await.Sleep(ctx, time.Second) {
 		if free, known := backup.DiskFree(dir); known {
-			q.noteDiskFree(&free)
+			q.NoteDiskFree(&free)
 		}
 	}
 }
 
-// noteDiskFree sets Room.DiskFree.
-func (q *quotas) noteDiskFree(bytes *uint64) { q.diskFreeBytes.Store(bytes) }
+// NoteDiskFree sets Room.DiskFree.
+func (q *Quotas) NoteDiskFree(bytes *uint64) { q.DiskFreeBytes.Store(bytes) }
 
-// maxDataBytes returns the limit on the stored keys and values.
-func (q *quotas) maxDataBytes() uint64 { return q.cfg.MaxDataBytes }
+// MaxDataBytes returns the limit on the stored keys and values.
+func (q *Quotas) MaxDataBytes() uint64 { return q.cfg.MaxDataBytes }
 
 // A shortage is a QuotaError for a backup that does not fit. Its text says what a node needs, and how much. The
 // fields of a QuotaError are what has run out, the limit, and the limit's name.
@@ -65,9 +65,9 @@ type NodeRoom struct {
 	Room Room
 }
 
-// checkFit refuses the backup in s if any of the nodes lacks the memory, quota or disk space for it. The error lists
+// CheckFit refuses the backup in s if any of the nodes lacks the memory, quota or disk space for it. The error lists
 // every shortage.
-func checkFit(s *backup.Spool, nodes []NodeRoom) error {
+func CheckFit(s *backup.Spool, nodes []NodeRoom) error {
 	var all []shortage
 	for _, node := range nodes {
 		all = append(all, node.Room.shortages(node.Name, s)...)

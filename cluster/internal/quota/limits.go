@@ -1,4 +1,4 @@
-package cluster
+package quota
 
 import (
 	"fmt"
@@ -118,8 +118,8 @@ func (r *refusedValue) fills(limit string, dataBytes uint64) bool {
 	return r != nil && r.limit == limit && dataBytes >= r.dataBytes && time.Since(r.at) < time.Minute
 }
 
-// usages returns how much of each limit this node uses.
-func (q *quotas) usages() (list []Usage) {
+// Usages returns how much of each limit this node uses.
+func (q *Quotas) Usages() (list []Usage) {
 	addCount := func(name string, used, maximum int, by string) {
 		list = append(list, limitNamed(name).Usage(uint64(used), uint64(maximum), by))
 	}

@@ -1,4 +1,6 @@
-package cluster
+// Package quota refuses requests when a node is full. It also describes each limit, its use and its remedy, and decides
+// whether a backup fits on a node.
+package quota
 
 import (
 	"cmp"
@@ -30,34 +32,34 @@ type Limits struct {
 	MaxWaiters       int    // waiters for all leases together
 }
 
-// quotas enforces the limits on the size of the state: memory, stored data, leases, waiters and remembered
+// Quotas enforces the limits on the size of the state: memory, stored data, leases, waiters and remembered
 // requests. Its methods whose names end in Full return nil or false while there is capacity left.
 //
 // A QuotaError's fields are what has run out, the limit, and the limit's name. A command's field Request has its
 // idempotency key, and is nil if there is none.
-type quotas struct {
+type Quotas struct {
 	cfg     *Limits
 	machine *machine.Machine
 
 	memory        memoryBaseline
 	cleanup       cleanupReserve
 	refusedValue  atomic.Pointer[refusedValue] // the last write that was refused for lack of space; nil if there was none
-	diskFreeBytes atomic.Pointer[uint64]       // nil if unknown
+	DiskFreeBytes atomic.Pointer[uint64]       // nil if unknown
 }
 
-// newQuotas returns the quotas of a node with this state.
-func newQuotas(limits *Limits, state *machine.Machine) *quotas {
-	return &quotas{cfg: limits, machine: state}
+// New returns the quotas of a node with this state.
+func New(limits *Limits, state *machine.Machine) *Quotas {
+	return &Quotas{cfg: limits, machine: state}
 }
 
-// checkQuota refuses a command that would make the state larger than this node's flags allow. The leader checks
+// Check refuses a command that would make the state larger than this node's flags allow. The leader checks
 // this before it proposes the command. In the state machine, the check would make replicas with different flags
 // diverge.
 //
 // A retry of a remembered request is never refused. Deletes and releases free capacity, so they may use a reserve
 // of remembered requests (Limits.ReservedRequests). When memory runs short, values are refused first, and
 // acquisitions later. One principal gets at most half of all leases and remembered requests.
-func (q *quotas) checkQuota(c *fsmpb.Command) (refused error) {
+func (q *Quotas) Check(c *fsmpb.Command) (refused error) {
 	q.machine.View(func(s *fsm.State) {
 		switch op := c.Op.(type) {
 		case *fsmpb.Command_Acquire:
@@ -75,8 +77,8 @@ func (q *quotas) checkQuota(c *fsmpb.Command) (refused error) {
 	return refused
 }
 
-// checkAcquire is checkQuota for an acquisition.
-func (q *quotas) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
+// checkAcquire is Check for an acquisition.
+func (q *Quotas) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
 	refused := cmp.Or(q.leasesFull(s, a), q.queueFull(s, a, s.Counts().Waiters))
 	if refused == nil && a.Request != nil {
 		refused = q.requestsFull(s, a.Principal, a.Request)
@@ -93,8 +95,8 @@ func (q *quotas) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
 	return cmp.Or(refused, noMemory)
 }
 
-// checkWrite is checkQuota for a guarded write.
-func (q *quotas) checkWrite(s *fsm.State, w *fsmpb.Write) error {
+// checkWrite is Check for a guarded write.
+func (q *Quotas) checkWrite(s *fsm.State, w *fsmpb.Write) error {
 	dataBytes := s.Counts().DataBytes
 	var noRoom *QuotaError
 	// A write has no room if it would exceed the limit on data, or if it stores a value while memory is too full for
@@ -124,7 +126,7 @@ func (q *quotas) checkWrite(s *fsm.State, w *fsmpb.Write) error {
 	return nil
 }
 
-func (q *quotas) memoryFull(s *fsm.State) error {
+func (q *Quotas) memoryFull(s *fsm.State) error {
 	if used, limit := q.memoryUse(s); used > limit {
 		return &QuotaError{"data in memory", limit, limitMemory}
 	}
@@ -135,7 +137,7 @@ func (q *quotas) memoryFull(s *fsm.State) error {
 func principalShare(limit int) int { return limit/2 + 1 }
 
 // leasesFull refuses an acquisition that would add a lease beyond the limit, in total or for its principal.
-func (q *quotas) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
+func (q *Quotas) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
 	_, exists := s.Lease(a.Name)
 	switch limit := q.cfg.MaxLeases; {
 	case exists:
@@ -150,7 +152,7 @@ func (q *quotas) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
 // requestsFull refuses a request if no more can be remembered, in total or for this principal. It lets through a
 // request of a known lane (HasLane), which adds no record: it either replaces the lane's latest request, or is
 // refused as outdated.
-func (q *quotas) requestsFull(s *fsm.State, principal string, id *fsmpb.Request) error {
+func (q *Quotas) requestsFull(s *fsm.State, principal string, id *fsmpb.Request) error {
 	var full error
 	switch limit := q.cfg.MaxRequests; {
 	case s.Counts().Requests >= limit:
@@ -164,21 +166,21 @@ func (q *quotas) requestsFull(s *fsm.State, principal string, id *fsmpb.Request)
 	return full
 }
 
-// canRemember reports whether the state can remember the outcome of a release: the reserve has capacity, or the
+// CanRemember reports whether the state can remember the outcome of a release: the reserve has capacity, or the
 // release needs no new record, because its lane has one or it is a retry.
-func (q *quotas) canRemember(s *fsm.State, c *fsmpb.Release) bool {
+func (q *Quotas) CanRemember(s *fsm.State, c *fsmpb.Release) bool {
 	return !q.reserveFull(s, c.Principal) || s.HasLane(c.Principal, c.Request) || s.Remembers(c.Principal, c.Request)
 }
 
 // reserveFull reports whether even the reserve of remembered requests for deletes and releases is used up, in
 // total or for this principal.
-func (q *quotas) reserveFull(s *fsm.State, principal string) bool {
+func (q *Quotas) reserveFull(s *fsm.State, principal string) bool {
 	limit := q.cfg.MaxRequests + q.cfg.ReservedRequests
 	return s.Counts().Requests >= limit || s.UseOf(principal).Requests > limit/2
 }
 
-// checkReserve refuses a new request with an idempotency key if even Limits.ReservedRequests is used up.
-func (q *quotas) checkReserve(principal string, id *fsmpb.Request) (err error) {
+// CheckReserve refuses a new request with an idempotency key if even Limits.ReservedRequests is used up.
+func (q *Quotas) CheckReserve(principal string, id *fsmpb.Request) (err error) {
 	q.machine.View(func(s *fsm.State) {
 		if id != nil && q.reserveFull(s, principal) && !s.Remembers(principal, id) {
 			err = q.requestsFull(s, principal, id)
@@ -192,8 +194,8 @@ func (q *quotas) checkReserve(principal string, id *fsmpb.Request) (err error) {
 // get the first outcome (P11).
 const maintenanceRequests = 10_000
 
-// checkMaintenanceRoom refuses an admin's new request if the state has no capacity left to remember its outcome.
-func (q *quotas) checkMaintenanceRoom(principal string, id *fsmpb.Request) (err error) {
+// CheckMaintenanceRoom refuses an admin's new request if the state has no capacity left to remember its outcome.
+func (q *Quotas) CheckMaintenanceRoom(principal string, id *fsmpb.Request) (err error) {
 	q.machine.View(func(s *fsm.State) {
 		full := s.Counts().Requests >= q.cfg.MaxRequests+q.cfg.ReservedRequests+maintenanceRequests
 		if full && id != nil && !s.Remembers(principal, id) {
@@ -203,8 +205,8 @@ func (q *quotas) checkMaintenanceRoom(principal string, id *fsmpb.Request) (err 
 	return err
 }
 
-// checkRestoreRequest refuses a restore that has an idempotency key, id, if no more requests can be remembered.
-func (q *quotas) checkRestoreRequest(counts fsm.Counts, id *fsmpb.Request) error {
+// CheckRestoreRequest refuses a restore that has an idempotency key, id, if no more requests can be remembered.
+func (q *Quotas) CheckRestoreRequest(counts fsm.Counts, id *fsmpb.Request) error {
 	if id != nil && counts.Requests >= q.cfg.MaxRequests {
 		return &QuotaError{"requests", uint64(q.cfg.MaxRequests), limitRequests}
 	}
@@ -213,7 +215,7 @@ func (q *quotas) checkRestoreRequest(counts fsm.Counts, id *fsmpb.Request) error
 
 // queueFull refuses an acquisition that would have to wait, if its lease's queue is full or there are too many
 // waiters in total.
-func (q *quotas) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error {
+func (q *Quotas) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error {
 	if a.WaitMs == 0 || s.CanGrant(a) {
 		return nil
 	}
@@ -279,7 +281,7 @@ func keyBytes(s *fsm.State) uint64 { return s.Counts().DataBytes + s.StagedBytes
 // memoryUse returns Limits.MemoryUse, corrected for the keys that were written or deleted since the measurement.
 // Go measures live memory only when it collects garbage, which can be two minutes ago. A limit of 0 means no
 // limit.
-func (q *quotas) memoryUse(s *fsm.State) (used, limit uint64) {
+func (q *Quotas) memoryUse(s *fsm.State) (used, limit uint64) {
 	measured, limit := q.cfg.MemoryUse()
 	if limit == 0 {
 		return 0, 0
@@ -294,10 +296,10 @@ func (q *quotas) memoryUse(s *fsm.State) (used, limit uint64) {
 	return max(measured+keyBytesNow, b.keyBytes) - b.keyBytes, limit // measured plus the change in keys, but not below 0
 }
 
-// watchMemory runs until ctx is done. It forces a new measurement while memory is full, and when the size of the
+// WatchMemory runs until ctx is done. It forces a new measurement while memory is full, and when the size of the
 // keys has changed by more than 1/32 of the limit. A node that refuses requests makes little garbage, so it would
 // otherwise be slow to notice that memory is free again.
-func (q *quotas) watchMemory(ctx context.Context) {
+func (q *Quotas) WatchMemory(ctx context.Context) {
 	var keyBytesBefore uint64
 	for pause := time.Second; await.Sleep(ctx, pause); {
 		var used, limit, keyBytesNow uint64
