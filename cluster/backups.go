@@ -7,10 +7,27 @@ import (
 
 	"fencepost/cluster/backup"
 	"fencepost/cluster/internal/quota"
+	"fencepost/cluster/internal/restore"
 	"fencepost/fsm/fsmpb"
 )
 
 // This file offers the backups and restores of package restore, whose methods have the details.
+
+// The options and the result of Restore.
+type (
+	RestoreOptions = restore.Options
+	Restored       = restore.Restored
+)
+
+// These errors refuse a backup or a restore. Nothing has changed then.
+var (
+	ErrTooManyBackups = restore.ErrTooManyBackups
+	ErrRestoreRunning = restore.ErrRestoreRunning
+	ErrForeignBackup  = restore.ErrForeignBackup
+	ErrKeyReused      = restore.ErrKeyReused
+	ErrKeyExpired     = restore.ErrKeyExpired
+	ErrBrokenOff      = restore.ErrBrokenOff
+)
 
 // Backup takes a backup of the state that this node has applied. The caller must Close it.
 func (n *Node) Backup() (*backup.Backup, error) { return n.restores.Backup() }

@@ -22,6 +22,7 @@ import (
 	"fencepost/cluster/internal/logpace"
 	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/internal/quota"
+	"fencepost/cluster/internal/restore"
 	"fencepost/cluster/internal/waits"
 	"fencepost/cluster/mirror"
 	"fencepost/cluster/recovery"
@@ -56,7 +57,7 @@ type Node struct {
 	waits                      *waits.Waits // tracks acquires in progress, and cancels abandoned ones
 	reader                     *reader
 	mirrors                    *mirror.Source
-	restores                   *restores // takes and restores backups
+	restores                   *restore.Restorer // takes and restores backups
 
 	// These parts manage membership and leadership.
 	peers     peerAPI         // asks other nodes for their status
@@ -129,7 +130,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	n.createRequestParts()
 	n.createMembershipParts(network)
-	n.restores = newRestores(restoreConfig{Logger: n.cfg.Logger, WallClock: n.cfg.WallClock}, n.identity, n.life, n.machine, n.quotas, restoringLeader{n.proposer, n.peers})
+	n.restores = restore.New(restore.Config{Logger: n.cfg.Logger, WallClock: n.cfg.WallClock}, n.identity, n.life, n.machine, n.quotas, restoringLeader{n.proposer, n.peers})
 	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.Usages), n.machine.LeaseTimes)
 	return n
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/backup"
+	"fencepost/cluster/internal/restore"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -312,7 +313,7 @@ func TestP9_P14_LeaderDiesInTheMiddleOfARestore(t *testing.T) {
 				t.Logf("%d keys are staged", n)
 			}
 		})
-		time.Sleep(2 * stagingTTL) // what is left of the last one goes
+		time.Sleep(2 * time.Minute) // what is left of the last one goes
 		l = s.leader()
 		l.machine.View(func(st *fsm.State) {
 			if _, restoring := st.Staged(); restoring {
@@ -379,8 +380,8 @@ func TestP10_P11_RestoreRepeatedOnADiskThatItFilled(t *testing.T) {
 		var room atomic.Uint64
 		room.Store(1 << 40)
 		diskFree := func(string) (uint64, bool) { return room.Load(), true }
-		cfg := restoreConfig{Logger: l.cfg.Logger, WallClock: l.cfg.WallClock, DiskFree: diskFree}
-		l.restores = newRestores(cfg, l.identity, l.life, l.machine, l.quotas, restoringLeader{l.proposer, l.peers})
+		cfg := restore.Config{Logger: l.cfg.Logger, WallClock: l.cfg.WallClock, DiskFree: diskFree}
+		l.restores = restore.New(cfg, l.identity, l.life, l.machine, l.quotas, restoringLeader{l.proposer, l.peers})
 		done := l.mustRestore(saved, restoreUnder("mine", 1))
 		room.Store(0)
 		if _, err := l.restore(t.Context(), saved, restoreUnder("another", 1)); !errors.Is(err, backup.ErrDiskFull) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"fencepost/cluster/internal/restore"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -47,9 +48,9 @@ func TestP10_TheLogTellsARefusedRestoreFromAnUnknownOne(t *testing.T) {
 			{err: ErrOutcomeUnknown, want: unknown},
 		} {
 			var log strings.Builder
-			cfg := restoreConfig{Logger: hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn}), WallClock: l.cfg.WallClock}
+			cfg := restore.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn}), WallClock: l.cfg.WallClock}
 			leader := failingCommit{restoringLeader{l.proposer, l.peers}, tt.code, tt.err}
-			rs := newRestores(cfg, l.identity, l.life, l.machine, l.quotas, leader)
+			rs := restore.New(cfg, l.identity, l.life, l.machine, l.quotas, leader)
 
 			_, err := rs.Restore(t.Context(), spool, RestoreOptions{})
 

@@ -1,4 +1,4 @@
-package cluster
+package restore
 
 import (
 	"context"
@@ -20,7 +20,7 @@ const roomAttempts = 2
 
 // checkRoom refuses a backup if any member lacks the memory, quota or disk space for it. The error lists every
 // shortage. A member that is down does not prevent a restore.
-func (rs *restores) checkRoom(ctx context.Context, mb *lifecycle.Member, s *backup.Spool) error {
+func (rs *Restorer) checkRoom(ctx context.Context, mb *lifecycle.Member, s *backup.Spool) error {
 	own := rs.quotas.Room()
 	own.DiskFree = nil // skip this node's disk: it was checked during the upload, which now takes some of it
 	self := rs.identity.Get()
@@ -43,7 +43,7 @@ func (rs *restores) checkRoom(ctx context.Context, mb *lifecycle.Member, s *back
 }
 
 // roomOf asks member m how much memory and disk space it has. It returns nil if the member does not say.
-func (rs *restores) roomOf(ctx context.Context, mb *lifecycle.Member, m *fsmpb.Node) *quota.Room {
+func (rs *Restorer) roomOf(ctx context.Context, mb *lifecycle.Member, m *fsmpb.Node) *quota.Room {
 	for try := 1; ; try++ {
 		room, err := rs.leader.AskRoom(ctx, m)
 		if room != nil {

@@ -1,11 +1,17 @@
-package cluster
+// Package restore takes backups and restores them. A restore has three steps:
+//   - Spool saves the uploaded backup in a temporary file, the spool, and verifies it.
+//   - The leader stages the backup: it proposes the keys in chunks, and the state keeps them apart from the keys
+//     that it serves.
+//   - One last entry, the commit, replaces the served keys with the staged ones.
+//
+// Until the commit, clients see no change.
+package restore
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -21,14 +27,6 @@ import (
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
-
-// This file takes backups and restores them. A restore has three steps:
-//   - Spool saves the uploaded backup in a temporary file, the spool, and verifies it.
-//   - The leader stages the backup: it proposes the keys in chunks, and the state keeps them apart from the keys
-//     that it serves.
-//   - One last entry, the commit, replaces the served keys with the staged ones.
-//
-// Until the commit, clients see no change.
 
 const (
 	// chunkBytes is how much of a backup goes into one entry. A single key that is larger gets an entry of its
@@ -55,8 +53,8 @@ var (
 	ErrBrokenOff = errors.New("the restore broke off before anything was replaced")
 )
 
-// RestoreOptions are the options of Restore.
-type RestoreOptions struct {
+// Options are the options of Restore.
+type Options struct {
 	Force bool   // accept a backup of another cluster
 	Above uint64 // all tokens after the restore will be greater than this
 	// ConfirmJump allows the restore to raise the index so far that more than half of all possible tokens are
@@ -75,28 +73,28 @@ type Restored struct {
 	DataBytes   uint64
 }
 
-// restores takes backups of the stored keys, and restores them.
-type restores struct {
-	cfg      restoreConfig
+// Restorer takes backups of the stored keys, and restores them.
+type Restorer struct {
+	cfg      Config
 	identity *lifecycle.Identity
 	life     *lifecycle.Phase
 	machine  *machine.Machine
 	quotas   *quota.Quotas
-	leader   restoreLeader
+	leader   Leader
 
 	restoring oneRestore
 	backups   chan struct{} // a semaphore, with one element for each backup that is being written
 }
 
-// restoreConfig holds the node's settings that this package needs.
-type restoreConfig struct {
+// Config holds the node's settings that this package needs.
+type Config struct {
 	Logger    hclog.Logger
 	WallClock func() time.Time
 	DiskFree  backup.FreeSpace // nil means to ask the file system
 }
 
-// restoreLeader is what a restore needs of the node as leader.
-type restoreLeader interface {
+// Leader is what a restore needs of the node as leader.
+type Leader interface {
 	// IsReady reports whether the node leads, and has applied all entries of earlier terms.
 	IsReady() bool
 	// Propose takes a command through the log, and returns its outcome and the index of its entry. It modifies c.
@@ -105,9 +103,9 @@ type restoreLeader interface {
 	AskRoom(ctx context.Context, member *fsmpb.Node) (*quota.Room, error)
 }
 
-// newRestores returns the part of a node that takes and restores its backups.
-func newRestores(cfg restoreConfig, id *lifecycle.Identity, life *lifecycle.Phase, state *machine.Machine, quotas *quota.Quotas, leader restoreLeader) *restores {
-	return &restores{cfg: cfg, identity: id, life: life, machine: state, quotas: quotas, leader: leader, backups: make(chan struct{}, backupsAtOnce)}
+// New returns the part of a node that takes and restores its backups.
+func New(cfg Config, id *lifecycle.Identity, life *lifecycle.Phase, state *machine.Machine, quotas *quota.Quotas, leader Leader) *Restorer {
+	return &Restorer{cfg: cfg, identity: id, life: life, machine: state, quotas: quotas, leader: leader, backups: make(chan struct{}, backupsAtOnce)}
 }
 
 // Restore replaces all stored keys with those of a verified backup. It is called on the leader. After any error
@@ -117,7 +115,7 @@ func newRestores(cfg restoreConfig, id *lifecycle.Identity, life *lifecycle.Phas
 // before, by this cluster or by the backup's (P1, P5). The jump's target depends on the wall clock, the backup's
 // index and o.Above. All leases end. Nobody can acquire one of them until its former holders' TTL and grace would
 // have passed.
-func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreOptions) (Restored, error) {
+func (rs *Restorer) Restore(ctx context.Context, spool *backup.Spool, o Options) (Restored, error) {
 	end, err := rs.restoring.begin(ctx, rs.life.Closed, o.Request)
 	if err != nil {
 		return Restored{}, err
@@ -162,7 +160,7 @@ func (rs *restores) Restore(ctx context.Context, spool *backup.Spool, o RestoreO
 // mayRestore returns the reason to refuse a restore, or nil. If an earlier attempt with the same idempotency key was
 // already decided, it repeats that attempt's result instead: it returns its error, or nil, and sets result.Index to
 // its index.
-func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *RestoreOptions, result *Restored) error {
+func (rs *Restorer) mayRestore(ctx context.Context, spool *backup.Spool, o *Options, result *Restored) error {
 	mb := rs.life.Member()
 	if mb == nil || !rs.leader.IsReady() {
 		return lifecycle.ErrNoLeader
@@ -200,7 +198,7 @@ func (rs *restores) mayRestore(ctx context.Context, spool *backup.Spool, o *Rest
 
 // stage proposes the backup's keys in chunks. id is a random name that ties the chunks to their commit. The state
 // keeps the staged keys apart from the keys that it serves.
-func (rs *restores) stage(ctx context.Context, id string, spool *backup.Spool) error {
+func (rs *Restorer) stage(ctx context.Context, id string, spool *backup.Spool) error {
 	begin := &fsmpb.RestoreBegin{Id: id, BackupIndex: spool.Backup.Header.Index, TtlMs: uint64(stagingTTL.Milliseconds())}
 	if err := rs.stageStep(ctx, &fsmpb.Command{Op: &fsmpb.Command_RestoreBegin{RestoreBegin: begin}}); err != nil {
 		return err
@@ -233,7 +231,7 @@ func (rs *restores) stage(ctx context.Context, id string, spool *backup.Spool) e
 
 // stageStep proposes one entry of a staging, and retries while the leader is overloaded. It never returns
 // ErrOutcomeUnknown: whether or not the entry is applied, clients see no change.
-func (rs *restores) stageStep(ctx context.Context, c *fsmpb.Command) error {
+func (rs *Restorer) stageStep(ctx context.Context, c *fsmpb.Command) error {
 	for tries := 1; ; tries++ {
 		outcome, _, err := rs.leader.Propose(ctx, proto.CloneOf(c)) // a clone, because Propose modifies the command
 		switch {
@@ -265,42 +263,6 @@ func commitError(o *fsmpb.Outcome) error {
 	return fmt.Errorf("%w: %w: the commit was refused: %s %s", ErrBrokenOff, ErrRestoreRunning, o.Code, o.Field)
 }
 
-// backupsAtOnce limits how many backups a node writes at a time, because each keeps in memory the keys that were
-// overwritten or deleted since it began.
-const backupsAtOnce = 2
-
-// ErrTooManyBackups means that this node is already writing as many backups as it may. Another node may be able
-// to write one.
-var ErrTooManyBackups = errors.New("too many backups are being written by this node")
-
-// Backup takes a backup of the state that this node has applied. That takes constant time, and entries continue
-// to be applied while the backup is written. The caller must Close it.
-//
-// Any node can take a backup, and Node.Ready tells whether this one is close to the leader's state. The error is
-// ErrTooManyBackups, ErrShuttingDown or ErrNoLeader. The last means that the node has no cluster yet, or that a
-// recovery has replaced its cluster.
-func (rs *restores) Backup() (*backup.Backup, error) {
-	if rs.life.Closing() {
-		return nil, lifecycle.ErrShuttingDown
-	}
-	// A node of a replaced cluster refuses: if it was restarted, its state may be only that of an old snapshot.
-	if why := rs.life.Replaced(); why != nil {
-		return nil, why
-	}
-	id := rs.identity.Get().ClusterID
-	if id == "" {
-		return nil, lifecycle.ErrNoLeader // the node has no cluster yet
-	}
-	select {
-	case rs.backups <- struct{}{}:
-	default:
-		return nil, ErrTooManyBackups
-	}
-	var snapshot *fsm.Snapshot
-	rs.machine.ViewExclusive(func(s *fsm.State) { snapshot = s.Snapshot() })
-	return backup.New(snapshot, id, rs.cfg.WallClock(), func() { <-rs.backups }), nil
-}
-
 // Spool verifies an uploaded backup, and saves it in a temporary file (see backup.NewSpool). The file is in the
 // data directory, whose disk is sized for it. The caller must Close the spool.
 //
@@ -310,7 +272,7 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 // An upload is normally refused if it is too large, or the disk is full. But another attempt with the same
 // idempotency key may be running here, or may have been decided during this upload. Spool then returns
 // ErrOutcomeUnknown, because a refusal would wrongly suggest that nothing was restored (P10).
-func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, error) {
+func (rs *Restorer) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, error) {
 	if rs.knowsRestore(id) {
 		return backup.VerifyOnly(upload)
 	}
@@ -328,64 +290,9 @@ func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, e
 	return s, err
 }
 
-// oneRestore lets only one restore run on this node at a time. The zero value is ready to use.
-type oneRestore struct {
-	mu    sync.Mutex    // guards the other fields
-	key   string        // the idempotency key of the running restore; "" if it has none
-	ended chan struct{} // closed when the running restore ends; nil if none is running
-}
-
-// begin starts a restore, which the caller finishes by calling end. If another restore is running, it returns
-// ErrRestoreRunning. But if that restore has the same idempotency key, begin waits for it to end: this call is a
-// retry, and must not be refused while the earlier attempt may succeed (P10).
-func (o *oneRestore) begin(ctx, closed context.Context, id *fsmpb.Request) (end func(), err error) {
-	for {
-		ended, sameKey := o.enter(id)
-		switch {
-		case ended == nil:
-			return o.leave, nil
-		case !sameKey:
-			return nil, ErrRestoreRunning
-		}
-		select {
-		case <-ended:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: it is under way: %w", lifecycle.ErrOutcomeUnknown, context.Cause(ctx))
-		case <-closed.Done():
-			return nil, fmt.Errorf("%w: the node is going down", lifecycle.ErrOutcomeUnknown)
-		}
-	}
-}
-
-// enter marks a restore as running, and returns a nil channel. If one is running already, it instead returns a
-// channel that is closed when that restore ends, and whether that restore has the idempotency key of id.
-func (o *oneRestore) enter(id *fsmpb.Request) (ended chan struct{}, sameKey bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.ended == nil {
-		o.key, o.ended = id.GetKey(), make(chan struct{})
-		return nil, true
-	}
-	return o.ended, o.key != "" && o.key == id.GetKey()
-}
-
-func (o *oneRestore) leave() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	close(o.ended)
-	o.key, o.ended = "", nil
-}
-
-// runs reports whether a restore with the idempotency key of id is running.
-func (o *oneRestore) runs(id *fsmpb.Request) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.ended != nil && o.key != "" && o.key == id.GetKey()
-}
-
 // knowsRestore reports whether this node's state remembers the outcome of a restore with the idempotency key of
 // id.
-func (rs *restores) knowsRestore(id *fsmpb.Request) (known bool) {
+func (rs *Restorer) knowsRestore(id *fsmpb.Request) (known bool) {
 	rs.machine.View(func(s *fsm.State) { known = s.Remembers(restorePrincipal, id) })
 	return known
 }
