@@ -417,7 +417,7 @@ func TestADivergentTailGivesWay(t *testing.T) {
 				t.Fatal(o, err)
 			}
 		}
-		time.Sleep(3 * compactCheckEvery)
+		time.Sleep(3 * snapshotCheck)
 		if first, _ := l.store.FirstIndex(); first < 500 {
 			t.Fatalf("the log still begins at %d", first)
 		}

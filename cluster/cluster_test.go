@@ -328,7 +328,7 @@ func TestCompactionAndCatchUp(t *testing.T) {
 				t.Fatal(o, err)
 			}
 		}
-		time.Sleep(3 * compactCheckEvery)
+		time.Sleep(3 * snapshotCheck)
 		if first, _ := l.store.FirstIndex(); first < 300 {
 			t.Fatalf("the log still begins at %d", first)
 		}

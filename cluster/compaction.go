@@ -8,10 +8,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
+	"fencepost/fsm/fsmpb"
 )
 
 // compactCheckEvery is how often the node checks whether a snapshot is due.
@@ -19,20 +21,48 @@ const compactCheckEvery = 5 * time.Second
 
 // MinTrailingEntries is the least number of entries that the log keeps after a snapshot, however large they are,
 // so that a follower that is slightly behind does not need the snapshot. It overrides a smaller
-// Config.TrailingEntries.
+// Thresholds.TrailingEntries.
 const MinTrailingEntries = 256
+
+// Thresholds say when the log is compacted, and by how much.
+type Thresholds struct {
+	// A Raft snapshot is due after this many entries, bytes of log, or time since the last one, whichever comes
+	// first. SnapshotBytes is raised to three times the size of the last snapshot, if that is more. SnapshotEvery
+	// counts only if an entry was applied.
+	SnapshotEntries uint64
+	SnapshotBytes   uint64
+	SnapshotEvery   time.Duration
+	// After a snapshot, the log keeps TrailingEntries entries for followers that are behind. It keeps fewer if they
+	// would exceed a budget in bytes. That budget is TrailingBytes or the snapshot's size, whichever is larger.
+	TrailingEntries uint64
+	TrailingBytes   uint64
+}
+
+// DefaultThresholds returns the default settings.
+func DefaultThresholds() Thresholds {
+	return Thresholds{
+		SnapshotEntries: 500_000,
+		SnapshotBytes:   64 << 20,
+		SnapshotEvery:   time.Hour,
+		TrailingEntries: 10_240,
+		TrailingBytes:   32 << 20,
+	}
+}
 
 // compactor keeps the log short. It decides when Raft takes a snapshot, and how many entries Raft keeps when it
 // then truncates the log.
 type compactor struct {
-	cfg     *Config
-	machine *machine.Machine
-	metrics *metrics
-	propose proposeFunc
+	Thresholds *Thresholds
+	Machine    *machine.Machine
+	Propose    func(context.Context, *fsmpb.Command) error
+	Logger     hclog.Logger
+
+	LogEntries      prometheus.Gauge   // gets the length of the log
+	SnapshotsMissed prometheus.Counter // counts the snapshots that have failed
 }
 
 // compact takes snapshots until ctx is done. A snapshot is taken:
-//   - after enough entries, bytes of log, or time (see Config.SnapshotEntries). Each snapshot writes the whole
+//   - after enough entries, bytes of log, or time (see Thresholds). Each snapshot writes the whole
 //     state, so the threshold in bytes is at least three times the size of the last snapshot.
 //   - immediately if the disk is full, because truncating the log may free space.
 //   - immediately if the newest snapshot was deleted, because followers that are far behind can't catch up
@@ -53,11 +83,11 @@ func (c *compactor) compact(ctx context.Context, mb *lifecycle.Member) {
 	for ticks := time.Tick(compactCheckEvery); await.Next(ctx, ticks); {
 		logEntries := c.measureLog(mb)
 		// Both counters only grow: the entries applied, and the bytes written to the log.
-		nowEntries, nowBytes := c.machine.AppliedEntries.Load(), mb.Store.Written()
+		nowEntries, nowBytes := c.Machine.AppliedEntries.Load(), mb.Store.Written()
 		entries, bytes := nowEntries-lastEntries, nowBytes-lastBytes // since the last snapshot
-		snapshotBytes := c.machine.LastSnapshotBytes.Load()
-		dueByTime := time.Since(lastSnapshotAt) >= c.cfg.SnapshotEvery
-		dueBySize := float64(entries)*jitter >= float64(c.cfg.SnapshotEntries) || float64(bytes)*jitter >= float64(max(c.cfg.SnapshotBytes, 3*snapshotBytes))
+		snapshotBytes := c.Machine.LastSnapshotBytes.Load()
+		dueByTime := time.Since(lastSnapshotAt) >= c.Thresholds.SnapshotEvery
+		dueBySize := float64(entries)*jitter >= float64(c.Thresholds.SnapshotEntries) || float64(bytes)*jitter >= float64(max(c.Thresholds.SnapshotBytes, 3*snapshotBytes))
 		diskFull := mb.Store.Full() != nil
 		if !diskFull && failures.count == 0 {
 			// End the pause that follows a snapshot on a full disk, because there is space again.
@@ -79,37 +109,37 @@ func (c *compactor) compact(ctx context.Context, mb *lifecycle.Member) {
 		if lastEntries == 0 {
 			meanEntrySize = bytes / max(entries, logEntries, 1)
 		}
-		keep := entriesToKeep(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, snapshotBytes), meanEntrySize)
+		keep := entriesToKeep(c.Thresholds.TrailingEntries, max(c.Thresholds.TrailingBytes, snapshotBytes), meanEntrySize)
 		if diskFull {
 			keep = MinTrailingEntries
 		}
 		// Warn once if the operator has set --trailing-entries, and this snapshot drops entries that the flag would
 		// keep.
-		if !warnedOfTrailingEntries && c.cfg.TrailingEntries != DefaultConfig().TrailingEntries && keep < min(logEntries, c.cfg.TrailingEntries) {
+		if !warnedOfTrailingEntries && c.Thresholds.TrailingEntries != DefaultThresholds().TrailingEntries && keep < min(logEntries, c.Thresholds.TrailingEntries) {
 			warnedOfTrailingEntries = true
-			c.cfg.Logger.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", c.cfg.TrailingEntries, "using", keep)
+			c.Logger.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", c.Thresholds.TrailingEntries, "using", keep)
 		}
 		// The election backoff also changes Raft's settings. Going through it keeps the two from undoing each other.
 		if err := mb.Backoff.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = keep }); err != nil {
-			c.cfg.Logger.Error("setting how much log is kept failed", "error", err)
+			c.Logger.Error("setting how much log is kept failed", "error", err)
 		}
 		began := time.Now()
 		// "Nothing new to snapshot" counts as a failure only if a deleted snapshot has to be replaced.
 		if err := mb.Raft.Snapshot().Error(); err != nil && (snapshotDeleted || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
 			if ctx.Err() == nil && !errors.Is(err, raft.ErrRaftShutdown) { // Raft is shut down on a node that was removed
-				c.metrics.snapshotsMissed.Inc()
-				failures.note(time.Now(), c.cfg.Logger, err, entries)
+				c.SnapshotsMissed.Inc()
+				failures.note(time.Now(), c.Logger, err, entries)
 			}
 			continue // retry after the backoff
 		}
-		failures = failures.reset(c.cfg.Logger)
+		failures = failures.reset(c.Logger)
 		if diskFull { // if this snapshot freed no space, another one right away would not either
 			failures.next = began.Add(snapshotRetryMax)
 		}
 		lastSnapshotAt = began
 		lastEntries, lastBytes = nowEntries, nowBytes
 		jitter = 1 + rand.Float64()
-		c.cfg.Logger.Debug("took a snapshot", "entries", entries, "bytes", bytes, "took", time.Since(began))
+		c.Logger.Debug("took a snapshot", "entries", entries, "bytes", bytes, "took", time.Since(began))
 	}
 }
 
@@ -117,8 +147,8 @@ func (c *compactor) compact(ctx context.Context, mb *lifecycle.Member) {
 // only if a command was applied since the node's start and since the last change of members. In an idle cluster,
 // that might never happen.
 func (c *compactor) prepareReplacement(ctx context.Context) {
-	c.cfg.Logger.Warn("the newest snapshot was deleted: taking another (a truncated one counts as deleted)")
-	_, _ = c.propose(ctx, time.Now(), c.machine.Tick()) // fails on a follower, whose snapshot may work without it
+	c.Logger.Warn("the newest snapshot was deleted: taking another (a truncated one counts as deleted)")
+	_ = c.Propose(ctx, c.Machine.Tick()) // fails on a follower, whose snapshot may work without it
 }
 
 // entriesToKeep returns how many entries the log keeps after a snapshot: as many as both limits allow, but at least
@@ -132,6 +162,11 @@ func entriesToKeep(maxEntries, maxBytes, meanEntrySize uint64) uint64 {
 type stoppableSnapshots struct {
 	raft.SnapshotStore
 	stopped context.Context // done when the node stops
+}
+
+// stoppable returns a snapshot store whose writes fail once stopped is done.
+func stoppable(stopped context.Context, store raft.SnapshotStore) raft.SnapshotStore {
+	return stoppableSnapshots{store, stopped}
 }
 
 func (s stoppableSnapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
@@ -150,7 +185,7 @@ type stoppableSink struct {
 // Write fails once the node stops, which makes the caller cancel the snapshot.
 func (k stoppableSink) Write(b []byte) (int, error) {
 	if k.stopped.Err() != nil {
-		return 0, ErrShuttingDown
+		return 0, lifecycle.ErrShuttingDown
 	}
 	return k.SnapshotSink.Write(b)
 }
@@ -198,6 +233,6 @@ func (c *compactor) measureLog(mb *lifecycle.Member) (entries uint64) {
 	if err != nil || err2 != nil || first == 0 {
 		return 0
 	}
-	c.metrics.logEntries.Set(float64(last - first + 1))
+	c.LogEntries.Set(float64(last - first + 1))
 	return last - first + 1
 }

@@ -14,6 +14,9 @@ import (
 	"fencepost/scripts/testkit/bubble"
 )
 
+// snapshotCheck is how often a node checks whether a snapshot is due.
+const snapshotCheck = 5 * time.Second
+
 // slowSnapshots take a second for 50 KiB, and say when one begins and is cancelled.
 type slowSnapshots struct {
 	*raft.InmemSnapshotStore
@@ -186,13 +189,13 @@ func TestSnapshotsResumeAsSoonAsTheDiskHasRoom(t *testing.T) {
 		s.sameEverywhere()
 		f.store.fails(pathError("write", syscall.ENOSPC))
 		l.mustAcquire("db", time.Minute)
-		time.Sleep(2 * compactCheckEvery)
+		time.Sleep(2 * snapshotCheck)
 		whileFull, _ := f.snaps.List()
 		f.store.fails(nil)
 		if err := l.appendTicks(200).Error(); err != nil || len(whileFull) == 0 {
 			t.Fatalf("%d snapshots on the full disk; %v", len(whileFull), err)
 		}
-		time.Sleep(2 * compactCheckEvery)
+		time.Sleep(2 * snapshotCheck)
 		if now, _ := f.snaps.List(); now[0].Index == whileFull[0].Index {
 			t.Error("no snapshot since the disk has room")
 		}

@@ -69,16 +69,7 @@ type Config struct {
 	// the client can retry.
 	WaiterGrace time.Duration
 
-	// A Raft snapshot is due after this many entries, bytes of log, or time since the last one, whichever comes
-	// first. SnapshotBytes is raised to three times the size of the last snapshot, if that is more. SnapshotEvery
-	// counts only if an entry was applied.
-	SnapshotEntries uint64
-	SnapshotBytes   uint64
-	SnapshotEvery   time.Duration
-	// After a snapshot, the log keeps TrailingEntries entries for followers that are behind. It keeps fewer if they
-	// would exceed a budget in bytes. That budget is TrailingBytes or the snapshot's size, whichever is larger.
-	TrailingEntries uint64
-	TrailingBytes   uint64
+	Thresholds // when to take a Raft snapshot, and how much of the log to keep
 
 	// SmallTokens lets a new cluster count its tokens from 1, which is easier to read in examples. It is unsafe: if
 	// the cluster starts again empty, it issues the same tokens again (firstjump.go).
@@ -108,11 +99,7 @@ func DefaultConfig() Config {
 		WaiterGrace:      2 * time.Second,
 		WatchHistory:     65_536,
 		MaxHistoryBytes:  256 << 20,
-		SnapshotEntries:  500_000,
-		SnapshotBytes:    64 << 20,
-		SnapshotEvery:    time.Hour,
-		TrailingEntries:  10_240,
-		TrailingBytes:    32 << 20,
+		Thresholds:       DefaultThresholds(),
 		WallClock:        time.Now,
 		Version:          "dev",
 		Logger:           hclog.NewNullLogger(),

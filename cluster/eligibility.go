@@ -43,23 +43,34 @@ const (
 // The rule takes leadFacts, and returns a verdict. In both, a string describes a fault or a reason, and is "" if
 // there is none. The hooks in rafthooks.go set appendError, candidacyTerm and deposedTerm.
 type eligibility struct {
-	cfg       *Config
-	identity  *lifecycle.Identity
-	life      *lifecycle.Phase
-	machine   *machine.Machine
-	addresses *addresses     // whether the leader refuses to record this node's addresses
-	copies    *copies.Guard  // whether this node is a copy; also sends probes
-	monitor   *peers.Monitor // whether the followers reach this node while it leads
+	electionTimeout time.Duration
+	identity        *lifecycle.Identity
+	life            *lifecycle.Phase
+	machine         *machine.Machine
+	copies          *copies.Guard  // whether this node is a copy; also sends probes
+	monitor         *peers.Monitor // whether the followers reach this node while it leads
+	faults          func() Faults
 
-	clockProblem func() string // why this node's wall clock keeps it from starting a new cluster, or ""
+	appendError   atomic.Pointer[error]   // the error of the last append to the log; nil if it succeeded
+	candidacyTerm atomic.Uint64           // the last term in which this node asked for votes
+	deposedTerm   atomic.Uint64           // the last term in which this node led, and a follower answered with a later term
+	unreached     atomic.Bool             // no follower reached this node when it last failed, and no vote request has arrived since
+	failed        atomic.Pointer[failure] // the last failure; set before Raft starts, so never nil
+	slowerSince   time.Time               // since when this leader's disk has been much slower; only isMuchSlower uses it
+}
 
-	differingLists listFindings            // nodes whose member list differs from the leader's
-	appendError    atomic.Pointer[error]   // the error of the last append to the log; nil if it succeeded
-	candidacyTerm  atomic.Uint64           // the last term in which this node asked for votes
-	deposedTerm    atomic.Uint64           // the last term in which this node led, and a follower answered with a later term
-	unreached      atomic.Bool             // no follower reached this node when it last failed, and no vote request has arrived since
-	failed         atomic.Pointer[failure] // the last failure; set before Raft starts, so never nil
-	slowerSince    time.Time               // since when this leader's disk has been much slower; only isMuchSlower uses it
+// Faults are those facts for the rule that other parts of the node find. Each describes its fault for the log and the
+// status, and is "" if the node does not have it.
+type Faults struct {
+	Certificate string // one of its certificates has expired, or is about to
+	Clock       string // the cluster is new, and its wall clock is unfit for the first jump
+	Address     string // the cluster refuses to record its addresses
+	MemberList  string // its member list differs from the leader's
+}
+
+// newEligibility returns the rule of a node with this election timeout. It calls faults for each decision.
+func newEligibility(electionTimeout time.Duration, id *lifecycle.Identity, life *lifecycle.Phase, state *machine.Machine, guard *copies.Guard, monitor *peers.Monitor, faults func() Faults) *eligibility {
+	return &eligibility{electionTimeout: electionTimeout, identity: id, life: life, machine: state, copies: guard, monitor: monitor, faults: faults}
 }
 
 // A failure is a term that this node won, and then gave up or lost. If term is 0, there has been no failure.
@@ -84,7 +95,7 @@ func (e *eligibility) abstain(term uint64, why string) {
 // A proven leader without a known fault is spared, because it may just have been cut off for a moment. A leader
 // that was deposed by a rival's later term is spared too, or an unhealthy rival would get every turn.
 func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
-	spared := led >= provenElections*e.cfg.Election || e.deposedTerm.Load() == term
+	spared := led >= provenElections*e.electionTimeout || e.deposedTerm.Load() == term
 	why := e.appendProblem()
 	alreadyRecorded := func() bool { return e.failed.Load().term == term }
 	if appendFails := why != ""; appendFails || !alreadyRecorded() && !spared {
@@ -92,11 +103,14 @@ func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
 	}
 }
 
+// noteCandidate is called when a candidate's request for a vote arrives. So this node is not cut off from elections.
+func (e *eligibility) noteCandidate() { e.unreached.Store(false) }
+
 // noteRestart is called at the start. It makes this node abstain if it was a candidate or an unproven leader when
 // it stopped, because it may be in a crash loop. address is this node's Raft address, as stored with a vote.
 func (e *eligibility) noteRestart(store *storage.Store, address []byte) {
-	term := election.LastCandidacy(store, address)                    // the term of its last vote, if that was for itself; otherwise 0
-	if election.Lasted(store, term, provenElections*e.cfg.Election) { // the log shows that it led for that long
+	term := election.LastCandidacy(store, address)                       // the term of its last vote, if that was for itself; otherwise 0
+	if election.Lasted(store, term, provenElections*e.electionTimeout) { // the log shows that it led for that long
 		term = 0 // no failure
 	}
 	e.abstain(term, "it was a candidate, or had led only briefly, before its restart")
@@ -144,19 +158,18 @@ func (e *eligibility) followersHaveMajority(ctx context.Context, mb *lifecycle.M
 // facts returns the facts that are known without asking other nodes. It leaves out muchSlower and voteNeeded.
 func (e *eligibility) facts() leadFacts {
 	mb := e.life.Member()
+	faults := e.faults()
 	f := leadFacts{
-		appendFails:     e.appendProblem(),
-		otherMemberList: e.refusesHandOver(),
-		addressRefused:  e.addresses.refusal(),
-		clockWrong:      e.clockProblem(),
+		appendFails:        e.appendProblem(),
+		otherMemberList:    faults.MemberList,
+		addressRefused:     faults.Address,
+		clockWrong:         faults.Clock,
+		certificateExpires: faults.Certificate,
 	}
 	f.apiUnreached, f.raftUnreached = e.monitor.Unreached()
 	if full := mb.DiskError(); full != nil {
 		state, _ := noroom.Describe(full) // a phrase such as "is full"
 		f.diskFull = "its disk " + state
-	}
-	if err := e.cfg.certificateError(); err != nil {
-		f.certificateExpires = err.Error()
 	}
 	if err := e.copies.Abstains(); err != nil {
 		f.isCopy = err.Error()
@@ -182,12 +195,6 @@ func (e *eligibility) electionFacts(mb *lifecycle.Member) electionFacts {
 	}
 }
 
-// refusesHandOver reports whether this node must not lead even if it is chosen, because its member list differs.
-func (e *eligibility) refusesHandOver() bool {
-	mb := e.life.Member()
-	return mb != nil && e.differingLists.has(e.identity.Get().ID, ownMemberList(mb))
-}
-
 // appendProblem describes why the last append to the log failed. It returns "" if the append succeeded. It also
 // returns "" if the disk is full, which is a separate fact.
 func (e *eligibility) appendProblem() string {
@@ -205,7 +212,7 @@ func (e *eligibility) isMuchSlower(mb *lifecycle.Member) bool {
 	// voteFlushes. flushes.Latest is how long this node's latest flush took.
 	quick := func(id raft.ServerID) bool {
 		took, known := mb.Transport.AppendTime(id)
-		limit := min(flushes.Latest/slowerFactor, e.cfg.Election/voteFlushes)
+		limit := min(flushes.Latest/slowerFactor, e.electionTimeout/voteFlushes)
 		return known && took <= limit && mb.Transport.IsUpToDate(string(id), time.Second)
 	}
 	switch {

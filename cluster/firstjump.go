@@ -8,6 +8,7 @@ import (
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/internal/lifecycle"
+	"fencepost/cluster/internal/logpace"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -104,9 +105,9 @@ func (f *facts) clockProblem() string {
 
 // logClockProblem logs clockProblem until ctx is done, or the first jump is no longer due.
 func (f *facts) logClockProblem(ctx context.Context) {
-	var log problemLog
+	var log logpace.Problems
 	for f.firstJump.due() && await.Sleep(ctx, problemsCheckEvery) {
-		if problem := f.clockProblem(); problem != "" && log.due([]string{problem}) {
+		if problem := f.clockProblem(); problem != "" && log.Due([]string{problem}) {
 			f.cfg.Logger.Error("this node cannot lead a new cluster", "problem", problem)
 		}
 	}

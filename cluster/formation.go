@@ -76,6 +76,16 @@ type PeerStatus struct {
 	ReplacedBy string `json:"replaced_by,omitempty"`
 }
 
+// A LeaderCheck is the result of a follower's attempt to reach the leader of a term at the leader's recorded
+// addresses. Followers report it in their PeerStatus, from which the leader learns whether it can be reached.
+type LeaderCheck struct {
+	Term      uint64 `json:"term"`
+	HTTPAddr  string `json:"http_addr"`
+	HTTPError string `json:"http_error,omitempty"` // "" if the leader answers at HTTPAddr
+	RaftError string `json:"raft_error,omitempty"` // "" if the leader answers at its Raft address
+	TimedOut  bool   `json:"timed_out,omitempty"`  // HTTPError is a timeout
+}
+
 const (
 	// PeerStatusPath answers GET with a PeerStatus.
 	PeerStatusPath = peers.StatusPath
@@ -240,6 +250,20 @@ func (rg *registrar) findClusterOnce(ctx context.Context) (id datadir.Identity, 
 		id.Bootstrap = append(id.Bootstrap, datadir.Server{ID: peer.ID, Addr: peer.RaftAddr})
 	}
 	return id, ""
+}
+
+// whyPeersAreMissing explains that no cluster can form, because the peers in missing have not answered.
+//
+// A node asks every address in --peers, including its own. It recognizes its own answer by ownID, because --peers may
+// spell its address differently. If its own answer is missing too, the node may be unable to reach itself, so the
+// text adds advice for that.
+func whyPeersAreMissing(ownID string, answers []PeerStatus, missing []string) string {
+	why := "no answer from " + strings.Join(missing, ", ") + ". A new cluster forms only when all --peers answer"
+	if slices.ContainsFunc(answers, func(s PeerStatus) bool { return s.ID == ownID }) {
+		return why + ": start them, or correct --peers on all nodes"
+	}
+	return why + ", and this node must reach its own address, too. Start any other node that is down, or correct --peers on all nodes. " +
+		"Behind NAT, listen on all addresses, and add the public address to the loopback interface: see docs/operations/install.md#behind-nat"
 }
 
 // PeerURLs returns the URLs of the other nodes' APIs, as far as this node knows them. It returns nil if this node

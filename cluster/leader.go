@@ -59,6 +59,42 @@ type leaderWork struct {
 	awaitsWallClock atomic.Bool // this leader can't become ready until its wall clock is set
 }
 
+// observeRaft registers a callback for Raft's events. Raft normally sends events to a channel, after asking a filter
+// function. Here the filter is the callback: it does the work and returns false, and the channel is nil. Raft calls
+// it synchronously, so changes of state arrive on Raft's main goroutine, in order with Raft's own reports of
+// leadership on mb.notify. The callback must never block.
+func (n *Node) observeRaft(mb *lifecycle.Member) {
+	var ledTerm uint64 // the term in which this node leads; 0 if it does not lead
+	var won time.Time  // when it won that term
+	mb.Raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		switch event := o.Data.(type) {
+		case raft.ResumedHeartbeatObservation:
+			n.cfg.Logger.Info("a member answers again", "id", event.PeerID)
+		case raft.LeaderObservation:
+			if event.LeaderID != "" {
+				n.metrics.leaderChanges.Inc()
+			}
+		case raft.RequestPreVoteRequest, raft.RequestVoteRequest: // a candidate has reached this node
+			n.rule.noteCandidate()
+		case raft.RaftState:
+			if event == raft.Leader {
+				ledTerm, won = mb.Raft.CurrentTerm(), time.Now()
+			} else if event == raft.Follower && ledTerm != 0 {
+				n.rule.noteStepDown(ledTerm, time.Since(won)) // may make the node abstain
+				ledTerm = 0
+				// Report the loss of leadership now. Raft itself does so only after it has stored the new term
+				// and its vote. On a slow disk, that takes so long that this node's waiters would lose their
+				// places in the queues at the next leader.
+				select {
+				case mb.Notify <- false:
+				default:
+				}
+			}
+		}
+		return false
+	}))
+}
+
 // followLeadership runs serve whenever Raft reports that this node leads, and stops it at the next report. It
 // must keep draining mb.notify, or Raft would block.
 func (w *leaderWork) followLeadership(ctx context.Context, mb *lifecycle.Member) {

@@ -22,7 +22,7 @@ type leadFacts struct {
 	apiUnreached       string // it leads, and no follower reaches its API
 	raftUnreached      string // it leads, and no follower reaches its Raft address
 	voteNeeded         bool   // it leads, is unreachable at both addresses, and the others need its vote for a majority
-	otherMemberList    bool   // its member list differs from the leader's (memberlists.go)
+	otherMemberList    string // its member list differs from the leader's (memberlists.go)
 	isCopy             string // it runs on a copy of a member's data (copies.go)
 
 	election electionFacts
@@ -78,10 +78,7 @@ func (f leadFacts) decide() (v verdict) {
 		v.whyNotStand = v.whyFailingSoon // which is diskFull here
 	}
 
-	v.problem = cmp.Or(f.isCopy, f.appendFails, f.apiUnreached, f.raftUnreached, f.addressRefused)
-	if f.otherMemberList {
-		v.problem = otherMembersProblem
-	}
+	v.problem = cmp.Or(f.otherMemberList, f.isCopy, f.appendFails, f.apiUnreached, f.raftUnreached, f.addressRefused)
 	v.whyNotTakeOver = cmp.Or(v.problem, v.whyFailingSoon)
 	return v
 }

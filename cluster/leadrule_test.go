@@ -32,7 +32,7 @@ func TestP8_WhoMayLead(t *testing.T) {
 		"has an unreached Raft address":    {leadFacts{raftUnreached: "x"}, does{stands: true}},
 		"has a much slower disk":           {leadFacts{muchSlower: true}, does{handsOver: true, stands: true, takesOver: true}},
 		"is unreached, but needed":         {leadFacts{apiUnreached: "x", raftUnreached: "x", voteNeeded: true}, does{stands: true}},
-		"has another member list":          {leadFacts{otherMemberList: true}, does{stands: true}},
+		"has another member list":          {leadFacts{otherMemberList: "x"}, does{stands: true}},
 		"is a copy (the transport's part)": {leadFacts{isCopy: "x"}, does{stands: true}},
 	} {
 		v := tt.facts.decide()

@@ -10,6 +10,7 @@ import (
 
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/lifecycle"
+	"fencepost/cluster/internal/logpace"
 )
 
 // filesCheckEvery is how often a node checks that its files still exist.
@@ -24,10 +25,15 @@ type lostFiles struct {
 	found atomic.Pointer[string] // the problem that the last check found, or ""; nil before the first check
 }
 
+// newLostFiles returns a detector that has found nothing yet.
+func newLostFiles(life *lifecycle.Phase, log hclog.Logger) *lostFiles {
+	return &lostFiles{life: life, log: log}
+}
+
 // watch checks the files until ctx is done, and logs any loss. It runs in the background, so that a hung disk
 // does not block the status.
 func (l *lostFiles) watch(ctx context.Context, mb *lifecycle.Member) {
-	var log problemLog // limits how often the problem is logged
+	var log logpace.Problems // limits how often the problem is logged
 	for await.Sleep(ctx, filesCheckEvery) {
 		files, snapshotLost := mb.Store.Missing()
 		problem := lostFilesProblem(files, snapshotLost)
@@ -37,7 +43,7 @@ func (l *lostFiles) watch(ctx context.Context, mb *lifecycle.Member) {
 		before := l.problem()
 		l.found.Store(&problem)
 		switch {
-		case problem != "" && log.due([]string{problem}):
+		case problem != "" && log.Due([]string{problem}):
 			l.log.Error("this node's files are gone", "problem", problem)
 		case problem == "" && before != "":
 			l.log.Info("this node has all its files again")

@@ -42,7 +42,7 @@ func TestAnIdleClusterReplacesDeletedSnapshots(t *testing.T) {
 			n.snaps.deleteAll()
 		}
 
-		time.Sleep(filesCheckEvery + time.Millisecond)
+		time.Sleep(time.Second + time.Millisecond)
 		for _, n := range s.nodes {
 			if own := n.PeerStatus(); !strings.Contains(own.Problem, "(the newest snapshot). Don't restart") || own.Unfit || n.Ready() != nil {
 				t.Errorf("%s says %q, unfit: %v, ready: %v", n.id, own.Problem, own.Unfit, n.Ready())
@@ -84,7 +84,7 @@ func TestARemovedNodeMayLoseItsFiles(t *testing.T) {
 
 		n.snaps.deleteAll()
 
-		time.Sleep(filesCheckEvery + time.Millisecond)
+		time.Sleep(time.Second + time.Millisecond)
 		if problem := n.report.files.problem(); problem != "" {
 			t.Error(problem)
 		}

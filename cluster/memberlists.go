@@ -22,7 +22,7 @@ import (
 //
 // Lists also differ briefly while a change of members is replicated. So a difference counts only if it is still there
 // after the follower has caught up. Such a confirmed difference is called a finding. Findings are kept in
-// rule.differingLists, where the leadership rule reads them. The checks are methods of roster, the part of a node
+// a listFindings, which the leadership rule reads. The checks are methods of roster, the part of a node
 // that lists the members and their health.
 
 // otherMembersProblem is what the status and the log say about a node with a finding.
@@ -104,7 +104,7 @@ func (ro *roster) followerListMayDiffer(ctx context.Context, mb *lifecycle.Membe
 	last := mb.Raft.LastIndex()
 	theirs := memberListIn(answer)
 	if !theirs.differs(own) {
-		ro.report.rule.differingLists.clear(answer.ID)
+		ro.differingLists.clear(answer.ID)
 		return false
 	}
 	hasWholeLog := func() bool { return mb.Transport.Matched(raft.ServerID(answer.ID), term) >= last }
@@ -120,7 +120,7 @@ func (ro *roster) followerListMayDiffer(ctx context.Context, mb *lifecycle.Membe
 	theirsAgain := memberListIn(again)
 	// Record a finding only if neither list, nor the leader, has changed between the two answers.
 	if theirsAgain.differs(own) && !theirsAgain.differs(theirs) && !ownMemberList(mb).differs(own) && mb.Leads(term) {
-		ro.report.rule.differingLists.set(answer.ID, own)
+		ro.differingLists.set(answer.ID, own)
 	}
 	return theirsAgain.differs(ownMemberList(mb))
 }
@@ -133,7 +133,7 @@ func (ro *roster) markDifferingLists(mb *lifecycle.Member, members []Member) {
 	}
 	own := ownMemberList(mb)
 	for i := range members {
-		if m := &members[i]; ro.report.rule.differingLists.has(m.ID, own) {
+		if m := &members[i]; ro.differingLists.has(m.ID, own) {
 			m.Healthy = false
 			m.Unfit = true
 			m.Problem = otherMembersProblem
@@ -150,7 +150,7 @@ func (ro *roster) checkOwnMemberList(ctx context.Context, mb *lifecycle.Member) 
 	for pause := time.Duration(0); await.Sleep(ctx, pause); pause = min(pause+50*time.Millisecond, lifecycle.MemberCheckEvery) {
 		status := ro.report.Status()
 		if status.IsLeader {
-			ro.report.rule.differingLists.clear(self)
+			ro.differingLists.clear(self)
 			continue
 		}
 		own := ownMemberList(mb)
@@ -159,16 +159,16 @@ func (ro *roster) checkOwnMemberList(ctx context.Context, mb *lifecycle.Member) 
 			continue
 		}
 		if !own.differs(leaderList) {
-			ro.report.rule.differingLists.clear(self)
+			ro.differingLists.clear(self)
 			return
 		}
-		if ro.report.rule.differingLists.has(self, own) || !ro.catchUp(ctx) {
+		if ro.differingLists.has(self, own) || !ro.catchUp(ctx) {
 			continue
 		}
 		again, ok := ro.leadersList(ctx, status)
 		// Record a finding only if neither list, nor the term, has changed while this node caught up.
 		if ok && !again.differs(leaderList) && !ownMemberList(mb).differs(own) && mb.Raft.CurrentTerm() == status.Term {
-			ro.report.rule.differingLists.set(self, own)
+			ro.differingLists.set(self, own)
 			ro.cfg.Logger.Error("this node needs a repair: "+otherMembersProblem, "voters", own.voters)
 		}
 	}

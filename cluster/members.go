@@ -272,14 +272,15 @@ func (ms *membership) promote(ctx context.Context, mb *lifecycle.Member) {
 
 // roster lists the members, and asks them for their health.
 type roster struct {
-	cfg      *Config
-	identity *lifecycle.Identity
-	life     *lifecycle.Phase
-	machine  *machine.Machine
-	peers    peerAPI
-	report   *reporter
-	copies   *copies.Guard
-	foundAt  func(id string) string // returns the URL at which a moved member was found, or ""
+	cfg            *Config
+	identity       *lifecycle.Identity
+	life           *lifecycle.Phase
+	machine        *machine.Machine
+	peers          peerAPI
+	report         *reporter
+	copies         *copies.Guard
+	differingLists *listFindings          // the nodes whose member list differs from the leader's
+	foundAt        func(id string) string // returns the URL at which a moved member was found, or ""
 }
 
 // knownMembers returns the member records in the state, plus a substitute record for each member that only Raft's

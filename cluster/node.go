@@ -69,6 +69,7 @@ type Node struct {
 	members   *membership     // adds, updates and removes members, on the leader
 	registrar *registrar      // finds a cluster, and keeps this node's member record up to date
 	locator   *copies.Locator // finds moved members, and chooses each member's speaker
+	faults    *faults         // what other parts find against this node as a leader
 	rule      *eligibility    // decides whether this node may lead
 
 	wg        sync.WaitGroup // the background goroutines
@@ -175,14 +176,16 @@ func (n *Node) createMembershipParts(network http.RoundTripper) {
 		Client: n.peers.Client, View: own.peerView, URLs: own.PeerURLs, Log: cfg.Logger,
 		Probe: n.locator.ProbeMember, ProbeVoter: n.locator.ProbeVoter, Locate: n.locator.LocateMember,
 	})
-	n.rule = &eligibility{
-		cfg: cfg, identity: id, life: life, machine: m, addresses: n.addresses, copies: n.copies, monitor: n.monitor, clockProblem: own.clockProblem,
-	}
+	n.faults = &faults{facts: own, addresses: n.addresses, differingLists: new(listFindings)}
+	n.rule = newEligibility(cfg.Election, id, life, m, n.copies, n.monitor, n.faults.gather)
 	n.report = &reporter{
 		facts: own, copies: n.copies, addresses: n.addresses, monitor: n.monitor, rule: n.rule,
-		quotas: n.quotas, files: &lostFiles{life: life, log: cfg.Logger},
+		quotas: n.quotas, files: newLostFiles(life, cfg.Logger),
 	}
-	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, copies: n.copies, foundAt: n.monitor.URLOf}
+	n.roster = &roster{
+		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, copies: n.copies,
+		differingLists: n.faults.differingLists, foundAt: n.monitor.URLOf,
+	}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: n.lead, roster: n.roster, rule: n.rule, atRaft: n.proposer.atRaft.Load}
 	n.members = &membership{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
@@ -300,7 +303,7 @@ func (n *Node) startRaftOn(p *parts) error {
 		// HandleHeartbeat lets a heartbeat bypass Raft's main goroutine when that is safe.
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.LeadsNode, Raft: runningRaft.Load, SnapshotIdle: n.cfg.raftTimeout(),
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, isFollower, handle) },
-		RefusesHandOver: n.rule.refusesHandOver,
+		RefusesHandOver: n.faults.hasOtherMemberList,
 	})
 	var state raft.FSM = n.machine
 	if p.inspector != nil {
@@ -308,9 +311,8 @@ func (n *Node) startRaftOn(p *parts) error {
 	}
 	// A node that was a candidate or a new leader when it stopped may be in a crash loop, so it abstains at first.
 	n.rule.noteRestart(p.store, raftTransport.EncodePeer(conf.LocalID, raftTransport.LocalAddr()))
-	snapshots := stoppableSnapshots{p.store.Snapshots, n.life.Closed}
-	// ruledLog and ruledTransport connect Raft to the leadership rule (rafthooks.go).
-	r, err := raft.NewRaft(conf, state, ruledLog{p.store, n.rule}, election.CrashSafeVotes(p.store), snapshots, ruledTransport{raftTransport, n.rule})
+	snapshots := stoppable(n.life.Closed, p.store.Snapshots)
+	r, err := raft.NewRaft(conf, state, n.rule.wrapLog(p.store), election.CrashSafeVotes(p.store), snapshots, n.rule.wrapTransport(raftTransport))
 	if err != nil {
 		raftTransport.Close()
 		return fmt.Errorf("start raft: %w", err)
@@ -332,6 +334,19 @@ func (n *Node) startRaftOn(p *parts) error {
 	n.startMembershipLoops(mb)
 	n.startStorageLoops(mb)
 	return nil
+}
+
+// storedByFollowers reports whether a majority of the voters has stored the entry at index, without counting this
+// leader. term is the leader's term. A leader with a slow disk may then apply the entry without waiting for its own
+// flush.
+func (n *Node) storedByFollowers(index, term uint64) bool {
+	mb := n.life.Member()
+	if mb == nil {
+		return false
+	}
+	// Matched is the last index that a follower has acknowledged in that term.
+	stored := func(id raft.ServerID) bool { return mb.Transport.Matched(id, term) >= index }
+	return mb.MajorityWithout(n.identity.Get().ID, stored)
 }
 
 // startLeadingLoops starts the loops that follow elections, do the leader's work, and make an unfit leader resign
@@ -363,8 +378,11 @@ func (n *Node) startMembershipLoops(mb *lifecycle.Member) {
 // startStorageLoops starts the loops that compact the log, report lost files and a slow disk, and retry writes to
 // a full disk.
 func (n *Node) startStorageLoops(mb *lifecycle.Member) {
-	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics, propose: n.proposer.propose}
-	n.wg.Go(func() { compaction.compact(n.life.Serving, mb) })
+	compacting := &compactor{
+		Thresholds: &n.cfg.Thresholds, Machine: n.machine, Propose: n.proposer.submit, Logger: n.cfg.Logger,
+		LogEntries: n.metrics.logEntries, SnapshotsMissed: n.metrics.snapshotsMissed,
+	}
+	n.wg.Go(func() { compacting.compact(n.life.Serving, mb) })
 	n.wg.Go(func() { n.report.files.watch(n.life.Serving, mb) })
 	n.wg.Go(func() { logSlowDisk(n.life.Closed, mb, n.cfg.Logger) })
 	n.wg.Go(func() { retryFullDisk(n.life.Serving, mb) })

@@ -7,20 +7,17 @@ import (
 	"time"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/logpace"
 	"fencepost/internal/peers"
 )
 
 const (
-	// problemsCheckEvery is how often a node checks whether it lacks a leader, or has a slow disk.
+	// problemsCheckEvery is how often a node checks whether it lacks a leader, or has a wrong clock.
 	problemsCheckEvery = 250 * time.Millisecond
 	// Elections may take a while, so having no leader although a majority can be reached is not a problem at first.
 	// It becomes one after leaderlessTimeouts election timeouts, or after minLeaderlessTime if that is longer.
 	leaderlessTimeouts = 10
 	minLeaderlessTime  = 10 * time.Second
-	// problemsQuiet is the least time between two log messages about problems. If the problems are unchanged,
-	// they are repeated after problemsReminder.
-	problemsQuiet    = 3 * time.Second
-	problemsReminder = 30 * time.Second
 )
 
 // Problems returns human-readable explanations, with advice, of why this node has no cluster or no leader. It
@@ -52,36 +49,17 @@ func (rp *reporter) electionProblems() []string {
 }
 
 // logElectionProblems runs until ctx is done. It logs why there is no leader, once that has lasted for
-// problemsQuiet.
+// a few seconds.
 func (rp *reporter) logElectionProblems(ctx context.Context) {
-	log := problemLog{at: time.Now()}
+	log := logpace.QuietProblems()
 	for await.Sleep(ctx, problemsCheckEvery) {
 		if rp.life.KnowsLeader() {
-			log = problemLog{at: time.Now()} // restart the quiet period
+			log = logpace.QuietProblems() // restart the quiet period
 		}
-		if problems := rp.electionProblems(); log.due(problems) {
+		if problems := rp.electionProblems(); log.Due(problems) {
 			for _, problem := range problems {
 				rp.cfg.Logger.Warn("no leader", "problem", problem)
 			}
 		}
 	}
-}
-
-// problemLog limits how often problems are logged.
-type problemLog struct {
-	logged []string  // the problems that were logged last
-	at     time.Time // when they were logged, or when the quiet period began
-}
-
-// due reports whether problems should be logged now. If so, it records them as logged.
-func (l *problemLog) due(problems []string) bool {
-	pause := problemsQuiet
-	if slices.Equal(problems, l.logged) {
-		pause = problemsReminder
-	}
-	if len(problems) == 0 || time.Since(l.at) < pause {
-		return false
-	}
-	l.logged, l.at = problems, time.Now()
-	return true
 }

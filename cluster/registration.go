@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/copies"
 	"fencepost/cluster/internal/lifecycle"
+	"fencepost/cluster/internal/logpace"
 )
 
 // register keeps this node's member record up to date: its addresses, its version, and the log format that it
@@ -20,7 +20,7 @@ import (
 // this entry was committed.
 func (rg *registrar) register(ctx context.Context, mb *lifecycle.Member) {
 	const problem = "the cluster does not record this node's addresses and version, so it is not ready"
-	log := problemLog{at: time.Now()} // limits repeated warnings; quiet at first, while the node's API may be starting
+	log := logpace.QuietProblems() // limits repeated warnings; quiet at first, while the node's API may be starting
 
 	// Check every MemberCheckEvery, but more often until the first success, because other nodes wait for this
 	// record.
@@ -42,7 +42,7 @@ func (rg *registrar) register(ctx context.Context, mb *lifecycle.Member) {
 		case err == nil:
 			pause = lifecycle.MemberCheckEvery
 			rg.addresses.unrecorded.Store(nil) // clears any noted refusal
-		case refused && !rg.recorded(mb) && log.due([]string{problem}):
+		case refused && !rg.recorded(mb) && log.Due([]string{problem}):
 			rg.cfg.Logger.Warn(problem, "why", err)
 		}
 		if !await.Sleep(ctx, pause) {

@@ -6,19 +6,20 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/lifecycle"
 )
 
-// This file deals with a slow or full disk: it reports a slow one, lets a leader commit without waiting for its own,
-// and retries writes to a full one.
+// This file deals with a slow or full disk: it reports a slow one, and retries writes to a full one.
+
+// slowCheckEvery is how often a node checks whether its disk is slow.
+const slowCheckEvery = 250 * time.Millisecond
 
 // logSlowDisk runs until ctx is done, and logs when this node's disk becomes slow, and when it recovers.
 func logSlowDisk(ctx context.Context, mb *lifecycle.Member, log hclog.Logger) {
 	wasSlow := false
-	for await.Sleep(ctx, problemsCheckEvery) {
+	for await.Sleep(ctx, slowCheckEvery) {
 		flush := mb.Store.Flushes().Slow // the usual flush time of a slow disk; 0 if the disk is not slow
 		switch {
 		case flush > 0 && !wasSlow:
@@ -41,19 +42,6 @@ func slowDiskProblem(mb *lifecycle.Member) string {
 		return ""
 	}
 	return fmt.Sprintf("its disk is slow: a flush takes %s. Look for other load on the disk, or replace it", slow.Round(time.Millisecond))
-}
-
-// storedByFollowers reports whether a majority of the voters has stored the entry at index, without counting this
-// leader. term is the leader's term. A leader with a slow disk may then apply the entry without waiting for its own
-// flush.
-func (n *Node) storedByFollowers(index, term uint64) bool {
-	mb := n.life.Member()
-	if mb == nil {
-		return false
-	}
-	// Matched is the last index that a follower has acknowledged in that term.
-	stored := func(id raft.ServerID) bool { return mb.Transport.Matched(id, term) >= index }
-	return mb.MajorityWithout(n.identity.Get().ID, stored)
 }
 
 // retryFullDisk runs until ctx is done. Whenever the disk becomes full, it retries the failed write every second

@@ -111,7 +111,7 @@ func TestP7_ASlowLeaderCostsNoLease(t *testing.T) {
 				defer s.acquireSteadily()()
 				defer s.every(300*time.Millisecond, func(int) { s.renewWithin(time.Second, "job", token) })()
 				slow(flush, l)
-				if flush >= handOverFlush {
+				if flush >= 500*time.Millisecond { // from which a leader hands over
 					time.Sleep(handOverBound)
 					l = s.leader(l)
 				}
