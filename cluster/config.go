@@ -14,6 +14,7 @@ import (
 
 	"fencepost/cluster/certs"
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/compaction"
 	"fencepost/cluster/internal/quota"
 	"fencepost/cluster/transport"
 	"fencepost/fsm"
@@ -69,7 +70,7 @@ type Config struct {
 	// the client can retry.
 	WaiterGrace time.Duration
 
-	Thresholds // when to take a Raft snapshot, and how much of the log to keep
+	compaction.Thresholds // when to take a Raft snapshot, and how much of the log to keep
 
 	// SmallTokens lets a new cluster count its tokens from 1, which is easier to read in examples. It is unsafe: if
 	// the cluster starts again empty, it issues the same tokens again (firstjump.go).
@@ -83,6 +84,9 @@ type Config struct {
 	// for example if the disk hangs, or an entry cannot be applied.
 	Exit func(why string)
 }
+
+// MinTrailingEntries is the least number of entries that the log keeps after a snapshot.
+const MinTrailingEntries = compaction.MinTrailingEntries
 
 // DefaultConfig returns the default settings.
 func DefaultConfig() Config {
@@ -99,7 +103,7 @@ func DefaultConfig() Config {
 		WaiterGrace:      2 * time.Second,
 		WatchHistory:     65_536,
 		MaxHistoryBytes:  256 << 20,
-		Thresholds:       DefaultThresholds(),
+		Thresholds:       compaction.DefaultThresholds(),
 		WallClock:        time.Now,
 		Version:          "dev",
 		Logger:           hclog.NewNullLogger(),

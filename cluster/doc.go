@@ -16,7 +16,7 @@
 // linearizable reads. Forwarding them to the leader is the job of package httpapi.
 //
 // A parameter named received is the time at which the request arrived at this node (see Reply.Waited). A variable
-// named mb is this node's running Raft, with its store and transport (type member). A method that returns a
+// named mb is this node's running Raft, with its store and transport (lifecycle.Member). A method that returns a
 // "problem" returns a human-readable sentence for the status or the log, or "" if all is well.
 //
 // # Time
@@ -35,11 +35,11 @@
 //   - A route is an address at which a member was found, and which the transport uses instead of the recorded
 //     one.
 //   - A copy is a process that runs on a copied data directory, and so has a member's id. Two processes with the
-//     same id are twins. The speaker is the one that the other nodes treat as the member (locate.go).
-//   - A probe asks the process at a Raft address to describe itself (probes.go). A node's API answers a similar
+//     same id are twins. The speaker is the one that the other nodes treat as the member (internal/copies).
+//   - A probe asks the process at a Raft address to describe itself. A node's API answers a similar
 //     question with a PeerStatus.
 //   - A node abstains when it holds back in elections. A former leader that has failed asks for no votes for a
-//     while, but still votes (leadrule.go). A copy neither asks for votes nor gives any (copies.go).
+//     while, but still votes (internal/leadrule). A copy neither asks for votes nor gives any.
 //   - A leader hands over by passing leadership to a chosen voter (transfer.go). It resigns by stopping its
 //     heartbeats (yieldstall.go).
 //   - A leader is ready once it has applied all entries of earlier terms (leadership.go). Node.Ready is a wider
@@ -53,6 +53,18 @@
 //   - A public index is a Raft index plus the offset that jumps have added. The index jumps when a cluster is new,
 //     restored or recovered. Clients see only public indexes.
 //
+// # Parts in packages
+//
+// These parts are packages in the folder internal. None knows the Node, and each imports only those above it here.
+//
+//	lifecycle    the node's phase, its identity, and its running Raft
+//	disk         reporting a slow disk and lost files, and retrying a full disk
+//	compaction   when to take Raft snapshots, and how much of the log to keep
+//	quota        refusing requests when the node is full; each limit, its use and its remedy
+//	restore      taking and restoring backups
+//	copies       telling a member from copies of it, and finding members that have moved
+//	leadrule     the leadership rule: who hands over, stands for election, or may take over
+//
 // # Files
 //
 // A node's life:
@@ -61,12 +73,9 @@
 //	timeouts.go          the default timeout, and the timeouts derived from the settings
 //	raftconfig.go        the configuration of the Raft library
 //	node.go              wiring the parts; opening, running and closing a node
-//	lifecycle.go         the node's phase, its identity, and its running Raft
+//	facts.go             what the node can work out without asking others: who leads, and how far it has caught up
 //	resolve.go           waiting for the node's own host names to resolve
 //	standins.go          running a node on a simulated disk, network and clock
-//	compaction.go        when to take Raft snapshots, and how much of the log to keep
-//	slowdisk.go          reporting a slow disk, committing without it, and retrying a full one
-//	lostfiles.go         reporting files that were deleted under the running node
 //
 // Leading:
 //
@@ -75,9 +84,7 @@
 //	firstjump.go         making a new cluster's tokens begin at the wall clock
 //	transfer.go          handing leadership over, on request or by the leadership rule
 //	yieldstall.go        making a leader resign that cannot commit
-//	leadrule.go          the leadership rule: who hands over, stands for election, or may take over
-//	eligibility.go       gathering the facts for that rule
-//	rafthooks.go         connecting that rule to the Raft library
+//	faults.go            the faults that the other parts find, for the leadership rule
 //
 // Members:
 //
@@ -89,12 +96,6 @@
 //	replaced.go          stopping when a recovery has replaced the cluster
 //	memberlists.go       finding a node whose member list differs from the leader's
 //	peers.go             asking other nodes for their status; callbacks for the peer monitor (internal/peers)
-//	addresses.go         problems with this node's own addresses
-//	moves.go             what a member must prove before its new addresses are recorded
-//	locate.go            which process speaks for a member
-//	probes.go            asking a process to describe itself
-//	copies.go            keeping a copy of a member out of elections
-//	clones.go            detecting a copy that advertises the same addresses as its original
 //
 // Versions:
 //
@@ -107,18 +108,15 @@
 //	requests.go          acquire, renew, release, cancel and write
 //	admin.go             delete by prefix, unblock, and record a backup
 //	propose.go           taking a command through the Raft log
-//	quota.go             refusing requests when the node is full; estimating memory use
 //	reads.go             linearizable and stale reads
 //	watch.go             watchers of events, and mirrors (packages feed and mirror)
 //	history.go           the history of past holders and refused writes
-//	restore.go           taking and restoring backups
-//	restoreroom.go       checking that a backup fits on every member
+//	backups.go           taking and restoring backups
 //
 // Reports:
 //
 //	status.go            the node's status, readiness and lag
-//	notices.go           short-lived warnings about members, for the status
 //	noleader.go          explaining why there is no leader
-//	limits.go            reporting each limit, its use and its remedy, and the reloaded files
+//	condition.go         reporting the use of each limit, and the reloaded files
 //	metrics.go           Prometheus metrics
 package cluster

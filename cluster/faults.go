@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fencepost/cluster/internal/leadrule"
 	"fencepost/internal/peers"
 )
 
@@ -14,8 +15,8 @@ type faults struct {
 	differingLists *listFindings
 }
 
-func (f *faults) gather() Faults {
-	found := Faults{Clock: f.facts.clockProblem(), Address: f.addresses.refusal()}
+func (f *faults) gather() leadrule.Faults {
+	found := leadrule.Faults{Clock: f.facts.clockProblem(), Address: f.addresses.refusal()}
 	if err := f.facts.cfg.certificateError(); err != nil {
 		found.Certificate = err.Error()
 	}

@@ -19,6 +19,7 @@ import (
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/copies"
+	"fencepost/cluster/internal/disk"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm/fsmpb"
@@ -107,11 +108,11 @@ func (n *Node) PeerStatus() PeerStatus { return n.report.PeerStatus() }
 
 func (rp *reporter) PeerStatus() PeerStatus {
 	id, s := rp.identity.Get(), rp.Status()
-	verdict := rp.rule.verdict()
+	verdict := rp.rule.Verdict()
 	status := PeerStatus{
 		Name: id.Name, ID: id.ID, RaftAddr: rp.cfg.advertiseRaft(), HTTPAddr: rp.cfg.HTTPAddr,
 		ClusterID: id.ClusterID, Index: s.Index, LastContactMS: s.LastContact.Milliseconds(),
-		Unfit: verdict.whyNotTakeOver != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
+		Unfit: verdict.WhyNotTakeOver != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
 		FormerClusterID: rp.identity.FormerClusterID, FormerID: rp.identity.FormerID, ReplacedBy: s.ReplacedBy,
 	}
 	if s.Removed {
@@ -124,7 +125,7 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	status.NoLeaderYet = s.LeaderID == "" && (mb == nil || mb.Raft.CommitIndex() == 0)
 	// Report the first of: lost files, a fault that forbids leading, a warning such as that a copy of this node runs,
 	// a slow disk, and abstaining after a failure as leader.
-	status.Problem = cmp.Or(rp.files.problem(), verdict.problem, rp.copies.Notice(id.ID), slowDiskProblem(mb), verdict.abstention)
+	status.Problem = cmp.Or(rp.files.Problem(), verdict.Problem, rp.copies.Notice(id.ID), disk.SlowProblem(mb), verdict.Abstention)
 	if s.ReplacedBy != "" {
 		status.Problem = rp.life.WhyStopped().Error()
 		status.Unfit = true

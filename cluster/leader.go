@@ -13,6 +13,7 @@ import (
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/clock"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/leadrule"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/internal/waits"
@@ -50,7 +51,7 @@ type leaderWork struct {
 	cfg             *Config
 	machine         *machine.Machine
 	lead            *leadership
-	rule            *eligibility
+	rule            *leadrule.Rule
 	proposer        *proposer
 	facts           *facts
 	waits           *waits.Waits                             // tracks the acquires in progress, and cancels abandoned ones
@@ -75,12 +76,12 @@ func (n *Node) observeRaft(mb *lifecycle.Member) {
 				n.metrics.leaderChanges.Inc()
 			}
 		case raft.RequestPreVoteRequest, raft.RequestVoteRequest: // a candidate has reached this node
-			n.rule.noteCandidate()
+			n.rule.NoteCandidate()
 		case raft.RaftState:
 			if event == raft.Leader {
 				ledTerm, won = mb.Raft.CurrentTerm(), time.Now()
 			} else if event == raft.Follower && ledTerm != 0 {
-				n.rule.noteStepDown(ledTerm, time.Since(won)) // may make the node abstain
+				n.rule.NoteStepDown(ledTerm, time.Since(won)) // may make the node abstain
 				ledTerm = 0
 				// Report the loss of leadership now. Raft itself does so only after it has stored the new term
 				// and its vote. On a slow disk, that takes so long that this node's waiters would lose their

@@ -41,8 +41,8 @@ func TestMountsAndLinksAreNoLostFiles(t *testing.T) {
 				}
 				defer s.Close()
 
-				if problem := lostFilesProblem(s.Missing()); problem != "" {
-					t.Error(problem)
+				if files, snapshotLost := s.Missing(); len(files) > 0 || snapshotLost {
+					t.Errorf("it misses %q, and the snapshot: %t", files, snapshotLost)
 				}
 				if err := os.Remove(filepath.Join(seen, "raft.db")); err != nil {
 					t.Fatal(err)

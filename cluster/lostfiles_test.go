@@ -85,7 +85,7 @@ func TestARemovedNodeMayLoseItsFiles(t *testing.T) {
 		n.snaps.deleteAll()
 
 		time.Sleep(time.Second + time.Millisecond)
-		if problem := n.report.files.problem(); problem != "" {
+		if problem := n.report.files.Problem(); problem != "" {
 			t.Error(problem)
 		}
 	})

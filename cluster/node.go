@@ -15,9 +15,12 @@ import (
 	"fencepost/cluster/feed"
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/batch"
+	"fencepost/cluster/internal/compaction"
 	"fencepost/cluster/internal/copies"
+	"fencepost/cluster/internal/disk"
 	"fencepost/cluster/internal/election"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/leadrule"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/internal/logpace"
 	"fencepost/cluster/internal/machine"
@@ -70,7 +73,7 @@ type Node struct {
 	registrar *registrar      // finds a cluster, and keeps this node's member record up to date
 	locator   *copies.Locator // finds moved members, and chooses each member's speaker
 	faults    *faults         // what other parts find against this node as a leader
-	rule      *eligibility    // decides whether this node may lead
+	rule      *leadrule.Rule  // decides whether this node may lead
 
 	wg        sync.WaitGroup // the background goroutines
 	closeOnce func() error   // calls shutDown once
@@ -177,10 +180,10 @@ func (n *Node) createMembershipParts(network http.RoundTripper) {
 		Probe: n.locator.ProbeMember, ProbeVoter: n.locator.ProbeVoter, Locate: n.locator.LocateMember,
 	})
 	n.faults = &faults{facts: own, addresses: n.addresses, differingLists: new(listFindings)}
-	n.rule = newEligibility(cfg.Election, id, life, m, n.copies, n.monitor, n.faults.gather)
+	n.rule = leadrule.New(cfg.Election, id, life, m, n.copies, n.monitor, n.faults.gather)
 	n.report = &reporter{
 		facts: own, copies: n.copies, addresses: n.addresses, monitor: n.monitor, rule: n.rule,
-		quotas: n.quotas, files: newLostFiles(life, cfg.Logger),
+		quotas: n.quotas, files: disk.NewLostFiles(life, cfg.Logger),
 	}
 	n.roster = &roster{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, copies: n.copies,
@@ -310,9 +313,9 @@ func (n *Node) startRaftOn(p *parts) error {
 		state = p.inspector.WrapFSM(state)
 	}
 	// A node that was a candidate or a new leader when it stopped may be in a crash loop, so it abstains at first.
-	n.rule.noteRestart(p.store, raftTransport.EncodePeer(conf.LocalID, raftTransport.LocalAddr()))
-	snapshots := stoppable(n.life.Closed, p.store.Snapshots)
-	r, err := raft.NewRaft(conf, state, n.rule.wrapLog(p.store), election.CrashSafeVotes(p.store), snapshots, n.rule.wrapTransport(raftTransport))
+	n.rule.NoteRestart(p.store, raftTransport.EncodePeer(conf.LocalID, raftTransport.LocalAddr()))
+	snapshots := compaction.Stoppable(n.life.Closed, p.store.Snapshots)
+	r, err := raft.NewRaft(conf, state, n.rule.WrapLog(p.store), election.CrashSafeVotes(p.store), snapshots, n.rule.WrapTransport(raftTransport))
 	if err != nil {
 		raftTransport.Close()
 		return fmt.Errorf("start raft: %w", err)
@@ -378,14 +381,14 @@ func (n *Node) startMembershipLoops(mb *lifecycle.Member) {
 // startStorageLoops starts the loops that compact the log, report lost files and a slow disk, and retry writes to
 // a full disk.
 func (n *Node) startStorageLoops(mb *lifecycle.Member) {
-	compacting := &compactor{
+	compacting := &compaction.Compactor{
 		Thresholds: &n.cfg.Thresholds, Machine: n.machine, Propose: n.proposer.submit, Logger: n.cfg.Logger,
 		LogEntries: n.metrics.logEntries, SnapshotsMissed: n.metrics.snapshotsMissed,
 	}
-	n.wg.Go(func() { compacting.compact(n.life.Serving, mb) })
-	n.wg.Go(func() { n.report.files.watch(n.life.Serving, mb) })
-	n.wg.Go(func() { logSlowDisk(n.life.Closed, mb, n.cfg.Logger) })
-	n.wg.Go(func() { retryFullDisk(n.life.Serving, mb) })
+	n.wg.Go(func() { compacting.Compact(n.life.Serving, mb) })
+	n.wg.Go(func() { n.report.files.Watch(n.life.Serving, mb) })
+	n.wg.Go(func() { disk.LogSlow(n.life.Closed, mb, n.cfg.Logger) })
+	n.wg.Go(func() { disk.RetryWhenFull(n.life.Serving, mb) })
 }
 
 // Close hands leadership over if it can, fails the proposals in flight with ErrOutcomeUnknown, and closes the

@@ -38,7 +38,7 @@ func (rp *reporter) electionProblems() []string {
 	// electionTime is how long the monitor lets elections fail before it reports that as a problem.
 	electionTime := max(minLeaderlessTime, leaderlessTimeouts*rp.cfg.Election)
 	// If this node may not stand for election, or can't append to its log, that fault explains why it does not win.
-	if rp.rule.verdict().whyNotStand != "" || rp.rule.appendProblem() != "" {
+	if rp.rule.Verdict().WhyNotStand != "" || rp.rule.AppendProblem() != "" {
 		const never = math.MaxInt64
 		electionTime = never
 	}

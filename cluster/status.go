@@ -9,6 +9,8 @@ import (
 
 	"fencepost/cluster/internal/clock"
 	"fencepost/cluster/internal/copies"
+	"fencepost/cluster/internal/disk"
+	"fencepost/cluster/internal/leadrule"
 	"fencepost/cluster/internal/quota"
 	"fencepost/fsm"
 	"fencepost/internal/noroom"
@@ -23,8 +25,8 @@ type reporter struct {
 	copies    *copies.Guard
 	addresses *addresses
 	monitor   *peers.Monitor
-	rule      *eligibility // whether this node may lead
-	files     *lostFiles   // whether files of the data directory were deleted
+	rule      *leadrule.Rule  // whether this node may lead
+	files     *disk.LostFiles // whether files of the data directory were deleted
 
 	resolveError atomic.Pointer[error]  // why one of the node's own host names is not usable yet; nil unless it waits for one
 	whyNoCluster atomic.Pointer[string] // nil until it has asked its peers

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/leadrule"
 	"fencepost/cluster/internal/lifecycle"
 	"fencepost/cluster/storage"
 	"fencepost/fsm"
@@ -87,16 +88,16 @@ type transfers struct {
 	life     *lifecycle.Phase
 	lead     *leadership
 	roster   *roster
-	rule     *eligibility
+	rule     *leadrule.Rule
 	atRaft   func() int64 // returns how many proposals Raft has not answered yet
 }
 
-// handOverWhenDue runs until ctx is done, and hands leadership over whenever the rule in leadrule.go says so. If no
+// handOverWhenDue runs until ctx is done, and hands leadership over whenever the leadership rule says so. If no
 // other node can take over, this node keeps leading.
 func (tr *transfers) handOverWhenDue(ctx context.Context, mb *lifecycle.Member) {
 	tried := map[string]int{} // attempts so far, by the successor's id
 	for backoff := handOverRetry; await.Sleep(ctx, handOverCheckEvery); {
-		why := tr.rule.whyHandOver(ctx, mb)
+		why := tr.rule.WhyHandOver(ctx, mb)
 		switch {
 		case why == "":
 			backoff = handOverRetry
@@ -119,12 +120,12 @@ func (tr *transfers) tryHandOver(ctx context.Context, mb *lifecycle.Member, why 
 	if !ok {
 		return false
 	}
-	if !to.Healthy && tr.rule.verdict().whyFailingSoon == "" {
+	if !to.Healthy && tr.rule.Verdict().WhyFailingSoon == "" {
 		return false
 	}
 	tried[to.ID]++
 	tr.cfg.Logger.Warn("this node gives leadership away", "why", why)
-	tr.rule.abstain(term, why) // so that this node does not win leadership right back
+	tr.rule.Abstain(term, why) // so that this node does not win leadership right back
 	if err := tr.stepDownFor(ctx, mb, to); err != nil {
 		tr.cfg.Logger.Warn("the other node has not taken over", "name", to.Name, "error", err)
 	}
@@ -205,7 +206,7 @@ func (tr *transfers) handOverTo(ctx context.Context, mb *lifecycle.Member, to Me
 		return err
 	}
 	// Allow extra time for this node's disk, which must first store its queued entries and its vote.
-	ownDiskTime := 2 * voteFlushes * mb.Store.Flushes().Latest
+	ownDiskTime := 2 * leadrule.VoteFlushes * mb.Store.Flushes().Latest
 	if !await.Until(ctx, 4*tr.cfg.Election+ownDiskTime, func() bool { return mb.Raft.State() != raft.Leader && tr.life.KnowsLeader() }) {
 		return fmt.Errorf("%w: leadership was given up, and nobody is known to have it", ErrOutcomeUnknown)
 	}

@@ -93,7 +93,7 @@ func (w *leaderWork) resign(ctx context.Context, mb *lifecycle.Member, term uint
 	w.lead.steppingDown.Add(1)
 	defer w.lead.steppingDown.Add(-1)
 	// Let the others stand for election first.
-	w.rule.abstain(term, "it could not commit as leader. Check its disk, and that large packets reach the other nodes")
+	w.rule.Abstain(term, "it could not commit as leader. Check its disk, and that large packets reach the other nodes")
 	const noTransportAbstention = 0
 	mb.Transport.Resign(term, noTransportAbstention)
 	bound := stuckDiskBounds*w.cfg.DiskBound + 2*w.cfg.LeaderLease

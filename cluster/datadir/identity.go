@@ -29,7 +29,7 @@ type Identity struct {
 	// Removed is true if the cluster has removed this node. The node must be wiped before it can join again.
 	Removed bool `json:"removed,omitempty"`
 	// Copy, if not empty, says why this directory is believed to be a duplicate of a member's, which would give two
-	// processes the same ID. While it is set, the node takes no part in elections (see cluster/copies.go).
+	// processes the same ID. While it is set, the node takes no part in elections (see cluster/internal/copies).
 	Copy string `json:"copy,omitempty"`
 	// Known are the URLs of the other members, as of the last time that this node heard from a leader. A restarted
 	// node needs them to find its cluster. The nodes in its --peers flag may all have been replaced, and its

@@ -15,7 +15,7 @@ import (
 )
 
 // copyKey is the key in Raft's stable store under which a simulated node keeps the evidence that it is a copy. A
-// simulated node has no data directory (identity.dir is nil). A real node keeps the evidence in its identity file,
+// simulated node has no data directory (identity.Dir is nil). A real node keeps the evidence in its identity file,
 // node.json, as the field Copy.
 const copyKey = "copy"
 

@@ -166,7 +166,7 @@ func (pv *Prover) awaitCatchUp(ctx context.Context, node *fsmpb.Node, status pee
 }
 
 // proveLeaderAddresses is ProveAddresses for the leader itself. It checks that its new addresses lead to this process.
-// Only the followers can tell whether they also work from other machines (eligibility.go).
+// Only the followers can tell whether they also work from other machines.
 func (pv *Prover) proveLeaderAddresses(ctx context.Context, mb *lifecycle.Member, server raft.Server, node *fsmpb.Node) error {
 	id, cfg := pv.copies.identity.Get(), pv.copies.cfg
 	own := peers.Status{Name: id.Name, ID: id.ID, RaftAddr: cfg.RaftAddr, HTTPAddr: cfg.HTTPAddr, Boot: pv.copies.boot}

@@ -8,7 +8,7 @@ import (
 )
 
 // This file describes a node's limits and their use, for errors, the status and metrics. quota.go enforces the
-// limits, with the type quotas.
+// limits, with the type Quotas.
 
 // A Limit is something that a node can run out of.
 type Limit struct {

@@ -27,6 +27,14 @@ var layers = map[string][]string{
 	"cluster/internal/logcheck": {},
 	"cluster/internal/pipeline": {"cluster/internal/await"},
 
+	"cluster/internal/lifecycle":  {"cluster/internal/election", "cluster/datadir", "cluster/storage", "cluster/transport"},
+	"cluster/internal/disk":       {"cluster/internal/await", "cluster/internal/lifecycle", "cluster/internal/logpace"},
+	"cluster/internal/compaction": {"cluster/internal/await", "cluster/internal/lifecycle", "cluster/internal/machine", "fsm"},
+	"cluster/internal/quota":      {"cluster/internal/await", "cluster/internal/machine", "cluster/backup", "fsm"},
+	"cluster/internal/restore":    {"cluster/internal/await", "cluster/internal/gate", "cluster/internal/lifecycle", "cluster/internal/machine", "cluster/internal/quota", "cluster/backup", "cluster/datadir", "fsm"},
+	"cluster/internal/copies":     {"cluster/internal/await", "cluster/internal/lifecycle", "cluster/internal/machine", "cluster/datadir", "cluster/transport", "fsm", "internal/peers"},
+	"cluster/internal/leadrule":   {"cluster/internal/copies", "cluster/internal/election", "cluster/internal/lifecycle", "cluster/internal/machine", "cluster/storage", "cluster/transport", "internal/noroom", "internal/peers"},
+
 	"cluster/datadir":   {"cluster/internal/filelock"},
 	"cluster/certs":     {"internal/hangup", "internal/keyfile"},
 	"cluster/transport": {"cluster/internal/await", "cluster/internal/latency", "cluster/internal/pipeline", "cluster/certs"},

@@ -1,4 +1,5 @@
-package cluster
+// Package compaction keeps a node's Raft log short, by taking snapshots.
+package compaction
 
 import (
 	"context"
@@ -49,9 +50,9 @@ func DefaultThresholds() Thresholds {
 	}
 }
 
-// compactor keeps the log short. It decides when Raft takes a snapshot, and how many entries Raft keeps when it
+// Compactor keeps the log short. It decides when Raft takes a snapshot, and how many entries Raft keeps when it
 // then truncates the log.
-type compactor struct {
+type Compactor struct {
 	Thresholds *Thresholds
 	Machine    *machine.Machine
 	Propose    func(context.Context, *fsmpb.Command) error
@@ -61,7 +62,7 @@ type compactor struct {
 	SnapshotsMissed prometheus.Counter // counts the snapshots that have failed
 }
 
-// compact takes snapshots until ctx is done. A snapshot is taken:
+// Compact takes snapshots until ctx is done. A snapshot is taken:
 //   - after enough entries, bytes of log, or time (see Thresholds). Each snapshot writes the whole
 //     state, so the threshold in bytes is at least three times the size of the last snapshot.
 //   - immediately if the disk is full, because truncating the log may free space.
@@ -74,7 +75,7 @@ type compactor struct {
 //
 // The thresholds for entries and bytes are lowered at random, by up to half, for each snapshot. All nodes apply
 // the same entries at the same time, and would otherwise all be busy with a snapshot in the same second.
-func (c *compactor) compact(ctx context.Context, mb *lifecycle.Member) {
+func (c *Compactor) Compact(ctx context.Context, mb *lifecycle.Member) {
 	lastSnapshotAt := time.Now()
 	var failures snapshotFailures
 	warnedOfTrailingEntries := false
@@ -146,7 +147,7 @@ func (c *compactor) compact(ctx context.Context, mb *lifecycle.Member) {
 // prepareReplacement tries to commit a Tick, so that the deleted snapshot can be replaced. Raft takes a snapshot
 // only if a command was applied since the node's start and since the last change of members. In an idle cluster,
 // that might never happen.
-func (c *compactor) prepareReplacement(ctx context.Context) {
+func (c *Compactor) prepareReplacement(ctx context.Context) {
 	c.Logger.Warn("the newest snapshot was deleted: taking another (a truncated one counts as deleted)")
 	_ = c.Propose(ctx, c.Machine.Tick()) // fails on a follower, whose snapshot may work without it
 }
@@ -164,8 +165,8 @@ type stoppableSnapshots struct {
 	stopped context.Context // done when the node stops
 }
 
-// stoppable returns a snapshot store whose writes fail once stopped is done.
-func stoppable(stopped context.Context, store raft.SnapshotStore) raft.SnapshotStore {
+// Stoppable returns a snapshot store whose writes fail once stopped is done.
+func Stoppable(stopped context.Context, store raft.SnapshotStore) raft.SnapshotStore {
 	return stoppableSnapshots{store, stopped}
 }
 
@@ -227,7 +228,7 @@ func (m *snapshotFailures) reset(log hclog.Logger) snapshotFailures {
 }
 
 // measureLog returns how many entries the log has, and updates the metric for that.
-func (c *compactor) measureLog(mb *lifecycle.Member) (entries uint64) {
+func (c *Compactor) measureLog(mb *lifecycle.Member) (entries uint64) {
 	first, err := mb.Store.FirstIndex()
 	last, err2 := mb.Store.LastIndex()
 	if err != nil || err2 != nil || first == 0 {

@@ -1,4 +1,4 @@
-package cluster
+package leadrule
 
 import (
 	"testing"
@@ -36,7 +36,7 @@ func TestP8_WhoMayLead(t *testing.T) {
 		"is a copy (the transport's part)": {leadFacts{isCopy: "x"}, does{stands: true}},
 	} {
 		v := tt.facts.decide()
-		got := does{handsOver: v.whyHandOver != "", stands: v.whyNotStand == "", takesOver: v.whyNotTakeOver == ""}
+		got := does{handsOver: v.whyHandOver != "", stands: v.WhyNotStand == "", takesOver: v.WhyNotTakeOver == ""}
 		if got != tt.want {
 			t.Errorf("a node that %s: got %+v, want %+v", name, got, tt.want)
 		}

@@ -1,4 +1,5 @@
-package cluster
+// Package disk watches a running node's disk. It reports a slow disk and lost files, and retries writes to a full disk.
+package disk
 
 import (
 	"context"
@@ -16,23 +17,23 @@ import (
 // filesCheckEvery is how often a node checks that its files still exist.
 const filesCheckEvery = time.Second
 
-// lostFiles detects that files in the data directory were deleted or truncated while the node runs. The node only
+// LostFiles detects that files in the data directory were deleted or truncated while the node runs. The node only
 // reports this, and keeps serving and leading, because its memory may hold the only copy of the data.
-type lostFiles struct {
+type LostFiles struct {
 	life *lifecycle.Phase
 	log  hclog.Logger
 
 	found atomic.Pointer[string] // the problem that the last check found, or ""; nil before the first check
 }
 
-// newLostFiles returns a detector that has found nothing yet.
-func newLostFiles(life *lifecycle.Phase, log hclog.Logger) *lostFiles {
-	return &lostFiles{life: life, log: log}
+// NewLostFiles returns a detector that has found nothing yet.
+func NewLostFiles(life *lifecycle.Phase, log hclog.Logger) *LostFiles {
+	return &LostFiles{life: life, log: log}
 }
 
-// watch checks the files until ctx is done, and logs any loss. It runs in the background, so that a hung disk
+// Watch checks the files until ctx is done, and logs any loss. It runs in the background, so that a hung disk
 // does not block the status.
-func (l *lostFiles) watch(ctx context.Context, mb *lifecycle.Member) {
+func (l *LostFiles) Watch(ctx context.Context, mb *lifecycle.Member) {
 	var log logpace.Problems // limits how often the problem is logged
 	for await.Sleep(ctx, filesCheckEvery) {
 		files, snapshotLost := mb.Store.Missing()
@@ -40,7 +41,7 @@ func (l *lostFiles) watch(ctx context.Context, mb *lifecycle.Member) {
 		if l.life.Removed() { // a removed node's directory is meant to be emptied
 			return
 		}
-		before := l.problem()
+		before := l.Problem()
 		l.found.Store(&problem)
 		switch {
 		case problem != "" && log.Due([]string{problem}):
@@ -51,8 +52,8 @@ func (l *lostFiles) watch(ctx context.Context, mb *lifecycle.Member) {
 	}
 }
 
-// problem describes the missing files for the status. It returns "" if none are missing.
-func (l *lostFiles) problem() string {
+// Problem describes the missing files for the status. It returns "" if none are missing.
+func (l *LostFiles) Problem() string {
 	if found := l.found.Load(); found != nil {
 		return *found
 	}

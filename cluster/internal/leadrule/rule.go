@@ -1,4 +1,4 @@
-package cluster
+package leadrule
 
 import (
 	"cmp"
@@ -25,9 +25,9 @@ const (
 	// slowerFactor is how many times faster a successor's disk must be, so that leadership can't go round in a
 	// circle.
 	slowerFactor = 4
-	// voteFlushes is how many of a successor's flushes must fit into the election timeout. Otherwise the
+	// VoteFlushes is how many of a successor's flushes must fit into the election timeout. Otherwise the
 	// hand-over would cost more than it saves.
-	voteFlushes = 6
+	VoteFlushes = 6
 	// provenElections is how many election timeouts a new leader must last to count as proven. If it loses
 	// leadership sooner, it counts as having failed.
 	provenElections = 25
@@ -36,13 +36,13 @@ const (
 	maxAbstention = time.Minute
 )
 
-// eligibility gathers the facts for the leadership rule in leadrule.go, which decides whether this node should
+// Rule gathers the facts for the leadership rule in decide.go, which decides whether this node should
 // hand over, may stand for election, and may take over. It also remembers this node's last failure as leader.
 // After such a failure the node abstains for a while: it votes, but asks for no votes.
 //
 // The rule takes leadFacts, and returns a verdict. In both, a string describes a fault or a reason, and is "" if
 // there is none. The hooks in rafthooks.go set appendError, candidacyTerm and deposedTerm.
-type eligibility struct {
+type Rule struct {
 	electionTimeout time.Duration
 	identity        *lifecycle.Identity
 	life            *lifecycle.Phase
@@ -68,9 +68,9 @@ type Faults struct {
 	MemberList  string // its member list differs from the leader's
 }
 
-// newEligibility returns the rule of a node with this election timeout. It calls faults for each decision.
-func newEligibility(electionTimeout time.Duration, id *lifecycle.Identity, life *lifecycle.Phase, state *machine.Machine, guard *copies.Guard, monitor *peers.Monitor, faults func() Faults) *eligibility {
-	return &eligibility{electionTimeout: electionTimeout, identity: id, life: life, machine: state, copies: guard, monitor: monitor, faults: faults}
+// New returns the rule of a node with this election timeout. It calls faults for each decision.
+func New(electionTimeout time.Duration, id *lifecycle.Identity, life *lifecycle.Phase, state *machine.Machine, guard *copies.Guard, monitor *peers.Monitor, faults func() Faults) *Rule {
+	return &Rule{electionTimeout: electionTimeout, identity: id, life: life, machine: state, copies: guard, monitor: monitor, faults: faults}
 }
 
 // A failure is a term that this node won, and then gave up or lost. If term is 0, there has been no failure.
@@ -80,49 +80,49 @@ type failure struct {
 	why  string
 }
 
-// abstain records a failure in term, so that this node lets the others stand for election first. Otherwise it would
+// Abstain records a failure in term, so that this node lets the others stand for election first. Otherwise it would
 // often win again: its log is the longest, its followers still refuse other candidates, and its disk may be quicker.
 // Term 0 records that there is no failure.
-func (e *eligibility) abstain(term uint64, why string) {
+func (e *Rule) Abstain(term uint64, why string) {
 	api, raftPort := e.monitor.Unreached() // each is an error message, or "" if that address is not known to fail
 	e.unreached.Store(api != "" && raftPort != "")
 	e.failed.Store(&failure{term: term, at: time.Now(), why: why})
 }
 
-// noteStepDown is called when this node stops leading in term, after leading for the duration led. The node
+// NoteStepDown is called when this node stops leading in term, after leading for the duration led. The node
 // abstains if it can't append to its log, or if it led only briefly and no failure is recorded for the term yet.
 //
 // A proven leader without a known fault is spared, because it may just have been cut off for a moment. A leader
 // that was deposed by a rival's later term is spared too, or an unhealthy rival would get every turn.
-func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
+func (e *Rule) NoteStepDown(term uint64, led time.Duration) {
 	spared := led >= provenElections*e.electionTimeout || e.deposedTerm.Load() == term
-	why := e.appendProblem()
+	why := e.AppendProblem()
 	alreadyRecorded := func() bool { return e.failed.Load().term == term }
 	if appendFails := why != ""; appendFails || !alreadyRecorded() && !spared {
-		e.abstain(term, cmp.Or(why, "it lost leadership soon after it had won"))
+		e.Abstain(term, cmp.Or(why, "it lost leadership soon after it had won"))
 	}
 }
 
-// noteCandidate is called when a candidate's request for a vote arrives. So this node is not cut off from elections.
-func (e *eligibility) noteCandidate() { e.unreached.Store(false) }
+// NoteCandidate is called when a candidate's request for a vote arrives. So this node is not cut off from elections.
+func (e *Rule) NoteCandidate() { e.unreached.Store(false) }
 
-// noteRestart is called at the start. It makes this node abstain if it was a candidate or an unproven leader when
+// NoteRestart is called at the start. It makes this node abstain if it was a candidate or an unproven leader when
 // it stopped, because it may be in a crash loop. address is this node's Raft address, as stored with a vote.
-func (e *eligibility) noteRestart(store *storage.Store, address []byte) {
+func (e *Rule) NoteRestart(store *storage.Store, address []byte) {
 	term := election.LastCandidacy(store, address)                       // the term of its last vote, if that was for itself; otherwise 0
 	if election.Lasted(store, term, provenElections*e.electionTimeout) { // the log shows that it led for that long
 		term = 0 // no failure
 	}
-	e.abstain(term, "it was a candidate, or had led only briefly, before its restart")
+	e.Abstain(term, "it was a candidate, or had led only briefly, before its restart")
 }
 
-// verdict applies the rule to the facts that are known without asking other nodes. Those are not enough for
-// verdict.whyHandOver, so call the method whyHandOver for that.
-func (e *eligibility) verdict() verdict { return e.facts().decide() }
+// Verdict applies the rule to the facts that are known without asking other nodes. Those are not enough for
+// Verdict.WhyHandOver, so call the method WhyHandOver for that.
+func (e *Rule) Verdict() Verdict { return e.facts().decide() }
 
-// whyHandOver returns why this node should hand over if it leads, or "". Only the hand-over loop (handOverWhenDue) may
+// WhyHandOver returns why this node should hand over if it leads, or "". Only the hand-over loop (handOverWhenDue) may
 // call it, because it changes slowerSince without a lock.
-func (e *eligibility) whyHandOver(ctx context.Context, mb *lifecycle.Member) string {
+func (e *Rule) WhyHandOver(ctx context.Context, mb *lifecycle.Member) string {
 	f := e.facts()
 	f.muchSlower = e.isMuchSlower(mb)
 	// If no follower reaches either address of this leader, no successor can ask for its vote. So find out whether
@@ -135,7 +135,7 @@ func (e *eligibility) whyHandOver(ctx context.Context, mb *lifecycle.Member) str
 
 // followersHaveMajority reports whether the followers could elect a leader without this node's vote. It asks
 // them, because this leader can't tell a voter that is down from one that is only cut off from the leader.
-func (e *eligibility) followersHaveMajority(ctx context.Context, mb *lifecycle.Member) bool {
+func (e *Rule) followersHaveMajority(ctx context.Context, mb *lifecycle.Member) bool {
 	self := e.identity.Get().ID
 	answers := func(id raft.ServerID) bool { return mb.AnswersHeartbeats(string(id)) }
 	guess := mb.MajorityWithout(self, answers) // used if no follower can say
@@ -156,11 +156,11 @@ func (e *eligibility) followersHaveMajority(ctx context.Context, mb *lifecycle.M
 }
 
 // facts returns the facts that are known without asking other nodes. It leaves out muchSlower and voteNeeded.
-func (e *eligibility) facts() leadFacts {
+func (e *Rule) facts() leadFacts {
 	mb := e.life.Member()
 	faults := e.faults()
 	f := leadFacts{
-		appendFails:        e.appendProblem(),
+		appendFails:        e.AppendProblem(),
 		otherMemberList:    faults.MemberList,
 		addressRefused:     faults.Address,
 		clockWrong:         faults.Clock,
@@ -181,7 +181,7 @@ func (e *eligibility) facts() leadFacts {
 	return f
 }
 
-func (e *eligibility) electionFacts(mb *lifecycle.Member) electionFacts {
+func (e *Rule) electionFacts(mb *lifecycle.Member) electionFacts {
 	failed := *e.failed.Load()
 	return electionFacts{
 		failed:        failed,
@@ -195,9 +195,9 @@ func (e *eligibility) electionFacts(mb *lifecycle.Member) electionFacts {
 	}
 }
 
-// appendProblem describes why the last append to the log failed. It returns "" if the append succeeded. It also
+// AppendProblem describes why the last append to the log failed. It returns "" if the append succeeded. It also
 // returns "" if the disk is full, which is a separate fact.
-func (e *eligibility) appendProblem() string {
+func (e *Rule) AppendProblem() string {
 	if err := e.appendError.Load(); err != nil {
 		return fmt.Sprintf("it cannot append to its log (%v). Check its limit of open files", *err)
 	}
@@ -206,13 +206,13 @@ func (e *eligibility) appendProblem() string {
 
 // isMuchSlower reports whether this node leads with a very slow disk, while a majority of the voters without it
 // is quick. It must be called repeatedly: the first call that sees the difference only notes the time.
-func (e *eligibility) isMuchSlower(mb *lifecycle.Member) bool {
+func (e *Rule) isMuchSlower(mb *lifecycle.Member) bool {
 	flushes := mb.Store.Flushes()
 	// A follower is quick if it keeps up with the log, and acknowledges entries fast enough for both slowerFactor and
-	// voteFlushes. flushes.Latest is how long this node's latest flush took.
+	// VoteFlushes. flushes.Latest is how long this node's latest flush took.
 	quick := func(id raft.ServerID) bool {
 		took, known := mb.Transport.AppendTime(id)
-		limit := min(flushes.Latest/slowerFactor, e.electionTimeout/voteFlushes)
+		limit := min(flushes.Latest/slowerFactor, e.electionTimeout/VoteFlushes)
 		return known && took <= limit && mb.Transport.IsUpToDate(string(id), time.Second)
 	}
 	switch {

@@ -1,4 +1,4 @@
-package cluster
+package disk
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 // slowCheckEvery is how often a node checks whether its disk is slow.
 const slowCheckEvery = 250 * time.Millisecond
 
-// logSlowDisk runs until ctx is done, and logs when this node's disk becomes slow, and when it recovers.
-func logSlowDisk(ctx context.Context, mb *lifecycle.Member, log hclog.Logger) {
+// LogSlow runs until ctx is done, and logs when this node's disk becomes slow, and when it recovers.
+func LogSlow(ctx context.Context, mb *lifecycle.Member, log hclog.Logger) {
 	wasSlow := false
 	for await.Sleep(ctx, slowCheckEvery) {
 		flush := mb.Store.Flushes().Slow // the usual flush time of a slow disk; 0 if the disk is not slow
@@ -31,9 +31,9 @@ func logSlowDisk(ctx context.Context, mb *lifecycle.Member, log hclog.Logger) {
 	}
 }
 
-// slowDiskProblem describes this node's slow disk for the status. It returns "" if the disk is not slow, or mb is
+// SlowProblem describes this node's slow disk for the status. It returns "" if the disk is not slow, or mb is
 // nil.
-func slowDiskProblem(mb *lifecycle.Member) string {
+func SlowProblem(mb *lifecycle.Member) string {
 	if mb == nil {
 		return ""
 	}
@@ -44,9 +44,9 @@ func slowDiskProblem(mb *lifecycle.Member) string {
 	return fmt.Sprintf("its disk is slow: a flush takes %s. Look for other load on the disk, or replace it", slow.Round(time.Millisecond))
 }
 
-// retryFullDisk runs until ctx is done. Whenever the disk becomes full, it retries the failed write every second
+// RetryWhenFull runs until ctx is done. Whenever the disk becomes full, it retries the failed write every second
 // until there is space again.
-func retryFullDisk(ctx context.Context, m *lifecycle.Member) {
+func RetryWhenFull(ctx context.Context, m *lifecycle.Member) {
 	for await.Next(ctx, m.Store.Filled()) { // waits until the disk becomes full
 		for m.Store.Full() != nil && await.Sleep(ctx, time.Second) {
 			m.Store.Retry()

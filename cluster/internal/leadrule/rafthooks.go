@@ -1,4 +1,4 @@
-package cluster
+package leadrule
 
 import (
 	"errors"
@@ -10,8 +10,7 @@ import (
 )
 
 // This file connects the leadership rule to the Raft library, by wrapping the transport and the log store that Raft
-// uses. The rule (leadrule.go) keeps a node from leading if it has a fault, or has
-// just failed as leader. The type eligibility holds the facts for it.
+// uses. The rule keeps a node from leading if it has a fault, or has just failed as leader.
 
 // ruledTransport keeps this node from standing for election while the rule forbids it, by failing its requests
 // for pre-votes. Raft logs the error, which is the rule's reason.
@@ -20,16 +19,16 @@ import (
 // it was deposed by a later term.
 type ruledTransport struct {
 	*transport.Transport
-	rule *eligibility
+	rule *Rule
 }
 
-// wrapTransport returns the transport that Raft must use in place of t.
-func (e *eligibility) wrapTransport(t *transport.Transport) raft.Transport {
+// WrapTransport returns the transport that Raft must use in place of t.
+func (e *Rule) WrapTransport(t *transport.Transport) raft.Transport {
 	return ruledTransport{t, e}
 }
 
 func (t ruledTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if why := t.rule.verdict().whyNotStand; why != "" {
+	if why := t.rule.Verdict().WhyNotStand; why != "" {
 		return errors.New(why)
 	}
 	return t.Transport.RequestPreVote(id, to, args, resp)
@@ -51,11 +50,11 @@ func (t ruledTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, a
 // ruledLog records for the rule whether the last append to the log has failed.
 type ruledLog struct {
 	*storage.Store
-	rule *eligibility
+	rule *Rule
 }
 
-// wrapLog returns the log store that Raft must use in place of store.
-func (e *eligibility) wrapLog(store *storage.Store) raft.LogStore { return ruledLog{store, e} }
+// WrapLog returns the log store that Raft must use in place of store.
+func (e *Rule) WrapLog(store *storage.Store) raft.LogStore { return ruledLog{store, e} }
 
 func (l ruledLog) StoreLogs(entries []*raft.Log) error {
 	err := l.Store.StoreLogs(entries)
