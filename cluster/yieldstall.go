@@ -30,7 +30,11 @@ const (
 func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *lifecycle.Member, self string) {
 	interval := max(minStallCheckEvery, w.cfg.Election/2)
 	var term, applied, begun uint64 // as of the previous check: Raft's term, entries applied, proposals begun
-	// stalled counts the checks without progress. w.lead.ready.term() is 0 until this node is ready as leader.
+	// stalled is a score, and the leader resigns when it reaches stallChecks. A check that finds work but no progress
+	// adds 1, and one that finds the disk hanging adds half of stallChecks. Progress resets it to 0. An idle check leaves
+	// it as it is.
+	//
+	// w.lead.ready.term() is 0 until this node is ready as leader.
 	for stalled := 0; await.Sleep(ctx, interval); {
 		nowApplied, nowBegun := w.machine.AppliedEntries.Load(), w.proposer.begun.Load()
 		// A new leader's first entries are Raft's own, which the state machine does not count, and each takes two

@@ -18,6 +18,13 @@ import (
 // Most requests have a record of their own, under their request key (shortkey.go). The exceptions share a record: the
 // requests of a lane (lane.go), and the writes of one entry that had no idempotency key (entrykeys.go).
 //
+// An idempotency key "names a lane" if it has the form LANE.lane-N.…, which makes its request number N of that lane. A
+// lane is a client's series of requests, of which the state remembers only the latest. Each shared record has a field
+// of its own:
+//   - KeepUntilMs is the cluster time until which a lane's record must stay, so that it refuses the lane's earlier
+//     requests.
+//   - Asked has two hashes for each of an entry's writes, by which a retry is checked to be the same write.
+//
 // A parameter named id identifies a request by its idempotency key (Key), path and request digest. id.UntilMs is the
 // cluster time at which an expiring idempotency key expires, and 0 for a client-chosen one.
 //

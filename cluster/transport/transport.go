@@ -225,9 +225,14 @@ func (t *Transport) replicate(id raft.ServerID, to raft.ServerAddress, args *raf
 		// A follower that was unreachable for a while may have restarted. It then needs a new append, with the current
 		// commit index.
 		wasAway := time.Since(failedAt) > retryPause
-		// Raft gets the error if the follower was away, if this is one of the first failures, if the follower's address
-		// has changed, or if this node no longer replicates to it. Otherwise the loop retries after the pause.
-		if f := t.followers.get(id); wasAway || f.failures <= maxReportedFailures || f.addr != to || !t.sleepIfReplicating(id, args.Term, retryPause) {
+		// Raft gets the error if the follower was away, if this is one of the first failures, or if the follower's
+		// address has changed.
+		if f := t.followers.get(id); wasAway || f.failures <= maxReportedFailures || f.addr != to {
+			return err
+		}
+		// Otherwise pause, and retry, unless this node no longer replicates to the follower.
+		stillReplicating := t.sleepIfReplicating(id, args.Term, retryPause)
+		if !stillReplicating {
 			return err
 		}
 	}

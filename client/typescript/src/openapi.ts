@@ -3026,7 +3026,7 @@ export interface components {
         "If-None-Match": string | "*";
         /** @description Resumes after this index, whatever from says. */
         "Last-Event-ID": number;
-        /** @description No token afterwards is at or below this number. It is required if the index of the backup or of the cluster is more than a day ahead of the leader's clock. */
+        /** @description After the restore, every new token is greater than this number. The parameter is required if the index of the backup or of the cluster is more than a day ahead of the leader's clock. */
         above: number;
         /** @description Only names after this one. */
         after: string;
@@ -3034,7 +3034,7 @@ export interface components {
         all: boolean;
         /** @description 1: the state that the newest one has replaced, and so on. */
         back: number;
-        /** @description Also if the restore uses up more than half of all tokens, because of above or the leader's clock. Without it that is refused, and nothing has changed. */
+        /** @description Allows a restore that uses up more than half of all possible tokens, because the parameter above is large, or the leader's clock is far ahead. Without this parameter, such a restore is refused, and changes nothing. */
         confirm_jump: boolean;
         /** @description stale: answered by the node asked. Fencepost-Lag-Ms then says how old it may be. */
         consistency: "linearizable" | "stale";
@@ -3043,7 +3043,7 @@ export interface components {
         file: string;
         /** @description false: the stream ends once you have had everything that was acknowledged before the request. A node that cannot catch up with the leader in 3 s answers 503. */
         follow: boolean;
-        /** @description For operators: see the description of the call. */
+        /** @description Lets the call do what it would otherwise refuse: restore another cluster's backup, or remove a member although the cluster then loses its majority. */
         force: boolean;
         /** @description First index wanted; one that has not been reached is waited for, unless it is over a million ahead. Without it and without Last-Event-ID: from now on. */
         from: number;
@@ -3692,7 +3692,7 @@ export interface operations {
     removeMember: {
         parameters: {
             query?: {
-                /** @description For operators: see the description of the call. */
+                /** @description Lets the call do what it would otherwise refuse: restore another cluster's backup, or remove a member although the cluster then loses its majority. */
                 force?: components["parameters"]["force"];
             };
             header?: {
@@ -5179,11 +5179,11 @@ export interface operations {
     restore: {
         parameters: {
             query?: {
-                /** @description For operators: see the description of the call. */
+                /** @description Lets the call do what it would otherwise refuse: restore another cluster's backup, or remove a member although the cluster then loses its majority. */
                 force?: components["parameters"]["force"];
-                /** @description No token afterwards is at or below this number. It is required if the index of the backup or of the cluster is more than a day ahead of the leader's clock. */
+                /** @description After the restore, every new token is greater than this number. The parameter is required if the index of the backup or of the cluster is more than a day ahead of the leader's clock. */
                 above?: components["parameters"]["above"];
-                /** @description Also if the restore uses up more than half of all tokens, because of above or the leader's clock. Without it that is refused, and nothing has changed. */
+                /** @description Allows a restore that uses up more than half of all possible tokens, because the parameter above is large, or the leader's clock is far ahead. Without this parameter, such a restore is refused, and changes nothing. */
                 confirm_jump?: components["parameters"]["confirm_jump"];
             };
             header?: {
