@@ -117,7 +117,7 @@ func (e *Rule) NoteRestart(store *storage.Store, address []byte) {
 }
 
 // Verdict applies the rule to the facts that are known without asking other nodes. Those are not enough for
-// Verdict.WhyHandOver, so call the method WhyHandOver for that.
+// Verdict.whyHandOver, so call the method WhyHandOver for that.
 func (e *Rule) Verdict() Verdict { return e.facts().decide() }
 
 // WhyHandOver returns why this node should hand over if it leads, or "". Only the hand-over loop (handOverWhenDue) may
