@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	metrics "github.com/hashicorp/go-metrics/compat"
+	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"

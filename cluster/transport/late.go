@@ -13,7 +13,7 @@ import (
 )
 
 // This file keeps late messages from doing harm. TCP still delivers a request after its sender has timed out and moved
-// on. hashicorp/raft v1.7.3 acts on a snapshot or a call for an election without checking whether it is outdated.
+// on. hashicorp/raft v1.8.0 acts on a snapshot or a call for an election without checking whether it is outdated.
 
 // awaitRaft waits until Raft has started and is not installing a snapshot, and returns it. It returns nil if the
 // transport is closed first.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	metrics "github.com/hashicorp/go-metrics/compat"
+	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/pipeline"

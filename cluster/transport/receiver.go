@@ -115,7 +115,7 @@ func (rc *receiver) receiveAdmitted(rpc raft.RPC) {
 // even while its disk is slow. It does so only for heartbeats that change nothing but the time of the last contact.
 // Other heartbeats take all steps of receive.
 //
-// Raft v1.7.3 would also use this shortcut for heartbeats that raise the term (hashicorp/raft#695). If this node were
+// Raft v1.8.0 would also use this shortcut for heartbeats that raise the term (hashicorp/raft#695). If this node were
 // the leader, its next entry would then carry a term that another node leads. If it were a candidate, it could win a
 // term in which nobody voted for it.
 func (rc *receiver) receiveHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {

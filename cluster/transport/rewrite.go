@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// rewrite adjusts an incoming request that is valid in the Raft algorithm, but that hashicorp/raft v1.7.3 would refuse
+// rewrite adjusts an incoming request that is valid in the Raft algorithm, but that hashicorp/raft v1.8.0 would refuse
 // for ever. It changes only a copy of the request, because an in-memory transport shares the original with the sender.
 // It may call deliver to give Raft another message ahead of this one.
 func rewrite(r *raft.Raft, request any, deliver func(raft.RPC)) any {

@@ -93,7 +93,7 @@ func unexpectedRaces(log string) []string {
 	return races
 }
 
-// When a member's address changes, hashicorp/raft v1.7.3 replaces its record, which three functions read
+// When a member's address changes, hashicorp/raft v1.8.0 replaces its record, which three functions read
 // without the lock. updateLastAppended takes the id, which stays the same. The other two only log
 // the record (hashicorp/raft#681).
 var (

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	metrics "github.com/hashicorp/go-metrics/compat"
-	library "github.com/hashicorp/go-metrics/compat/prometheus"
+	"github.com/hashicorp/go-metrics"
+	library "github.com/hashicorp/go-metrics/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"pgregory.net/rapid"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	metrics "github.com/hashicorp/go-metrics/compat"
+	"github.com/hashicorp/go-metrics"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
@@ -19,9 +19,7 @@ import (
 // processMetrics returns the metrics that exist once per process: those of the Go runtime, those that the kernel keeps
 // about the process, and those of the Raft library.
 //
-// Raft reports through the library go-metrics, which passes all measurements to one global receiver, its "sink". There
-// are two variants of go-metrics, and a build tag chooses the one that Raft uses. So the sink is set through the
-// package compat, which follows the same tag.
+// Raft reports through the library go-metrics, which passes all measurements to one global receiver, its "sink".
 func processMetrics(log hclog.Logger) prometheus.Gatherer {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
