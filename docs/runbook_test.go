@@ -34,7 +34,10 @@ func TestRunbookHasEveryKeywordOfTheStatus(t *testing.T) {
 // The nodes word the PROBLEM and NOTE lines. The runbook quotes a part of each.
 func TestRunbookQuotesEveryProblemAndNote(t *testing.T) {
 	texts := slices.Concat(
-		stringsOf(t, "cluster", `[pP]roblems?$|Notice$|^Abstains$|^Members$|^readClock$`),
+		stringsOf(t, "cluster", `[pP]roblems?$|^Members$|^readClock$`),
+		stringsOf(t, "cluster/internal/copies", `Notice$|^Abstains$`),
+		stringsOf(t, "cluster/internal/disk", `Problem$`),
+		stringsOf(t, "cluster/internal/leadrule", `Problem$`),
 		stringsOf(t, "cluster/certs", `^Endings$`),
 		stringsOf(t, "internal/peers", `[pP]roblems?$|^Unreached$`),
 		stringsOf(t, "httpapi/internal/service", `Notes$`),

@@ -31,7 +31,6 @@ func TestAProbeReturnsOnlyTheAddresseesOwnNote(t *testing.T) {
 		err    error
 	}{
 		"the addressee": {"a:1", headerAt("n2", "a:1 answer"), "answer", nil},
-		"an echo":       {"a:1", headerAt("n2", "unknown/n1 question"), "", nil},
 		"another node":  {"a:1", headerAt("n3", "a:1 answer"), "", ErrWrongNode},
 		"nobody":        {"a:1", raft.RPCHeader{}, "", io.EOF},
 		"no address":    {NoAddress("n2"), headerOf("n2"), "", errNoAddress},

@@ -27,6 +27,13 @@ var layers = map[string][]string{
 	"cluster/internal/logcheck": {},
 	"cluster/internal/pipeline": {"cluster/internal/await"},
 
+	"cluster/internal/election":  {"cluster/internal/await"},
+	"cluster/internal/gate":      {"fsm"},
+	"cluster/internal/history":   {"cluster/datadir", "cluster/internal/await", "fsm", "internal/noroom"},
+	"cluster/internal/leasetime": {"fsm"},
+	"cluster/internal/logpace":   {},
+	"cluster/internal/machine":   {"cluster/feed", "cluster/internal/await", "cluster/internal/history", "cluster/internal/leasetime", "fsm"},
+
 	"cluster/internal/lifecycle":  {"cluster/internal/election", "cluster/datadir", "cluster/storage", "cluster/transport"},
 	"cluster/internal/disk":       {"cluster/internal/await", "cluster/internal/lifecycle", "cluster/internal/logpace"},
 	"cluster/internal/compaction": {"cluster/internal/await", "cluster/internal/lifecycle", "cluster/internal/machine", "fsm"},
