@@ -26,9 +26,6 @@ func (n *digestNode) note(r *fsmpb.Request) (cluster.Reply[*fsmpb.Outcome], erro
 	return cluster.Reply[*fsmpb.Outcome]{}, cluster.ErrNoLeader
 }
 
-// AllUnderstand is that of a cluster which still has a member of the release.
-func (n *digestNode) AllUnderstand(uint32) bool { return false }
-
 func (n *digestNode) Release(_ context.Context, _ time.Time, c *fsmpb.Release) (cluster.Reply[*fsmpb.Outcome], error) {
 	return n.note(c.Request)
 }
@@ -81,7 +78,7 @@ func TestOtherDigestsAreThoseOfTheRelease(t *testing.T) {
 		}
 	}
 	// Until all members are upgraded, the release's key is only looked up: scripts/tests/compat repeats an upload across an upgrade.
-	if want := fmt.Sprintf("%x-plain", node.last.GetDigest()); node.last.GetKey() != want {
+	if want := fmt.Sprintf("%x", node.last.GetDigest()); node.last.GetKey() != want {
 		t.Errorf("the key of Terraform's upload: got %q, want %q", node.last.GetKey(), want)
 	}
 }

@@ -159,8 +159,8 @@ func decodeLock(body []byte) (*wire.TerraformLock, error) {
 }
 
 // withStateUsage takes a list of how much a node uses of each limit, and adds an entry for the size of the largest
-// state. If there are no states, it returns limits unchanged. sizes.Largest is the name of that state, sizes.Bytes its
-// size as uploaded, and sizes.Limit the greatest allowed upload.
+// state. If there are no states, it returns limits unchanged. sizes.Largest is the name of that state, and sizes.Bytes
+// its size as uploaded.
 //
 // It also lowers WarnFrom, the usage at which the cluster's status begins to warn, which is usually 80% of a limit. For
 // a state's size, it is half of the limit. It is also lowered for the other limits that are measured in bytes.
@@ -180,10 +180,7 @@ func withStateUsage(limits []cluster.Usage, sizes terraform.Sizes) []cluster.Usa
 		}
 	}
 	limit := cluster.Limit{Name: wire.LimitTerraformState, Unit: "bytes", Remedy: "Split the configuration: a larger state cannot be saved"}
-	if sizes.Limit < terraform.StateBytes { // a lower limit applies while some members run an older version
-		limit.Remedy = "Upgrade all members: until then, a larger state cannot be saved"
-	}
-	u := limit.Usage(uint64(sizes.Bytes), uint64(sizes.Limit), sizes.Largest)
+	u := limit.Usage(uint64(sizes.Bytes), terraform.StateBytes, sizes.Largest)
 	u.WarnFrom = u.Max / 2
 	return append(limits, u)
 }

@@ -169,16 +169,14 @@ func TestLargeUploadsWaitForRoom(t *testing.T) {
 
 func TestLargeStatesWarnEarly(t *testing.T) {
 	quotas := []cluster.Usage{{Limit: cluster.Limit{Unit: "bytes"}, Max: 100_000}, {Limit: cluster.Limit{Unit: "leases"}, Max: 10}}
-	if got := withStateUsage(quotas, terraform.Sizes{Limit: terraform.StateBytes}); len(got) != 2 || got[0].WarnFrom != 0 {
+	if got := withStateUsage(quotas, terraform.Sizes{}); len(got) != 2 || got[0].WarnFrom != 0 {
 		t.Errorf("without a state: %+v", got)
 	}
-	for limit, remedy := range map[int]string{terraform.StateBytes: "Split", terraform.PlainStateBytes: "Upgrade"} {
-		got := withStateUsage(quotas, terraform.Sizes{Largest: "tf/a", Bytes: 9000, StoredBytes: 1000, Limit: limit})
-		if len(got) != 3 || got[0].WarnFrom != 78_000 || got[1].WarnFrom != 0 {
-			t.Fatalf("got %+v", got)
-		}
-		if u := got[2]; u.Used != 9000 || u.By != "tf/a" || u.Max != uint64(limit) || u.WarnFrom != uint64(limit/2) || !strings.HasPrefix(u.Remedy, remedy) {
-			t.Errorf("got %+v", u)
-		}
+	got := withStateUsage(quotas, terraform.Sizes{Largest: "tf/a", Bytes: 9000, StoredBytes: 1000})
+	if len(got) != 3 || got[0].WarnFrom != 78_000 || got[1].WarnFrom != 0 {
+		t.Fatalf("got %+v", got)
+	}
+	if u := got[2]; u.Used != 9000 || u.By != "tf/a" || u.Max != terraform.StateBytes || u.WarnFrom != u.Max/2 || !strings.HasPrefix(u.Remedy, "Split") {
+		t.Errorf("got %+v", u)
 	}
 }

@@ -65,8 +65,6 @@ type Node interface {
 	Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock) (cluster.Reply[*fsmpb.Outcome], error)
 	DeletePrefix(ctx context.Context, received time.Time, c *fsmpb.DeletePrefix) (cluster.Reply[*fsmpb.Outcome], error)
 	RecordBackup(ctx context.Context, received time.Time, c *fsmpb.BackupSaved) (cluster.Reply[*fsmpb.Outcome], error)
-	// AllUnderstand reports whether every member supports the given version of the log format.
-	AllUnderstand(version uint32) bool
 }
 
 // Values for the argument stale of Node.Read and Service.Read.

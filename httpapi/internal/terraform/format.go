@@ -16,7 +16,7 @@ import (
 // none.
 //
 // The parts of a compressed state form one gzip stream, and the head's Content-Type describes it (see header). The
-// parts of a plain state are the JSON itself, which every version of fencepost can read.
+// parts of a plain state are the JSON itself. Plain states are only read, never written.
 const (
 	// slots is one more than the number of states that are kept (StateRuns, which is 10), so that an upload has a slot
 	// to write to.

@@ -28,7 +28,6 @@ type leader struct {
 	caller  *service.Caller
 	q       Request
 
-	older   bool                                           // a member can't read compressed states
 	onWrite func(w *fsmpb.Write, apply func()) (err error) // nil: every write is applied
 }
 
@@ -43,8 +42,6 @@ func newLeader(t *testing.T, c *memcluster.Cluster) *leader {
 	t.Cleanup(l.backend.Close)
 	return l
 }
-
-func (l *leader) AllUnderstand(uint32) bool { return !l.older }
 
 func (l *leader) Write(ctx context.Context, received time.Time, w *fsmpb.Write) (r cluster.Reply[*fsmpb.Outcome], err error) {
 	apply := func() { r, _ = l.Node.Write(ctx, received, w) }
@@ -94,6 +91,20 @@ func (l *leader) run(id string, state []byte) {
 	l.t.Helper()
 	l.lock(id)
 	l.must(l.put(id, state))
+}
+
+// runPlain is like run, but stores a plain state.
+func (l *leader) runPlain(id string, state []byte) {
+	l.t.Helper()
+	l.lock(id)
+	var inv *inventory
+	l.See(func(s *fsm.State) { inv = takeInventory(s, name) })
+	u, err := newUpload(writer{l.q, l.backend, l.caller, l.holder().Token}, inv)
+	l.must(err)
+	for at := 0; at <= len(state); at += plainPartBytes {
+		l.must(u.add(l.t.Context(), state[at:min(at+plainPartBytes, len(state))]))
+	}
+	l.byHand(u.commitOps(plainType)...)
 }
 
 func (l *leader) get(back int) ([]byte, error) {
@@ -162,18 +173,4 @@ func random(seed byte, size int) []byte {
 // encrypted is a state like OpenTofu's, of a plain one with this size.
 func encrypted(seed byte, size int) []byte {
 	return append(base64.StdEncoding.AppendEncode([]byte(`{"encrypted_data":"`), random(seed, size)), `"}`...)
-}
-
-// inBothForms runs a test with compressed and with plain states. size is enough for three parts.
-func inBothForms(t *testing.T, test func(t *testing.T, start func(*memcluster.Cluster) *leader, size int)) {
-	t.Parallel()
-	for form, part := range map[string]int{"compressed": partBytes, "plain": plainPartBytes} {
-		t.Run(form, func(t *testing.T) {
-			test(t, func(c *memcluster.Cluster) *leader {
-				l := newLeader(t, c)
-				l.older = form == "plain"
-				return l
-			}, 2*part+100)
-		})
-	}
 }

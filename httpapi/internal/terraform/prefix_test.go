@@ -12,7 +12,6 @@ import (
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/testkit/memcluster"
 )
 
 // These tests delete states by prefix, as an admin does with 'fencepost kv delete-prefix'.
@@ -72,50 +71,49 @@ func (l *leader) beforeWrites(do func(write int)) {
 
 // The dry run comes before each write of an upload. Another leader deletes before each later write, or after the last.
 func TestADeletionAsOfAnyMomentOfAnUploadLeavesItsStateWhole(t *testing.T) {
-	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
-		const firstPart = 1 // the number of the write that puts it
-		old, next := random(1, size), random(2, size)
-		for dryRun := range writesOfThreeParts {
-			for deletion := dryRun; deletion <= writesOfThreeParts; deletion++ {
-				t.Run(fmt.Sprintf("dry run at %d, deletion at %d", dryRun, deletion), func(t *testing.T) {
-					l := start(nil)
-					admin := start(l.Cluster)
-					l.t, admin.t = t, t
-					l.run("A", old)
-					l.lock("B")
-					var asOf uint64
-					refusal := errors.New("the deletion has not run")
-					act := func(write int) {
-						if write == dryRun {
-							asOf = admin.dryRun()
-						}
-						if write == deletion {
-							_, refusal = admin.deleteStep(wire.DeletePrefixRequest{Prefix: name, AsOf: asOf})
-						}
+	t.Parallel()
+	const firstPart = 1 // the number of the write that puts it
+	old, next := random(1, threeParts), random(2, threeParts)
+	for dryRun := range writesOfThreeParts {
+		for deletion := dryRun; deletion <= writesOfThreeParts; deletion++ {
+			t.Run(fmt.Sprintf("dry run at %d, deletion at %d", dryRun, deletion), func(t *testing.T) {
+				l := newLeader(t, nil)
+				admin := newLeader(t, l.Cluster)
+				l.t, admin.t = t, t
+				l.run("A", old)
+				l.lock("B")
+				var asOf uint64
+				refusal := errors.New("the deletion has not run")
+				act := func(write int) {
+					if write == dryRun {
+						asOf = admin.dryRun()
 					}
-					l.beforeWrites(act)
+					if write == deletion {
+						_, refusal = admin.deleteStep(wire.DeletePrefixRequest{Prefix: name, AsOf: asOf})
+					}
+				}
+				l.beforeWrites(act)
 
-					l.must(l.put("B", next))
-					if deletion == writesOfThreeParts {
-						act(deletion)
-					}
+				l.must(l.put("B", next))
+				if deletion == writesOfThreeParts {
+					act(deletion)
+				}
 
-					if dryRun <= firstPart { // the dry run has listed no part of the new state
-						l.must(refusal)
-						l.want(next)
-						return
-					}
-					l.want(next, old)
-					if codeOf(refusal) != wire.CodeInvalidRequest {
-						t.Fatalf("the deletion got %v, want a refusal", refusal)
-					}
-					_, err := admin.deleteStep(wire.DeletePrefixRequest{Prefix: name, AsOf: admin.dryRun()})
-					l.must(err)
-					l.want()
-				})
-			}
+				if dryRun <= firstPart { // the dry run has listed no part of the new state
+					l.must(refusal)
+					l.want(next)
+					return
+				}
+				l.want(next, old)
+				if codeOf(refusal) != wire.CodeInvalidRequest {
+					t.Fatalf("the deletion got %v, want a refusal", refusal)
+				}
+				_, err := admin.deleteStep(wire.DeletePrefixRequest{Prefix: name, AsOf: admin.dryRun()})
+				l.must(err)
+				l.want()
+			})
 		}
-	})
+	}
 }
 
 // The earlier state lies behind the deletion's first step, but the refusal must come before anything is deleted.
@@ -210,9 +208,8 @@ func TestDeletingEarlierStatesLeavesNoneOfAnInterruptedDeletion(t *testing.T) {
 // No marker shows that the newest of several plain states is gone, so the one before it would take its place.
 func TestADeletionThatWouldPauseAmongPlainStatesIsRefused(t *testing.T) {
 	l := newLeader(t, nil)
-	l.older = true
-	l.run("A", []byte("{}"))
-	l.run("B", []byte("{ }"))
+	l.runPlain("A", []byte("{}"))
+	l.runPlain("B", []byte("{ }"))
 	l.fill(fsm.MaxDeletionLimit - 2)
 
 	l.wantRefused(wire.DeletePrefixRequest{Prefix: name}, "DELETE /tf/a?all=true")
@@ -221,7 +218,7 @@ func TestADeletionThatWouldPauseAmongPlainStatesIsRefused(t *testing.T) {
 
 	// If the deletion keeps the newest state, it may pause among the earlier ones.
 	asOf := l.dryRun()
-	l.run("C", []byte("{  }"))
+	l.runPlain("C", []byte("{  }"))
 	_, err := l.deleteStep(wire.DeletePrefixRequest{Prefix: name, AsOf: asOf})
 	l.must(err)
 	l.want([]byte("{  }"), []byte("{ }"))
@@ -240,27 +237,26 @@ func TestAStepThatSkipsTheBeginningOfAStateIsRefused(t *testing.T) {
 }
 
 func TestAnUploadThatHasLostAPartStartsAgain(t *testing.T) {
-	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
-		state := random(1, size)
-		for _, part := range []int{1, 2} {
-			l := start(nil)
-			other := start(l.Cluster)
-			l.lock("A")
-			lost := false
-			l.beforeWrites(func(write int) {
-				if write == writesOfThreeParts-1 {
-					before := len(l.keys())
-					other.byHand(deleteOp(partKey(headKey(name, 0), part), nil))
-					lost = len(l.keys()) < before
-				}
-			})
-
-			l.must(l.put("A", state))
-
-			if !lost {
-				t.Fatalf("part %d was not deleted", part)
+	t.Parallel()
+	state := random(1, threeParts)
+	for _, part := range []int{1, 2} {
+		l := newLeader(t, nil)
+		other := newLeader(t, l.Cluster)
+		l.lock("A")
+		lost := false
+		l.beforeWrites(func(write int) {
+			if write == writesOfThreeParts-1 {
+				before := len(l.keys())
+				other.byHand(deleteOp(partKey(headKey(name, 0), part), nil))
+				lost = len(l.keys()) < before
 			}
-			l.want(state)
+		})
+
+		l.must(l.put("A", state))
+
+		if !lost {
+			t.Fatalf("part %d was not deleted", part)
 		}
-	})
+		l.want(state)
+	}
 }

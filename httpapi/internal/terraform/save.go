@@ -58,7 +58,6 @@ func (b *Backend) Put(ctx context.Context, c *service.Caller, req Request, lock 
 	// Compute the digest with an empty idempotency key, and fill that in afterwards.
 	s.id = s.digest.Request(service.IdempotencyKey{})
 	s.id.Key = hex.EncodeToString(s.id.Digest)
-	s.plainID = &fsmpb.Request{Key: s.id.Key + "-plain", Path: s.id.Path, Digest: s.id.Digest}
 	for range maxTries {
 		r, err = s.try(ctx)
 		// Try again only if another request has changed the keys or the lock since try read them.
@@ -86,25 +85,23 @@ type saving struct {
 	// refusalCounted is true once the state machine has refused a write of this request as stale. That refusal is then
 	// in the metrics, so reportLate need not cause another.
 	refusalCounted bool
-	// id and plainID identify the write of the head among the remembered requests: id for a compressed state, and
-	// plainID for a plain one. States are plain while the cluster has a member of an older version. As leader, that
-	// member would look up id, and fail on an outcome with other operations than its own. plainID avoids that.
-	id, plainID *fsmpb.Request
+	// id identifies the write of the head among the remembered requests.
+	id *fsmpb.Request
 }
 
 // try reads the lock and the name's keys, and saves the state, unless an earlier attempt has saved it or the lock has
 // ended. If another request interferes, it fails with version_mismatch or stale_token, and Put calls it again.
 func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err error) {
 	var (
-		holder                *fsm.Holder
-		inv                   *inventory
-		decided, plainDecided *fsmpb.Outcome // the remembered outcomes of id and plainID, or nil
-		newest                *State         // nil if there is no state, or it has lost a part
+		holder  *fsm.Holder
+		inv     *inventory
+		decided *fsmpb.Outcome // the remembered outcome of id, or nil
+		newest  *State         // nil if there is no state, or it has lost a part
 	)
 	// newestToken returns the token of the caller's latest remembered lock with this ID, or 0.
 	if r.Meta, err = s.backend.service.Read(ctx, s.Attempt, service.LinearizableRead, func(state *fsm.State) {
 		holder, inv, decided = state.LastHolder(s.Name), takeInventory(state, s.Name), state.Decided(s.caller.Principal, s.id)
-		s.token, plainDecided = newestToken(state, s.caller, s.Name, s.lock), state.Decided(s.caller.Principal, s.plainID)
+		s.token = newestToken(state, s.caller, s.Name, s.lock)
 		newest, _ = findState(state, s.Name, 0)
 	}); err != nil {
 		return r, err
@@ -115,7 +112,7 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 		s.token = holder.Token
 	}
 	if newest != nil { // otherwise, what an earlier attempt has saved can't be read any more
-		r.Value = s.savedBefore(inv, decided, plainDecided)
+		r.Value = s.savedBefore(inv, decided)
 	}
 	if r.Value != nil {
 		return r, nil
@@ -128,7 +125,7 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 		s.reportLate(ctx, inv, lockErr)
 		return r, lockErr
 	}
-	u, err := newUpload(s.writer, inv, len(s.state))
+	u, err := newUpload(s.writer, inv)
 	if err != nil {
 		return r, err
 	}
@@ -136,11 +133,8 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 	// key that already has an outcome, one that savedBefore did not accept. The write would only get that outcome
 	// again, so it stays unremembered.
 	headAttempt := s.unremembered()
-	switch {
-	case u.compress && decided == nil:
+	if decided == nil {
 		headAttempt.Key, _ = service.ParseIdempotencyKey(s.id.Key) // a digest in hex is always valid
-	case !u.compress && plainDecided == nil:
-		headAttempt.Key, _ = service.ParseIdempotencyKey(s.plainID.Key)
 	}
 	written, err := u.save(ctx, s.state, s.id.Key, headAttempt, s.digest)
 	r.Index = written.Index
@@ -158,9 +152,9 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 }
 
 // savedBefore returns the answer of an earlier attempt that saved this state, or nil if there was none. An earlier
-// attempt does not count if a newer lock has the same ID, or if the state was deleted or restored since. decided are
-// the remembered outcomes of earlier attempts, and may be nil.
-func (s *saving) savedBefore(inv *inventory, decided ...*fsmpb.Outcome) *wire.Put {
+// attempt does not count if a newer lock has the same ID, or if the state was deleted or restored since. decided is
+// the remembered outcome of an earlier attempt, or nil.
+func (s *saving) savedBefore(inv *inventory, decided *fsmpb.Outcome) *wire.Put {
 	// The header of a compressed state names the request that saved it. A head with a token below s.token was saved
 	// under an earlier lock with the same ID.
 	for _, sl := range inv.runs {
@@ -168,21 +162,19 @@ func (s *saving) savedBefore(inv *inventory, decided ...*fsmpb.Outcome) *wire.Pu
 			return &wire.Put{Key: sl.key, Version: sl.head.Version, Watermark: sl.head.Watermark}
 		}
 	}
-	// A plain state has no header, and a later state of the same run may have replaced this one. So check the
-	// remembered outcomes too. In each, ops[0] is the put of the head, and its watermark is the writer's token. A put
-	// under an earlier lock with the same ID counts only if the current lock has saved the newest state: saving this
-	// late duplicate would then replace that state for good.
-	for _, o := range decided {
-		ops := o.GetOps()
-		if len(ops) == 0 || len(inv.runs) == 0 {
-			continue
-		}
-		put, newest := ops[0], inv.runs[0].head
-		putUnderCurrentLock := put.Watermark >= s.token
-		currentLockSavedNewest := s.lockValid && newest.Token == s.token
-		if newest.Version >= put.Version && (putUnderCurrentLock || currentLockSavedNewest) {
-			return &wire.Put{Key: put.Key, Version: put.Version, Watermark: put.Watermark}
-		}
+	// A later state of the same run may have replaced this one. So check the remembered outcome too. In it, ops[0] is
+	// the put of the head, and its watermark is the writer's token. A put under an earlier lock with the same ID counts
+	// only if the current lock has saved the newest state: saving this late duplicate would then replace that state for
+	// good.
+	ops := decided.GetOps()
+	if len(ops) == 0 || len(inv.runs) == 0 {
+		return nil
+	}
+	put, newest := ops[0], inv.runs[0].head
+	putUnderCurrentLock := put.Watermark >= s.token
+	currentLockSavedNewest := s.lockValid && newest.Token == s.token
+	if newest.Version >= put.Version && (putUnderCurrentLock || currentLockSavedNewest) {
+		return &wire.Put{Key: put.Key, Version: put.Version, Watermark: put.Watermark}
 	}
 	return nil
 }

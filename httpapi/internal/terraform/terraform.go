@@ -11,7 +11,7 @@
 //   - An upload saves one state. It splits the state into parts, with one key for each. The first part is the head. It
 //     is written last, and makes the state visible.
 //   - A slot is the set of keys that can hold one state (format.go). It has nothing to do with the slots of a lease.
-//   - A state is stored compressed or, while a member of the cluster is too old to read that, plain.
+//   - A state is stored compressed. One that was saved in a cluster with a node of 0.1.0 is plain, and can still be read.
 //   - The last holder is the holder to which the lease was granted last, provided that its token can still write. It
 //     may have expired (fsm.State.LastHolder).
 package terraform
@@ -21,7 +21,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"fencepost/fsm"
 	"fencepost/httpapi/internal/service"
 )
 
@@ -34,8 +33,6 @@ const (
 	// StateBytes is the size limit of an upload. It allows for a state of 32 MiB that OpenTofu has encrypted, which
 	// adds a third.
 	StateBytes = 43 << 20
-	// PlainStateBytes is the size limit of an upload until all members can read compressed states.
-	PlainStateBytes = 4 << 20
 	// EarlierBytes limits the total stored size of a name's states other than the newest. It is large enough for one
 	// state of the maximum size.
 	EarlierBytes = 64 << 20
@@ -69,13 +66,6 @@ func New(node service.Node, s *service.Service, authorizer *service.Authorizer, 
 
 // Close stops the background cleanup, and waits for it.
 func (b *Backend) Close() { b.sweeper.stop() }
-
-// compresses reports whether new states are stored compressed. They are once every member, and so every future leader,
-// can read that format.
-func (b *Backend) compresses() bool {
-	// SinceLargeStates is the version of the log format that introduced compressed states.
-	return b.node.AllUnderstand(fsm.SinceLargeStates)
-}
 
 // A Request holds what all of Terraform's requests have in common. Terraform sends no idempotency key, so this package
 // derives its own.

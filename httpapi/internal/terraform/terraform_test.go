@@ -17,117 +17,115 @@ import (
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/testkit/memcluster"
 )
+
+// threeParts is the size of a random state that is stored in three parts.
+const threeParts = 2*partBytes + 100
 
 // writesOfThreeParts: one to begin, two parts, and the head.
 const writesOfThreeParts = 4
 
 // The leader dies at each write of an upload, which is committed or not. Terraform retries at the next.
 func TestAStateIsStoredWholeOrNotAtAll(t *testing.T) {
-	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
-		old, next := random(1, size), random(2, size)
-		for writes := range writesOfThreeParts {
-			for _, applied := range []bool{false, true} {
-				dying := start(nil)
-				dying.run("A", old)
-				dying.lock("B")
-				dying.failFrom(writes, applied)
-				if err := dying.put("B", next); !errors.Is(err, cluster.ErrOutcomeUnknown) {
-					t.Fatalf("write %d: got %v", writes, err)
-				}
-				successor := start(dying.Cluster)
-				if saved := applied && writes == writesOfThreeParts-1; saved {
-					successor.want(next, old)
-					successor.lock("C") // the repetition succeeds even so
-				} else {
-					successor.want(old)
-				}
-				successor.must(successor.put("B", next))
+	t.Parallel()
+	old, next := random(1, threeParts), random(2, threeParts)
+	for writes := range writesOfThreeParts {
+		for _, applied := range []bool{false, true} {
+			dying := newLeader(t, nil)
+			dying.run("A", old)
+			dying.lock("B")
+			dying.failFrom(writes, applied)
+			if err := dying.put("B", next); !errors.Is(err, cluster.ErrOutcomeUnknown) {
+				t.Fatalf("write %d: got %v", writes, err)
+			}
+			successor := newLeader(t, dying.Cluster)
+			if saved := applied && writes == writesOfThreeParts-1; saved {
 				successor.want(next, old)
-				if n := successor.leftovers(); n != 0 {
-					t.Errorf("write %d, applied %v: %d keys are left over", writes, applied, n)
-				}
+				successor.lock("C") // the repetition succeeds even so
+			} else {
+				successor.want(old)
+			}
+			successor.must(successor.put("B", next))
+			successor.want(next, old)
+			if n := successor.leftovers(); n != 0 {
+				t.Errorf("write %d, applied %v: %d keys are left over", writes, applied, n)
 			}
 		}
-	})
+	}
 }
 
 // A leader pauses before each of its writes, and meanwhile another one saves under the same lock.
 func TestUploadsAtTwoLeadersNeverMix(t *testing.T) {
-	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
-		slow := random(1, size)
-		for what, fast := range map[string][]byte{"the same": slow, "another": random(2, size), "a small one": []byte("{}")} {
-			for pause := range writesOfThreeParts {
-				paused, writes := start(nil), 0
-				other := start(paused.Cluster)
-				paused.lock("A")
-				paused.onWrite = func(_ *fsmpb.Write, apply func()) error {
-					if writes++; writes == pause+1 {
-						other.must(other.put("A", fast))
-					}
-					apply()
-					if writes == pause+1 {
-						other.want(fast)
-					}
-					return nil
+	t.Parallel()
+	slow := random(1, threeParts)
+	for what, fast := range map[string][]byte{"the same": slow, "another": random(2, threeParts), "a small one": []byte("{}")} {
+		for pause := range writesOfThreeParts {
+			paused, writes := newLeader(t, nil), 0
+			other := newLeader(t, paused.Cluster)
+			paused.lock("A")
+			paused.onWrite = func(_ *fsmpb.Write, apply func()) error {
+				if writes++; writes == pause+1 {
+					other.must(other.put("A", fast))
 				}
-				if err := paused.put("A", slow); err != nil || writes <= pause {
-					t.Fatalf("%s before write %d: got %v after %d writes", what, pause, err, writes)
+				apply()
+				if writes == pause+1 {
+					other.want(fast)
 				}
-				if other.want(slow); other.leftovers() != 0 {
-					t.Errorf("%s before write %d: %d keys are left over", what, pause, other.leftovers())
-				}
+				return nil
+			}
+			if err := paused.put("A", slow); err != nil || writes <= pause {
+				t.Fatalf("%s before write %d: got %v after %d writes", what, pause, err, writes)
+			}
+			if other.want(slow); other.leftovers() != 0 {
+				t.Errorf("%s before write %d: %d keys are left over", what, pause, other.leftovers())
 			}
 		}
-	})
+	}
 }
 
 func TestP4_ALockThatEndsDuringAnUpload(t *testing.T) {
-	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
-		for pause := range writesOfThreeParts {
-			l, writes := start(nil), 0
-			other := start(l.Cluster)
-			l.lock("A")
-			l.onWrite = func(_ *fsmpb.Write, apply func()) error {
-				if writes++; writes == pause+1 {
-					other.run("B", []byte("{}"))
-				}
-				apply()
-				return nil
+	t.Parallel()
+	for pause := range writesOfThreeParts {
+		l, writes := newLeader(t, nil), 0
+		other := newLeader(t, l.Cluster)
+		l.lock("A")
+		l.onWrite = func(_ *fsmpb.Write, apply func()) error {
+			if writes++; writes == pause+1 {
+				other.run("B", []byte("{}"))
 			}
-			if err := l.put("A", random(1, size)); codeOf(err) != wire.CodeLeaseLost {
-				t.Errorf("write %d: got %v", pause, err)
-			}
-			var totals fsm.Totals
-			l.See(func(s *fsm.State) { totals = s.Totals() })
-			if l.want([]byte("{}")); l.leftovers() != 0 || totals.NewerIssued != 1 {
-				t.Errorf("write %d: %d keys are left over, and the refusal counts %d times", pause, l.leftovers(), totals.NewerIssued)
-			}
+			apply()
+			return nil
 		}
-	})
+		if err := l.put("A", random(1, threeParts)); codeOf(err) != wire.CodeLeaseLost {
+			t.Errorf("write %d: got %v", pause, err)
+		}
+		var totals fsm.Totals
+		l.See(func(s *fsm.State) { totals = s.Totals() })
+		if l.want([]byte("{}")); l.leftovers() != 0 || totals.NewerIssued != 1 {
+			t.Errorf("write %d: %d keys are left over, and the refusal counts %d times", pause, l.leftovers(), totals.NewerIssued)
+		}
+	}
 }
 
 func TestAStateWithoutRoomLeavesNothing(t *testing.T) {
-	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
-		for full := range writesOfThreeParts {
-			l, writes := start(nil), 0
-			l.run("A", []byte("{}"))
-			l.onWrite = func(w *fsmpb.Write, apply func()) error {
-				if writes++; writes > full && w.Ops[0].Kind == fsmpb.WriteOp_KIND_PUT {
-					return &cluster.QuotaError{}
-				}
-				apply()
-				return nil
+	t.Parallel()
+	for full := range writesOfThreeParts {
+		l, writes := newLeader(t, nil), 0
+		l.run("A", []byte("{}"))
+		l.onWrite = func(w *fsmpb.Write, apply func()) error {
+			if writes++; writes > full && w.Ops[0].Kind == fsmpb.WriteOp_KIND_PUT {
+				return &cluster.QuotaError{}
 			}
-			if _, ok := errors.AsType[*cluster.QuotaError](l.put("A", random(1, size))); !ok {
-				t.Fatalf("write %d was not refused", full)
-			}
-			if l.want([]byte("{}")); l.leftovers() != 0 {
-				t.Errorf("write %d: %d keys are left over", full, l.leftovers())
-			}
+			apply()
+			return nil
 		}
-	})
+		if _, ok := errors.AsType[*cluster.QuotaError](l.put("A", random(1, threeParts))); !ok {
+			t.Fatalf("write %d was not refused", full)
+		}
+		if l.want([]byte("{}")); l.leftovers() != 0 {
+			t.Errorf("write %d: %d keys are left over", full, l.leftovers())
+		}
+	}
 }
 
 func TestAbandonedPartsAreSwept(t *testing.T) {
@@ -157,40 +155,43 @@ func TestAbandonedPartsAreSwept(t *testing.T) {
 }
 
 func TestDamageIsAnError(t *testing.T) {
-	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
-		state := random(1, size)
-		for _, earlier := range []bool{false, true} {
-			for part := range 3 {
-				for _, value := range [][]byte{nil, []byte("x")} {
-					l := start(nil)
-					if earlier {
-						l.run("A", []byte("{}"))
-					}
-					l.run("B", state)
-					head := headKey(name, map[bool]int{true: 1}[earlier])
-					if key := partKey(head, part); value == nil {
-						l.byHand(deleteOp(key, nil))
-					} else {
-						l.byHand(putOp(key, value, nil))
-					}
-					if got, err := l.get(0); codeOf(err) != wire.CodeInternal {
-						t.Errorf("part %d as %q: got %.12q, %v", part, value, got, err)
-					}
-					if _, err := l.backend.Delete(t.Context(), l.caller, l.q, "B", true); codeOf(err) != wire.CodeInternal {
-						t.Errorf("part %d as %q: deleting the earlier states: got %v", part, value, err)
-					}
-					if got, err := l.get(1); earlier && string(got) != "{}" {
-						t.Errorf("part %d as %q: the earlier state is %.12q, %v", part, value, got, err)
-					}
-					_, err := l.backend.Delete(t.Context(), l.caller, l.q, "B", false)
-					l.must(err)
-					if l.want(); len(l.keys()) != 0 {
-						t.Errorf("part %d as %q: %d keys are left after DELETE", part, value, len(l.keys()))
-					}
+	t.Parallel()
+	t.Run("compressed", func(t *testing.T) { checkDamage(t, (*leader).run, random(1, threeParts)) })
+	t.Run("plain", func(t *testing.T) { checkDamage(t, (*leader).runPlain, random(1, 2*plainPartBytes+100)) })
+}
+
+func checkDamage(t *testing.T, run func(*leader, string, []byte), state []byte) {
+	for _, earlier := range []bool{false, true} {
+		for part := range 3 {
+			for _, value := range [][]byte{nil, []byte("x")} {
+				l := newLeader(t, nil)
+				if earlier {
+					run(l, "A", []byte("{}"))
+				}
+				run(l, "B", state)
+				head := headKey(name, map[bool]int{true: 1}[earlier])
+				if key := partKey(head, part); value == nil {
+					l.byHand(deleteOp(key, nil))
+				} else {
+					l.byHand(putOp(key, value, nil))
+				}
+				if got, err := l.get(0); codeOf(err) != wire.CodeInternal {
+					t.Errorf("part %d as %q: got %.12q, %v", part, value, got, err)
+				}
+				if _, err := l.backend.Delete(t.Context(), l.caller, l.q, "B", true); codeOf(err) != wire.CodeInternal {
+					t.Errorf("part %d as %q: deleting the earlier states: got %v", part, value, err)
+				}
+				if got, err := l.get(1); earlier && string(got) != "{}" {
+					t.Errorf("part %d as %q: the earlier state is %.12q, %v", part, value, got, err)
+				}
+				_, err := l.backend.Delete(t.Context(), l.caller, l.q, "B", false)
+				l.must(err)
+				if l.want(); len(l.keys()) != 0 {
+					t.Errorf("part %d as %q: %d keys are left after DELETE", part, value, len(l.keys()))
 				}
 			}
 		}
-	})
+	}
 }
 
 func TestAnEarlierStateNeverPassesForTheNewest(t *testing.T) {
@@ -251,36 +252,21 @@ func TestADownloadOutlivesItsState(t *testing.T) {
 	}
 }
 
-// Sizes around the ends of parts, in both forms under one name, as during an upgrade.
+// Sizes around the ends of parts, in both forms under one name.
 func TestPlainAndCompressedStatesMix(t *testing.T) {
 	t.Parallel()
 	l := newLeader(t, nil)
 	var states [][]byte
 	for i, size := range []int{0, 1, plainPartBytes - 1, plainPartBytes, plainPartBytes + 1, partBytes - 43, partBytes - 44, 2} {
-		for _, l.older = range []bool{true, false} {
+		for form, run := range []func(string, []byte){l.runPlain, l.run} {
 			state := random(byte(len(states)), size)
-			l.run(fmt.Sprint(i, l.older), state)
+			run(fmt.Sprint(i, form), state)
 			states = slices.Insert(states, 0, state)
 		}
 		l.want(states[:min(len(states), StateRuns)]...)
 	}
 	if n := l.leftovers(); n != 0 {
 		t.Errorf("%d keys are left over", n)
-	}
-}
-
-func TestOlderMembersGetPlainStates(t *testing.T) {
-	l := newLeader(t, nil)
-	l.older = true
-	l.run("A", []byte("{}"))
-	if k := l.keys()[1]; k.Key != "tf/a/0" || string(k.Value) != "{}" || k.ContentType != "application/json" {
-		t.Errorf("got %+v", k)
-	}
-	if err := l.put("A", make([]byte, PlainStateBytes+1)); codeOf(err) != wire.CodeTooLarge {
-		t.Errorf("got %v", err)
-	}
-	if u := l.backend.Sizes(); u != (Sizes{Largest: name, Bytes: 2, StoredBytes: 2, Limit: PlainStateBytes}) {
-		t.Errorf("got %+v", u)
 	}
 }
 
@@ -324,7 +310,7 @@ func TestStatesAreCompressed(t *testing.T) {
 	if got, _ := io.ReadAll(z); !bytes.Equal(got, state) || len(head.Value) > len(state)/10 {
 		t.Errorf("%d bytes are stored in %d, and unpack to %d", len(state), len(head.Value), len(got))
 	}
-	if got := l.backend.Sizes(); got != (Sizes{Largest: name, Bytes: len(state), StoredBytes: len(head.Value), Limit: StateBytes}) {
+	if got := l.backend.Sizes(); got != (Sizes{Largest: name, Bytes: len(state), StoredBytes: len(head.Value)}) {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -35,9 +35,8 @@ const (
 // between, even under another leader. So the parts of two states never mix.
 type upload struct {
 	writer
-	inv      *inventory // the name's keys before the upload; inv.last and inv.next are the two markers
-	slot     *slot      // the slot that is being written
-	compress bool
+	inv  *inventory // the name's keys before the upload; inv.last and inv.next are the two markers
+	slot *slot      // the slot that is being written
 
 	head           []byte // the first part, which is written last
 	parts          int    // the number of parts so far, including the head
@@ -48,17 +47,10 @@ type upload struct {
 	expectParts []*fsmpb.WriteOp // make the last write fail if a part was deleted or changed since add wrote it
 }
 
-// newUpload chooses the slot and the format for a state of the given size. It refuses the state in two cases: it must
-// be stored plain, and is too large for that; or no slot is usable.
-func newUpload(w writer, inv *inventory, size int) (*upload, error) {
-	u := &upload{writer: w, inv: inv, slot: inv.target(), compress: w.backend.compresses()}
-	switch {
-	case !u.compress && size > PlainStateBytes:
-		w.backend.log.Warn("a Terraform state is too large until all members are upgraded", "name", w.Name, "bytes", size, "limit", PlainStateBytes)
-		p := problem.TooLarge("body", int64(size), PlainStateBytes)
-		p.Detail += ", because older members can't read more: upgrade all members first"
-		return nil, p
-	case u.slot == nil: // every candidate has a key that another lease owns (foreign); name one of those keys
+// newUpload chooses the slot for a state. It refuses the state if no slot is usable.
+func newUpload(w writer, inv *inventory) (*upload, error) {
+	u := &upload{writer: w, inv: inv, slot: inv.target()}
+	if u.slot == nil { // every candidate has a key that another lease owns (foreign); name one of those keys
 		i := slices.IndexFunc(inv.slots[:], func(sl slot) bool { return sl.foreign != "" })
 		return nil, &problem.Error{
 			Code: wire.CodeWrongLease, Token: w.token, Key: inv.slots[i].foreign, Detail: "keys of other leases are where the state would be stored: use another name",
@@ -67,31 +59,14 @@ func newUpload(w writer, inv *inventory, size int) (*upload, error) {
 	return u, nil
 }
 
-// save writes the state. A compressed state's head gets a header as its Content-Type, in which id identifies the
-// request. The last write puts the head. It uses the idempotency key in a and the request digest d, so that a retry is
-// applied only once.
+// save writes the state. Its head gets a header as its Content-Type, in which id identifies the request. The last
+// write puts the head. It uses the idempotency key in a and the request digest d, so that a retry is applied only once.
 func (u *upload) save(ctx context.Context, state []byte, id string, a service.Attempt, d service.Digest) (r service.Result[*fsmpb.Outcome], err error) {
-	contentType := plainType
-	if u.compress {
-		err = u.addCompressed(ctx, state)
-		contentType = header{size: len(state), parts: u.parts, sum: u.sum, upload: id}.String()
-	} else {
-		err = u.addPlain(ctx, state)
-	}
-	if err != nil {
+	if err := u.addCompressed(ctx, state); err != nil {
 		return r, err
 	}
+	contentType := header{size: len(state), parts: u.parts, sum: u.sum, upload: id}.String()
 	return u.writeOnce(ctx, a, d, u.commitOps(contentType))
-}
-
-// addPlain splits the state into parts. If the last part is full, an empty one follows, to mark the end.
-func (u *upload) addPlain(ctx context.Context, state []byte) error {
-	for at := 0; at <= len(state); at += plainPartBytes {
-		if err := u.add(ctx, state[at:min(at+plainPartBytes, len(state))]); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // addCompressed compresses the state step by step, and adds each part as soon as it is full.
@@ -137,11 +112,7 @@ func (u *upload) add(ctx context.Context, part []byte) error {
 		}
 	}
 	key := partKey(u.slot.key, number)
-	ops := []*fsmpb.WriteOp{putOp(key, part, anyVersion()), expectOp(u.Name+nextKey, new(u.nextKeyVersion))}
-	if !u.compress { // a leader of an older version ignores nextKey, so also check that the slot still has no head
-		ops = append(ops, expectOp(u.slot.key, noValue()))
-	}
-	r, err := u.write(ctx, ops...)
+	r, err := u.write(ctx, putOp(key, part, anyVersion()), expectOp(u.Name+nextKey, new(u.nextKeyVersion)))
 	if err != nil {
 		return err
 	}

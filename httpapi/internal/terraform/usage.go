@@ -14,7 +14,6 @@ type Sizes struct {
 	Largest     string // the name whose state is the largest
 	Bytes       int    // the size of that state, as uploaded
 	StoredBytes int    // the largest stored size of any of these states
-	Limit       int    // the size limit of an upload, which is lower until all members can read compressed states
 }
 
 // sizeCache keeps the result of measure. The result is kept for 100 times as long as measuring took, but never for
@@ -34,14 +33,10 @@ func (b *Backend) Sizes() Sizes {
 		c.sizes = b.measure(context.Background())
 		c.until = began.Add(min(100*time.Since(began), time.Minute))
 	}
-	c.sizes.Limit = StateBytes
-	if !b.compresses() {
-		c.sizes.Limit = PlainStateBytes
-	}
 	return c.sizes
 }
 
-// measure computes the Sizes, except for Limit, with stale reads.
+// measure computes the Sizes with stale reads.
 func (b *Backend) measure(ctx context.Context) (sizes Sizes) {
 	for _, name := range b.allNames(ctx) {
 		var state *State

@@ -57,8 +57,6 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, a *fsmpb.Acquire
 	}
 }
 
-func (n *Node) AllUnderstand(version uint32) bool { return version <= fsm.Understands }
-
 func (n *Node) Claim(*fsmpb.Acquire, uint64) bool { return true }
 func (n *Node) Unclaim(*fsmpb.Acquire, uint64)    {}
 
