@@ -77,7 +77,6 @@ func TestOtherDigestsAreThoseOfTheRelease(t *testing.T) {
 			t.Errorf("%s %s: got %s, want %s", c.method, c.target, got, c.want)
 		}
 	}
-	// Until all members are upgraded, the release's key is only looked up: scripts/tests/compat repeats an upload across an upgrade.
 	if want := fmt.Sprintf("%x", node.last.GetDigest()); node.last.GetKey() != want {
 		t.Errorf("the key of Terraform's upload: got %q, want %q", node.last.GetKey(), want)
 	}

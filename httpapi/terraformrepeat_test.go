@@ -75,17 +75,17 @@ func TestP4_AnEndedLockWithAnIDThatWasUsedBefore(t *testing.T) {
 	}
 }
 
-func TestP11_ALateCopyOfALockThatAnOlderLeaderGranted(t *testing.T) {
+func TestP11_ALateCopyOfALockWithoutADerivedKey(t *testing.T) {
 	a := newAPI(t)
-	byOlderLeader := func() {
+	withoutDerivedKey := func() {
 		a.do("POST", "/v1/leases/tf/net/acquire", `{"holder":"cron@a","metadata":{"lock":"script"}}`).is(200, "")
 	}
-	byOlderLeader()
+	withoutDerivedKey()
 	a.do("LOCK", "/tf/net", scriptLock(0)).is(200, "")
 	a.do("UNLOCK", "/tf/net", scriptLock(0)).is(200, "").has("released", true)
 	a.lockHasEnded(scriptLock(0))
 	for range 2 { // one UNLOCK is not taken for a repetition of the other
-		byOlderLeader()
+		withoutDerivedKey()
 		a.do("UNLOCK", "/tf/net", `{"ID":"script"}`).is(200, "").has("released", true)
 		a.do("GET", "/v1/leases/tf/net", "").has("held", false)
 	}

@@ -75,8 +75,8 @@ func TestP11_RetriesOfALockWithoutATime(t *testing.T) {
 	a.do("GET", "/tf/net", "").has("from", "B")
 }
 
-// A leader of 0.1.0 grants a lock without an idempotency key.
-func TestALockWithoutATimeThatAnOlderLeaderGranted(t *testing.T) {
+// A stored lock of 0.1.0 has no idempotency key.
+func TestALockWithoutATimeOrADerivedKey(t *testing.T) {
 	a := newAPI(t)
 	for range 3 {
 		a.do("POST", "/v1/leases/tf/net/acquire", `{"holder":"cron@a","metadata":{"lock":"script"}}`).is(200, "")
@@ -91,7 +91,7 @@ func TestALockWithoutATimeThatAnOlderLeaderGranted(t *testing.T) {
 func TestP7_ALockThatIsConfirmedIsRenewed(t *testing.T) {
 	for name, grant := range map[string]func(a *api){
 		"with another TTL": func(a *api) { a.do("LOCK", "/tf/net?ttl=5m", lock("A", "alice@a")).is(200, "") },
-		"by an older leader": func(a *api) {
+		"without a derived key": func(a *api) {
 			a.do("POST", "/v1/leases/tf/net/acquire", `{"holder":"alice@a","metadata":{"lock":"A"}}`).is(200, "")
 		},
 	} {

@@ -71,7 +71,7 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, req Request, l
 		// The lock was granted, but the answer was lost. Retry the acquire under its original idempotency key, or else the
 		// leader would cancel the grant as undelivered.
 		var ok bool
-		if req.Key, ok = grantKey(last, lock.ID); !ok { // a leader of an older version granted it, without a derived idempotency key
+		if req.Key, ok = grantKey(last, lock.ID); !ok { // it was granted without a derived idempotency key
 			return b.confirm(ctx, c, req, last.Token)
 		}
 	case heldRefusal != nil:
@@ -152,7 +152,7 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, req Request, id
 			return notReleased, nil
 		case superseded:
 			return notReleased, lockEnded(holder, id)
-		case !hasGrantKey && !record.unlocked: // a leader of an older version granted the lock
+		case !hasGrantKey && !record.unlocked: // the lock was granted without a derived idempotency key
 			// Such a grant can't be looked up. So release it under an idempotency key that is derived from the body.
 			// The remembered release (record.unlocked) then shows that this lock has ended.
 			req.Key = record.firstUnlock

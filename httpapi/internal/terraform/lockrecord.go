@@ -60,8 +60,8 @@ type lockRecord struct {
 
 	reusable bool // the body has no time, so it may be used for many locks, and its grants are not looked up
 
-	// A leader of an older version grants locks without these idempotency keys, so such a grant can't be looked up.
-	// But Terraform's UNLOCK has the same body as its LOCK. So such a lock is released under the idempotency key
+	// A lock that has used up its idempotency keys is granted without one, so that grant can't be looked up. But
+	// Terraform's UNLOCK has the same body as its LOCK. So such a lock is released under the idempotency key
 	// firstUnlock, and that remembered release shows that the lock has ended.
 	firstUnlock service.IdempotencyKey
 	unlocked    bool // whether a release is remembered under firstUnlock
@@ -108,7 +108,7 @@ func (r lockRecord) ended(last *fsm.Holder) bool {
 }
 
 // grantKey returns the idempotency key under which holder h acquired its lease. It also reports whether that
-// idempotency key was derived from this lock ID, which is false if a leader of an older version granted the lock.
+// idempotency key was derived from this lock ID.
 func grantKey(h *fsm.Holder, id string) (service.IdempotencyKey, bool) {
 	return keyOf(h.AcquireKey(), ""), strings.HasPrefix(h.AcquireKey(), idPrefix(h.Lease, id))
 }

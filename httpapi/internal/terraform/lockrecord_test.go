@@ -31,7 +31,36 @@ func TestAnIDLocksAnyNumberOfTimes(t *testing.T) {
 	}
 }
 
-// A leader of 0.2.0 grants a lock under the first key of its body, even if the body has no time.
+// The lock has lost the race for the lease once for each of its idempotency keys.
+func TestP11_ALateCopyOfALockThatHadUsedUpItsKeys(t *testing.T) {
+	t.Parallel()
+	l := newLeader(t, nil)
+	body := []byte(`{"Created":"2026-01-02T03:04:05Z"}`)
+	lock := func() error {
+		_, err := l.backend.Lock(t.Context(), l.caller, l.q, &wire.TerraformLock{ID: "A", Who: "w"}, body, 3_600_000)
+		return err
+	}
+	l.lock("winner")
+	for i := range lockKeys {
+		lost := service.Acquire{Attempt: l.q.Attempt, Name: l.q.Name, AcquireRequest: wire.AcquireRequest{Holder: "w", TTLMS: 3_600_000, Slots: 1, Take: 1}}
+		lost.Key = keyOf(lockPrefix(l.q.Name, "A", body), i)
+		if _, err := l.backend.service.Acquire(t.Context(), l.caller, lost); codeOf(err) != wire.CodeLeaseHeld {
+			t.Fatalf("acquire %d: got %v", i, err)
+		}
+	}
+	_, err := l.backend.Unlock(t.Context(), l.caller, l.q, "winner", nil)
+	l.must(err)
+
+	l.must(lock())
+	l.must(lock()) // a retry
+	_, err = l.backend.Unlock(t.Context(), l.caller, l.q, "A", body)
+	l.must(err)
+	if _, refused := errors.AsType[*LockedError](lock()); !refused {
+		t.Error("the late copy has got the lock")
+	}
+}
+
+// A stored lock of 0.2.0 was granted under the first key of its body, even if the body has no time.
 func TestALockWithoutATimeThatWasGrantedUnderItsBodysKey(t *testing.T) {
 	t.Parallel()
 	l := newLeader(t, nil)
