@@ -209,7 +209,6 @@ func TestARelayedRequestGoesNoFurtherThanOneMoreNode(t *testing.T) {
 	}
 }
 
-// A released relay answers by itself, however far behind it is.
 func TestABackupFromARelayThatLagsIsRefused(t *testing.T) {
 	c := newDetourCluster(t)
 	c.leaderRefuses.Store(true)
@@ -217,7 +216,6 @@ func TestABackupFromARelayThatLagsIsRefused(t *testing.T) {
 	c.peer.before = func(r *http.Request) {
 		if r.URL.Path == "/v1/snapshot" {
 			backups.Add(1)
-			r.RequestURI, r.URL.RawQuery = "/v1/snapshot?consistency=stale", "consistency=stale"
 		}
 	}
 	c.acquire().is(200, "") // which the relay never applies

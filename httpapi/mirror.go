@@ -40,8 +40,7 @@ func (ws watches) mirror(x *exchange) error {
 	}
 	request := x.forwarding()
 	request.Begin = func() io.Writer { beginWatch(x); return forwardedWatch{x, forwardedMirrorCheck(x)} }
-	const olderNodesMayLag = false // every node that serves mirrors catches up first
-	if handled, err := ws.forwarder.ForwardIfCutOff(&x.w, request, olderNodesMayLag); handled {
+	if handled, err := ws.forwarder.ForwardIfCutOff(&x.w, request); handled {
 		return err
 	}
 	if err := ws.forwarder.CatchUp(request); err != nil {

@@ -36,8 +36,7 @@ func (bs backups) take(x *exchange) error {
 	request := x.forwarding()
 	if !x.query.stale {
 		// A node that is cut off from the leader can't catch up, so it tries to forward the request through a peer.
-		const mustBeCurrent = true
-		if handled, err := bs.forwarder.ForwardIfCutOff(&x.w, request, mustBeCurrent); handled {
+		if handled, err := bs.forwarder.ForwardIfCutOff(&x.w, request); handled {
 			return err
 		}
 	}

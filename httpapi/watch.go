@@ -82,10 +82,10 @@ func (ws watches) watch(x *exchange) error {
 	request := x.forwarding()
 	// A forwarded watch calls Begin to start the answer, and to get the writer for the events.
 	request.Begin = func() io.Writer { beginWatch(x); return forwardedWatch{x, x.caller.StillWatches} }
-	mustBeCurrent := !params.follow // so that no past event is missing
-	if handled, err := ws.forwarder.ForwardIfCutOff(&x.w, request, mustBeCurrent); handled {
+	if handled, err := ws.forwarder.ForwardIfCutOff(&x.w, request); handled {
 		return err
 	}
+	mustBeCurrent := !params.follow // so that no past event is missing
 	beginsAtTime := params.from == 0 && !x.query.since.IsZero()
 	beginsFarAhead := func() bool { return params.from > x.status.Index+maxWatchAhead }
 	if mustBeCurrent || beginsAtTime || beginsFarAhead() { // this node may not have applied a jump yet

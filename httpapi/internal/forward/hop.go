@@ -1,7 +1,6 @@
 package forward
 
 import (
-	"context"
 	"net/http"
 	"time"
 
@@ -85,9 +84,7 @@ func (f *Forwarder) hopInUse() string {
 
 // ForwardIfCutOff forwards a read that this node normally answers itself, such as a watch or a backup, if this node
 // knows no leader but has a route to one. If handled is false, the caller must serve the read.
-//
-// If mustBeCurrent is true, the answer must reflect every change that was acknowledged before the request arrived.
-func (f *Forwarder) ForwardIfCutOff(w http.ResponseWriter, req *Request, mustBeCurrent bool) (handled bool, err error) {
+func (f *Forwarder) ForwardIfCutOff(w http.ResponseWriter, req *Request) (handled bool, err error) {
 	// Serve the read here if this node knows a leader, if another node sent it, or if the client forbids forwarding.
 	if req.Status.LeaderURL != "" || Forwarded(req.Header) || len(req.Header[wire.HeaderRoute]) > 0 {
 		return false, nil
@@ -97,15 +94,6 @@ func (f *Forwarder) ForwardIfCutOff(w http.ResponseWriter, req *Request, mustBeC
 	req.Status = f.node.Status()
 	if next.URL == "" || req.Status.LeaderURL != "" {
 		return false, nil
-	}
-	// A node of an older version answers such reads without catching up with the leader first. So ask for the leader's
-	// index, and store it in req.minIndex. An answer that reflects a lower index is then refused.
-	if mustBeCurrent {
-		ctx, cancel := context.WithTimeout(req.Context(), f.catchUpTimeout())
-		defer cancel()
-		if req.minIndex, err = f.askIndex(ctx, req, next); err != nil {
-			return true, err
-		}
 	}
 	return true, f.forwardOrDetour(w, req, next)
 }
