@@ -93,21 +93,15 @@ func (p *push) planJoinOnly() error {
 	return nil
 }
 
-// addJoinOnlyToFolder turns on join-only in the configuration in a node's folder, both in n.Files and on disk. There
-// are two exceptions, for which n.joinOnlyWarning gets a message for the report:
-//   - The machine's configuration is a symbolic link with other content. A push does not replace links, so the folder
-//     gets the machine's content.
-//   - The node is too old for join-only. The setting is then removed.
+// addJoinOnlyToFolder turns on join-only in the configuration in a node's folder, both in n.Files and on disk. The
+// exception is a machine whose configuration is a symbolic link with other content. A push does not replace links, so
+// the folder gets the machine's content, and n.joinOnlyWarning a message for the report.
 func (p *push) addJoinOnlyToFolder(n *node) error {
 	config, err := setup.WithJoinOnly(n.Files[configFile])
-	switch {
-	case n.failure != nil: // nothing is known about the machine, so add the setting anyway
-	case n.machine.files[configFile].notRegular && !bytes.Equal(config, n.onMachine(configFile)):
+	machineIsKnown := n.failure == nil
+	if machineIsKnown && n.machine.files[configFile].notRegular && !bytes.Equal(config, n.onMachine(configFile)) {
 		n.joinOnlyWarning = "has no join-only, because its " + configFile + " is a symbolic link: add the setting there and in its folder"
 		config = n.onMachine(configFile)
-	case n.predatesJoinOnly():
-		n.joinOnlyWarning = "is too old for join-only, which keeps empty nodes from forming a new cluster: upgrade it, and push again"
-		config, err = setup.WithoutJoinOnly(config)
 	}
 	if err != nil || bytes.Equal(config, n.Files[configFile]) {
 		return err
@@ -120,19 +114,6 @@ func (p *push) addJoinOnlyToFolder(n *node) error {
 		n.joinOnlyWarning = "join-only could not be saved in its folder, so don't copy that by hand: " + err.Error()
 	}
 	return nil
-}
-
-// predatesJoinOnly reports whether the node's version is too old to know join-only, and would refuse to start with
-// it.
-func (n *node) predatesJoinOnly() bool {
-	// Prefer what the installed program's --help has shown.
-	if n.machine.joinOnlySupport != "" {
-		return n.machine.joinOnlySupport == "unsupported"
-	}
-	// The program was not found on the machine, perhaps because it runs in a container, so judge by the node's status.
-	// Every version that reports its voters also supports join-only. So the node is too old if it is a member that has
-	// applied entries, but reports no voters.
-	return n.status != nil && n.status.Index > 0 && !n.status.Removed && n.status.Voters == nil
 }
 
 // awaitCluster waits up to p.Wait until the nodes have formed their cluster. It returns early if a node is stopped or

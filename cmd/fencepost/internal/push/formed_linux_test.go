@@ -129,18 +129,6 @@ func (s *site) rewrite(config string) {
 	})
 }
 
-func TestAProgramWithoutJoinOnlyDoesNotGetIt(t *testing.T) {
-	s := formedSite(t)
-	for _, flags := range []string{"--data-dir", "--data-dir --join-only", "--data-dir"} {
-		must(0, os.WriteFile(s.on("n1", "fencepost"), []byte("#!/bin/sh\necho "+flags+"\n"), 0o700))
-		supported := strings.Contains(flags, "join-only")
-		if out := s.push(Options{}, exit.Done); strings.Contains(out, "too old") == supported {
-			t.Errorf("with %s, got:\n%s", flags, out)
-		}
-		s.wantJoinOnly(supported)
-	}
-}
-
 func TestJoinOnlyReplacesNoSymbolicLink(t *testing.T) {
 	s := formedSite(t)
 	must(0, os.Rename(s.on("n1", machineConfig), s.on("n1", "managed.yaml")))

@@ -44,9 +44,8 @@ type machine struct {
 
 	// strayDataDir is usually "". A node that was once started by hand may have left a member's data in the directory
 	// that its configuration names, while its unit uses another. strayDataDir is then that configured directory.
-	strayDataDir    string
-	strayMemberID   string // the member ID in strayDataDir
-	joinOnlySupport string // whether the installed program knows join-only: "supported", "unsupported", or "" if unknown
+	strayDataDir  string
+	strayMemberID string // the member ID in strayDataDir
 }
 
 // lacksAddress reports whether the machine is known not to have an IP address.
@@ -69,7 +68,6 @@ type service struct {
 	hasUnit bool   // fencepost.service runs the configuration in the pushed directory
 	active  bool   // systemd reports the unit as active or reloading
 	dataDir string // the unit's --data-dir, or ""
-	program string // the path of the program that the unit runs, if it runs fencepost directly
 }
 
 func (s service) running() bool { return s.active || s.socket != "" }
@@ -114,11 +112,6 @@ func (n *node) inspect() error {
 	if err := n.readService(); err != nil {
 		return err
 	}
-	lines, err := n.session.call(command("join_only_support", cmp.Or(n.machine.service.program, "fencepost")))
-	if err != nil {
-		return err
-	}
-	n.machine.joinOnlySupport = fields(lines)["join-only"]
 	return n.findData()
 }
 
@@ -236,10 +229,6 @@ func (n *node) readService() error {
 		s.active = found["ActiveState"] == "active" || found["ActiveState"] == "reloading"
 		if match := regexp.MustCompile(`--data-dir[= ](\S+)`).FindStringSubmatch(found["ExecStart"]); match != nil {
 			s.dataDir = match[1]
-		}
-		// systemctl shows the command line as "argv[]=PROGRAM server ...".
-		if match := regexp.MustCompile(`argv\[\]=(\S+) server `).FindStringSubmatch(found["ExecStart"]); match != nil {
-			s.program = match[1]
 		}
 	}
 	n.machine.service = s

@@ -75,16 +75,6 @@ service_state() {
   systemctl show -p ActiveState -p ExecStart fencepost.service 2>/dev/null | sed 's/=/ /'
 }
 
-# join_only_support PROGRAM says whether its server has that flag. It prints nothing if the program doesn't run.
-join_only_support() {
-  # Root must not run a file that the node's user may own.
-  [ "$(id -un)" = "$owner" ] || set -- runuser -u "$owner" -- "$1"
-  case $(timeout 20 "$@" server --help </dev/null 2>/dev/null) in
-  *--join-only*) echo join-only supported ;;
-  *--data-dir*) echo join-only unsupported ;;
-  esac
-}
-
 begin_staging() {
   trap 'rm -rf "$staging"' EXIT
   trap 'exit 1' HUP INT PIPE TERM

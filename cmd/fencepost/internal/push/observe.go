@@ -25,9 +25,6 @@ import (
 const (
 	pollInterval   = 500 * time.Millisecond
 	requestTimeout = 5 * time.Second
-	// reloadTime is how long after a change a node has definitely checked its TLS files. It checks them at least
-	// every three seconds.
-	reloadTime = 5 * time.Second
 )
 
 // observe finds out whether the node runs, and whether it uses the files on its machine. It updates these fields:
@@ -65,7 +62,7 @@ func (n *node) checkUsesFiles(status *cluster.PeerStatus, served *x509.Certifica
 	}
 	// Condition.Files has an item for each kind of file that the node reloads: "permissions", "http" and "raft".
 	if status.Condition == nil {
-		return errors.New("is too old to report its files: upgrade it")
+		return errors.New("does not report its files: upgrade it")
 	}
 	for _, f := range status.Condition.Files {
 		if f.Rejected != "" {
@@ -84,14 +81,8 @@ func (n *node) checkUsesFiles(status *cluster.PeerStatus, served *x509.Certifica
 	for portName, name := range map[string]string{"http": "api", "raft": "raft"} {
 		cert, bundle := n.machine.files[name+".crt"], n.machine.files[name+"-ca.crt"]
 		i := slices.IndexFunc(status.Condition.Files, func(f cluster.ReloadedFile) bool { return f.Use == portName })
-		switch {
-		case i >= 0 && status.Condition.Files[i].Digest == certs.Digest(cert.content, bundle.content): // the node uses these files
-		case i < 0 || status.Condition.Files[i].Digest != "": // the port has no TLS, or uses other files
+		if i < 0 || status.Condition.Files[i].Digest != certs.Digest(cert.content, bundle.content) { // no TLS, or other files
 			return fmt.Errorf("uses another %s.crt or %[1]s-ca.crt: %s", name, advice)
-		case n.askedAt.Sub(cert.written) < reloadTime || n.askedAt.Sub(bundle.written) < reloadTime:
-			// The node has reported no digest, so it is of version 0.2.0. It has rejected no file, so it counts as
-			// using its files once they were written at least reloadTime before the status was requested.
-			return errors.New("has not had the time to reload its certificates")
 		}
 	}
 	return nil
@@ -101,7 +92,6 @@ func (n *node) checkUsesFiles(status *cluster.PeerStatus, served *x509.Certifica
 // do, with a node secret from the machine's permissions file, and tries each secret in that file. It does not use an
 // admin's auth token, because the push may be about to replace that.
 func (n *node) askStatus(ctx context.Context) (*cluster.PeerStatus, *x509.Certificate, error) {
-	n.askedAt = time.Now()
 	err := errors.New("its permissions file is not valid")
 	for _, secret := range secretsIn(n.onMachine(permissionsFile)) {
 		policy := access.Policy{NodeSecret: secret}

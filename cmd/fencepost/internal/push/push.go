@@ -63,7 +63,6 @@ type node struct {
 	failure      error    // the error after which the push has abandoned this node, or nil
 
 	running bool
-	askedAt time.Time           // when the node's status was last requested
 	status  *cluster.PeerStatus // nil if the node has not answered
 	// filesUnconfirmed is the reason why a running node is not known to use the files on its machine. It is nil if the
 	// node uses them, or is stopped.
