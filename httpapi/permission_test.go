@@ -63,7 +63,7 @@ func newGuardedHandler(t testing.TB, log hclog.Logger) (*memory, *Handler) {
 
 // signed is the proof that a node sends this request in somebody's name.
 func (a *api) signed(method, target, body, principal string) string {
-	return "Fencepost-Node " + a.handler.auth.access.Policy().Sign(access.Request{Method: method, Host: "example.com", Target: target, Principal: principal}, []byte(body))
+	return "Fencepost-Node " + a.handler.auth.access.Policy().Prove(access.Request{Method: method, Host: "example.com", Target: target, Principal: principal}, "", []byte(body)).Basic
 }
 
 func bearer(name string) string { return "Bearer " + name + name }
@@ -373,7 +373,7 @@ func TestProofsAreForOneNode(t *testing.T) {
 		const target = "/v1/leases/jobs/a/acquire"
 		body := `{"holder":"x"}`
 		r := httptest.NewRequest("POST", "http://"+host+target, strings.NewReader(body))
-		r.Header.Set("Authorization", "Fencepost-Node "+a.handler.auth.access.Policy().Sign(access.Request{Method: "POST", Host: host, Target: target, Principal: "worker"}, []byte(body)))
+		r.Header.Set("Authorization", "Fencepost-Node "+a.handler.auth.access.Policy().Prove(access.Request{Method: "POST", Host: host, Target: target, Principal: "worker"}, "", []byte(body)).Basic)
 		r.Header.Set("Fencepost-Principal", "worker")
 		w := httptest.NewRecorder()
 		if a.handler.ServeHTTP(w, r); w.Code != want {

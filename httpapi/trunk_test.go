@@ -247,7 +247,7 @@ func TestARequestOnATrunkMayDoNoMoreThanAPlainOne(t *testing.T) {
 		send := c.ownTrunk()
 		const target = "/v1/leases/jobs/a/acquire"
 		signed := func(body, principal string) []string {
-			proof := c.leader.handler.auth.access.Policy().Sign(access.Request{Method: "POST", Host: "n1", Target: target, Principal: principal}, []byte(body))
+			proof := c.leader.handler.auth.access.Policy().Prove(access.Request{Method: "POST", Host: "n1", Target: target, Principal: principal}, "", []byte(body)).Basic
 			return []string{"Authorization", "Fencepost-Node " + proof, wire.HeaderPrincipal, principal, wire.HeaderForwarded, "n2"}
 		}
 		before := c.leader.node.index()

@@ -74,7 +74,7 @@ func TestWhoItIs(t *testing.T) {
 func TestNodesSignTheirRequests(t *testing.T) {
 	p, other := policy(), policy()
 	r := Request{"POST", "n1:7001", "/v1/txn", "payroll"}
-	proof := p.Sign(r, []byte("body"))
+	proof := p.Prove(r, "", []byte("body")).Basic
 	if strings.Contains(proof, p.NodeSecret) {
 		t.Error("the proof has the secret")
 	}

@@ -31,17 +31,13 @@ type Request struct {
 
 // A Proof shows that a node has sent a request, without revealing the node secret. Its fields travel in HTTP headers.
 type Proof struct {
-	// Basic is "time.bodyHash.signature", signed with the oldest secret. Nodes of version 0.1.0 send and check only
-	// this field.
+	// Basic is "time.bodyHash.signature", signed with the oldest secret.
 	Basic string
 	// Extended has one signature for each secret, separated by dots. These signatures also cover Client.
 	Extended string
 	// Client is the address from which the principal sent the request, or empty if that is unknown.
 	Client string
 }
-
-// Sign returns only the Basic part of the proof for a request.
-func (p *Policy) Sign(r Request, body []byte) string { return p.Prove(r, "", body).Basic }
 
 // Prove signs a request and its body. client is the address from which a forwarded request came, or empty.
 func (p *Policy) Prove(r Request, client string, body []byte) Proof {
@@ -81,8 +77,8 @@ var errNoNode = errors.New("the request is not from a node of this cluster")
 
 // Check verifies the proof of a request. The body is only verified as the caller reads Proven.Body to its end.
 //
-// If proof.Extended is not valid, Check falls back to proof.Basic instead of failing. The sender may be a node of
-// version 0.1.0, which doesn't know the header that carries Extended, and forwards whatever its client has put there.
+// If proof.Extended is not valid, Check falls back to proof.Basic instead of failing. 'fencepost init push' of 0.13.0
+// and older sends only that.
 func (p *Policy) Check(proof Proof, r Request, body io.ReadCloser) (Proven, error) {
 	parts := strings.SplitN(proof.Basic, ".", 4) // time, body hash and signature; a fourth part is an error
 	if len(parts) != 3 {

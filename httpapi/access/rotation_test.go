@@ -122,7 +122,7 @@ func TestNodesNeedOneSecretInCommon(t *testing.T) {
 			t.Errorf("from %s to %s: %+v, %v", tt.from, tt.to, got, err)
 		}
 	}
-	if _, err := withSecrets("A").Check(Proof{Basic: withSecrets("AB").Sign(r, nil)}, r, http.NoBody); err != nil {
+	if _, err := withSecrets("A").Check(Proof{Basic: withSecrets("AB").Prove(r, "", nil).Basic}, r, http.NoBody); err != nil {
 		t.Errorf("a node that checks only the basic proof: %v", err)
 	}
 	changed := withSecrets("A").Prove(r, "client:1", nil)

@@ -38,7 +38,7 @@ func SignNode(s *access.Source, r *http.Request) {
 	setProof(r.Header, s.Policy().Prove(access.Request{Method: r.Method, Host: r.URL.Host, Target: r.URL.RequestURI()}, "", body))
 }
 
-// setProof puts the signatures into the headers. p.Basic is the one signature that nodes of version 0.1.0 check.
+// setProof puts the signatures into the headers. p.Basic has the time and the hash of the body.
 // p.Extended has a signature for each secret that is in use, and those also cover p.Client, the client's address.
 func setProof(h http.Header, p access.Proof) {
 	h["Authorization"] = []string{SchemeOfNodes + " " + p.Basic}

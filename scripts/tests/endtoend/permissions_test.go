@@ -109,7 +109,7 @@ func (c *guardedCluster) restart(n *nodes.Node) {
 
 // accepts says whether a node's API takes a request that is signed with a policy's secret.
 func (c *guardedCluster) accepts(n *nodes.Node, p *access.Policy) bool {
-	proof := p.Sign(access.Request{Method: "GET", Host: n.HTTP, Target: "/v1/whoami"}, nil)
+	proof := p.Prove(access.Request{Method: "GET", Host: n.HTTP, Target: "/v1/whoami"}, "", nil).Basic
 	return n.Do("GET", "/v1/whoami", "", "Authorization", "Fencepost-Node "+proof).Status == http.StatusOK
 }
 

@@ -94,11 +94,9 @@ func (n *node) checkUsesFiles(status *cluster.PeerStatus, served *x509.Certifica
 func (n *node) askStatus(ctx context.Context) (*cluster.PeerStatus, *x509.Certificate, error) {
 	err := errors.New("its permissions file is not valid")
 	for _, secret := range secretsIn(n.onMachine(permissionsFile)) {
-		policy := access.Policy{NodeSecret: secret}
-		proof := policy.Sign(access.Request{Method: http.MethodGet, Host: n.API(), Target: cluster.PeerStatusPath}, nil)
 		var body []byte
 		var served *x509.Certificate
-		if body, served, err = n.get(ctx, cluster.PeerStatusPath, "Fencepost-Node "+proof); err == nil {
+		if body, served, err = n.get(ctx, cluster.PeerStatusPath, signStatusRequest(secret, n.API())); err == nil {
 			var status cluster.PeerStatus
 			return &status, served, json.Unmarshal(body, &status)
 		}
@@ -109,23 +107,28 @@ func (n *node) askStatus(ctx context.Context) (*cluster.PeerStatus, *x509.Certif
 	return nil, nil, err
 }
 
+// signStatusRequest returns the headers that sign a request for the status of the node at the address host.
+func signStatusRequest(secret, host string) http.Header {
+	const noClient = ""
+	policy := access.Policy{NodeSecret: secret}
+	proof := policy.Prove(access.Request{Method: http.MethodGet, Host: host, Target: cluster.PeerStatusPath}, noClient, nil)
+	return http.Header{"Authorization": {"Fencepost-Node " + proof.Basic}, wire.HeaderSignatures: {proof.Extended}}
+}
+
 // checkReady returns nil if the node reports that it is ready, and otherwise the reason.
 func (n *node) checkReady(ctx context.Context) error {
-	const noAuthorization = ""
-	_, _, err := n.get(ctx, "/readyz", noAuthorization)
+	_, _, err := n.get(ctx, "/readyz", http.Header{})
 	return err
 }
 
 // get sends a GET request to the node's API on a new connection. It returns the body, and the certificate that the
 // node presented. If the node answers with a status other than 200, get returns the certificate along with the error.
-func (n *node) get(ctx context.Context, path, authorization string) ([]byte, *x509.Certificate, error) {
+func (n *node) get(ctx context.Context, path string, header http.Header) ([]byte, *x509.Certificate, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+n.API()+path, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	if authorization != "" {
-		request.Header.Set("Authorization", authorization)
-	}
+	request.Header = header
 	client := http.Client{
 		Timeout:       requestTimeout,
 		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: n.tlsConfig(), DisableKeepAlives: true},
