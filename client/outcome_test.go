@@ -30,26 +30,6 @@ func TestP10_ANodes404SettlesAnUnknownWrite(t *testing.T) {
 	}
 }
 
-// An older node answers 404 to a route that it lacks. That says nothing about the attempt at a newer one.
-func TestP10_A404ForANewRouteSettlesNothing(t *testing.T) {
-	for name, call := range map[string]func(context.Context, *Client) error{
-		"unblock": func(ctx context.Context, c *Client) error {
-			_, err := c.Unblock(ctx, UnblockRequest{All: true})
-			return err
-		},
-		"backup saved": func(ctx context.Context, c *Client) error { return c.BackupSaved(ctx, "c", 1) },
-		"delete prefix": func(ctx context.Context, c *Client) error {
-			_, err := c.DeletePrefix(ctx, "k", DeletePrefixOptions{AsOf: 1})
-			return err
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := newClient(t, []string{newNode(t, cut, notFound).URL})
-			checkOutcome(t, call(within(t, time.Minute), c), ErrUnknown)
-		})
-	}
-}
-
 func TestP10_A404ForARepeatedRemovalMeansDone(t *testing.T) {
 	ctx := within(t, time.Minute)
 	if err := newClient(t, []string{newNode(t, cut, notFound).URL}).RemoveMember(ctx, "n4", false); err != nil {

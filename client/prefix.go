@@ -70,7 +70,6 @@ func deletePrefixStep(ctx context.Context, c *Client, r wire.DeletePrefixRequest
 	}
 	req := call.Post("/v1/delete-prefix")
 	req.ReadOnly = r.DryRun
-	req.Ambiguous404 = true // an older node lacks this route, so its 404 says nothing about earlier attempts
 	step := new(DeletedPrefix)
 	answer, err := c.post(ctx, what, &req, r, step)
 	if err == nil && step.Next != "" && step.Next <= r.After {

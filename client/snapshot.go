@@ -33,7 +33,6 @@ func (c *Client) Backup(ctx context.Context) (*Backup, error) {
 // metric for the time of the last backup. It is safe to repeat.
 func (c *Client) BackupSaved(ctx context.Context, clusterID string, index uint64) error {
 	req := call.Post("/v1/snapshot/saved")
-	req.Ambiguous404 = true // an older node lacks this route, so its 404 says nothing about earlier attempts
 	_, err := c.post(ctx, "record the backup", &req, wire.BackupSavedRequest{ClusterID: clusterID, Index: index}, new(wire.BackupSaved))
 	return err
 }

@@ -40,8 +40,7 @@ type Request struct {
 	// NoHedging switches hedging off: an overdue attempt is closed before the next one starts.
 	NoHedging bool
 	// Ambiguous404 is true if the call may have been applied even though its last attempt got a 404. For example, an
-	// earlier attempt may itself have removed the thing that is now not found, or the last attempt may have reached a
-	// node of an older version that lacks the route.
+	// earlier attempt may itself have removed the thing that is now not found.
 	Ambiguous404 bool
 	// CanWait lets a node delay a renewal briefly, to put it into one log entry with other clients' renewals.
 	CanWait bool

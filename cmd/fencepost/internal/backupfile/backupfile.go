@@ -67,7 +67,7 @@ func (files Files) ReportSaved(ctx context.Context, c *client.Client, path strin
 	ctx, cancel := context.WithTimeout(ctx, files.Timeout)
 	defer cancel()
 	err := c.BackupSaved(ctx, b.Header.ClusterId, b.Header.Index)
-	if err != nil && !errors.Is(err, client.ErrNotFound) { // an older node has neither the call nor the metric
+	if err != nil {
 		files.Warn("the backup is saved, but the metric of the last backup may not show it: %v", err)
 	}
 }
