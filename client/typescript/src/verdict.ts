@@ -45,7 +45,7 @@ export function judge(
   // one of the codes in NOT_ACCEPTED. Otherwise it is undefined.
   const ours = status >= 400 && problem && (status !== 503 || NOT_ACCEPTED.includes(problem.code)) ? problem : undefined;
   const text = ours
-    ? `${ours.code}: ${ours.detail ?? ours.title}${sizes(ours, sentBytes)}`
+    ? `${ours.code}: ${ours.detail ?? ours.title}`
     : describeForeign(node, status, body, sentBytes);
   // Three kinds of answer leave the outcome unknown:
   // - A 2xx. It gets here only without the expected body, so it may be a proxy's.
@@ -69,13 +69,4 @@ function describeForeign(node: Node, status: number, body: Buffer, sentBytes: nu
   }
   const size = status === 413 ? ` (the request has ${sentBytes} bytes)` : "";
   return `${title} from a proxy or other server at ${node.toString()}, not from fencepost${size}`;
-}
-
-/**
- * Returns the size and the limit, to append to the "too_large" message of an older node, which omits them. Otherwise it
- * returns "".
- */
-function sizes(problem: Problem, sentBytes: number): string {
-  if (problem.code !== "too_large" || !problem.detail?.endsWith("larger than allowed")) return "";
-  return ` (the request has ${sentBytes} bytes, and the limit for ${problem.field} is ${problem.limit_bytes})`;
 }

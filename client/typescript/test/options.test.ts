@@ -104,12 +104,6 @@ test("a value that is too large is refused with its size and the limit", async (
     await assert.rejects(lease.put(key, Buffer.alloc(600_000)), { code: "too_large", message: /600,?000.*524,?288/ });
   });
 
-  const old = await FakeNode.start(t);
-  const problem = { code: "too_large", detail: "body is larger than allowed", field: "body", limit_bytes: 5 };
-  old.override = ({ message, response }) => message.method === "PUT" && refuse(response, 413, problem);
-  await new Client({ endpoints: old.url }).withLease(key, long, async (lease) => {
-    await assert.rejects(lease.put(key, "1234567"), { message: /7 bytes, and the limit for body is 5/ });
-  });
   const ran = client.once(key, { for: "x".repeat(129) }, () => assert.fail());
   await assert.rejects(ran, /129 bytes, and the limit is 128/);
 });

@@ -66,7 +66,7 @@ public record Failure(Verdict verdict, Exception error) implements Outcome {
         String code = problem.text("code");
         // Only a node's error answer has a code. Without one, the answer is foreign: it comes from a proxy or another
         // server.
-        String text = code.isEmpty() ? foreignText(node, answer, sentBytes) : code + ": " + detail(problem, sentBytes);
+        String text = code.isEmpty() ? foreignText(node, answer, sentBytes) : code + ": " + detail(problem);
         // Three kinds of answer are not refusals: a 2xx with an unexpected body, a server error, and an expired
         // idempotency key. A node's own 503 shows that nothing was applied. After all the others, the outcome is
         // unknown.
@@ -103,15 +103,9 @@ public record Failure(Verdict verdict, Exception error) implements Outcome {
         return "status " + status + " from a proxy or other server at " + node + ", not from fencepost" + size;
     }
 
-    /** Returns the node's error text. To a too_large error, it adds the size and the limit, which older nodes leave out. */
-    private static String detail(Document problem, int sentBytes) {
-        String detail = problem.text(problem.has("detail") ? "detail" : "title");
-        // The text of an older node ends with "larger than allowed", and gives no numbers.
-        if (!problem.text("code").equals("too_large") || !detail.endsWith("larger than allowed")) {
-            return detail;
-        }
-        return detail + " (the request has " + sentBytes + " bytes, and the limit for " + problem.text("field") + " is "
-                + problem.number("limit_bytes") + ")";
+    /** Returns the node's error text. */
+    private static String detail(Document problem) {
+        return problem.text(problem.has("detail") ? "detail" : "title");
     }
 
     /** Returns whether the attempt failed because the node did not answer in time. */
