@@ -230,12 +230,8 @@ func TestMistakesAreExplained(t *testing.T) {
 	}
 
 	empty := t.TempDir()
-	old := filepath.Join(empty, "old")
-	if err := os.WriteFile(old, []byte("#!/bin/sh\necho 'fencepost: unknown flag: --control' >&2\nexit 2\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
 	t.Setenv("PATH", empty)
-	for program, want := range map[string]string{"": "not on the PATH", old + "er": "not a program", old: "too old"} {
+	for program, want := range map[string]string{"": "not on the PATH", filepath.Join(empty, "none"): "not a program"} {
 		t.Setenv("FENCEPOST_BIN", program)
 		got := failure(t, func(t testing.TB) { fenceposttest.Start(t) })
 		if !strings.Contains(got, want) || !strings.Contains(got, "make build") {

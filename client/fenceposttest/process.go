@@ -20,8 +20,7 @@ import (
 
 const (
 	answerTimeout = 2 * time.Minute // after this, a process that hangs is killed; even a busy machine needs far less
-	exitUsage     = 2               // the exit code of fencepost for an invalid command line
-	howToGetIt    = "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. " +
+	howToGetIt    = "Install fencepost, or run 'make build' in its sources. " +
 		"Then put the program on the PATH, or set FENCEPOST_BIN to its path"
 )
 
@@ -132,9 +131,6 @@ func (p *process) read() (a answer, err error) {
 	}
 	p.stop()
 	log := strings.TrimSpace(p.log.String())
-	if p.cmd.ProcessState.ExitCode() == exitUsage && strings.Contains(log, "unknown flag") {
-		return a, fmt.Errorf("%s is too old for this fixture. %s", p.cmd.Path, howToGetIt)
-	}
 	return a, fmt.Errorf("%s dev has not answered (%w), and has ended with %s: %s", p.cmd.Path, err, p.cmd.ProcessState, log)
 }
 

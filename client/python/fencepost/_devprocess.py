@@ -13,9 +13,8 @@ import threading
 from typing import Any
 
 _ANSWER_SECONDS = 120  # a timeout that ends a hung test; even a busy machine needs far less
-_EXIT_USAGE = 2  # the program's exit status for a wrong command line
 _HOW_TO_GET_IT = (
-    "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. "
+    "Install fencepost, or run 'make build' in its sources. "
     "Then put the program on the PATH, or set FENCEPOST_BIN to its path."
 )
 
@@ -99,6 +98,4 @@ class DevProcess:
         status = self._process.wait()
         self._log.seek(0)
         log = self._log.read().decode(errors="replace").strip()
-        if status == _EXIT_USAGE and "unknown flag" in log:
-            raise RuntimeError(f"{self.program} is too old for this fixture. {_HOW_TO_GET_IT}")
         raise RuntimeError(f"{self.program} dev has exited with status {status}: {log}")

@@ -176,11 +176,8 @@ class Isolation(FixtureTest):
             os.killpg(test.pid, signal.SIGKILL)
         eventually("the data is removed", lambda: not list(data.iterdir()))
 
-    def test_a_missing_or_old_program_is_explained(self) -> None:
+    def test_a_missing_program_is_explained(self) -> None:
         empty = self.directory()
-        old = empty / "old"
-        old.write_text("#!/bin/sh\necho 'fencepost: unknown flag: --control' >&2\nexit 2\n")
-        old.chmod(0o700)
-        for program, problem in [("", "not on the PATH"), (str(empty / "none"), "not a program"), (str(old), "too old")]:
+        for program, problem in [("", "not on the PATH"), (str(empty / "none"), "not a program")]:
             with mock.patch.dict(os.environ, PATH=str(empty), FENCEPOST_BIN=program):
                 self.assertRaisesRegex(RuntimeError, problem + ".*make build.*FENCEPOST_BIN", testing.start)

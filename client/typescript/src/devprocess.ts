@@ -9,10 +9,8 @@ import { LEASE_NAME, wellFormed } from "./wire.js";
 
 const ANSWER_MS = 120_000; // fails a test that hangs; even a busy machine answers much sooner
 const MAX_LOG_CHARACTERS = 16_384;
-/** The status with which fencepost exits if its command line is wrong. */
-const EXIT_USAGE = 2;
 const HOW_TO_GET_IT =
-  "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. " +
+  "Install fencepost, or run 'make build' in its sources. " +
   "Then put the program on the PATH, or set FENCEPOST_BIN to its path.";
 
 /** The node's answer to a command. */
@@ -116,9 +114,6 @@ export class DevProcess {
   }
 
   #exited(status: number | string | null): Error {
-    if (status === EXIT_USAGE && this.#log.includes("unknown flag")) {
-      return new Error(`${this.#program} is too old for this fixture. ${HOW_TO_GET_IT}`);
-    }
     return new Error(`${this.#program} dev has exited with status ${status}: ${this.#log.trim()}`);
   }
 }

@@ -126,12 +126,10 @@ test("a server that nobody stops ends with its process", async (t) => {
   assert.deepEqual(readdirSync(data), []);
 });
 
-test("a missing or old program is explained", async (t) => {
+test("a missing program is explained", async (t) => {
   const empty = directory(t);
-  const old = join(empty, "old");
-  writeFileSync(old, "#!/bin/sh\necho 'fencepost: unknown flag: --control' >&2\nexit 2\n", { mode: 0o700 });
   setVariables(t, { PATH: empty, FENCEPOST_BIN: "" });
-  for (const [path, problem] of Object.entries({ "": "not on the PATH", [old + "er"]: "not a program", [old]: "too old" })) {
+  for (const [path, problem] of Object.entries({ "": "not on the PATH", [join(empty, "none")]: "not a program" })) {
     process.env.FENCEPOST_BIN = path;
     await assert.rejects(start(), new RegExp(`${problem}.*make build.*FENCEPOST_BIN`));
   }

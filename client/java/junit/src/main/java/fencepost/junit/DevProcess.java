@@ -25,9 +25,7 @@ final class DevProcess {
     /** How long to wait for the process, so that a test can't hang. Even a busy machine needs far less. */
     private static final long ANSWER_SECONDS = 120;
     private static final int MAX_LOG_CHARACTERS = 16_384;
-    /** The status with which fencepost exits if its command line is wrong. */
-    private static final int EXIT_USAGE = 2;
-    private static final String HOW_TO_GET_IT = "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. "
+    private static final String HOW_TO_GET_IT = "Install fencepost, or run 'make build' in its sources. "
             + "Then put the program on the PATH, or set FENCEPOST_BIN to its path.";
 
     private final String program;
@@ -136,9 +134,6 @@ final class DevProcess {
     private IllegalStateException exited() throws InterruptedException {
         int status = process.waitFor();
         logReader.join(TimeUnit.SECONDS.toMillis(ANSWER_SECONDS));
-        if (status == EXIT_USAGE && log.indexOf("unknown flag") >= 0) {
-            return new IllegalStateException(program + " is too old for this fixture. " + HOW_TO_GET_IT);
-        }
         return new IllegalStateException(program + " dev has exited with status " + status + ": " + log.toString().strip());
     }
 
