@@ -1,12 +1,10 @@
 package httpapi
 
 import (
-	"net/http"
 	"testing"
 
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
-	"fencepost/httpapi/wire"
 )
 
 // Terraform waits as long as Retry-After says, in place of its exponential backoff.
@@ -45,25 +43,4 @@ func TestAnswersToTerraformHaveNoRetryAfter(t *testing.T) {
 		}
 		wantNone(t, a.do("POST", "/tf/net?ID=A", from("A")), 429)
 	})
-	t.Run("a leader of an older version", func(t *testing.T) {
-		older := newAPI(t)
-		older.node.onRead = func() error { return cluster.ErrOverloaded }
-		url, _ := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			older.handler.ServeHTTP(withRetryAfter{w}, r)
-		}))
-		p := newPair(t)
-		p.leadTo(url)
-		everyCall(t, p, 503)
-		if node := p.do("GET", "/tf/net", "").header.Get(wire.HeaderNode); node != "n1" {
-			t.Errorf("the answer is of %s, not of the leader", node)
-		}
-	})
-}
-
-// withRetryAfter adds Retry-After to an answer, whatever its path.
-type withRetryAfter struct{ http.ResponseWriter }
-
-func (w withRetryAfter) WriteHeader(status int) {
-	w.Header().Set("Retry-After", "1")
-	w.ResponseWriter.WriteHeader(status)
 }

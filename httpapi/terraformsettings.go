@@ -23,9 +23,6 @@ const useDefaultMethods = "leave unlock_method (TF_HTTP_UNLOCK_METHOD), lock_met
 //
 // OpenTofu 1.9's force-unlock sends neither a body nor that header, and so could look like a deletion. That is why a
 // real deletion must also say in its query what to delete.
-//
-// A follower runs this check before it forwards the request, because a leader of an older version would delete the
-// state.
 func checkTerraformMethod(r *http.Request) error {
 	hasChecksum := len(r.Header["Content-Md5"]) > 0
 	var why string

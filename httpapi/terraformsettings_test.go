@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/md5"
 	"encoding/base64"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -95,16 +94,6 @@ func TestADeletionMustSayWhatItDeletes(t *testing.T) {
 		refuseAll()
 		r.do("GET", "/v1/leases/tf/net", "").is(200, "").has("held", true)
 	}
-}
-
-// The leader may be of a release that deletes the state.
-func TestAFollowerDoesNotForwardABareDeletion(t *testing.T) {
-	p := newPair(t)
-	leader, _ := serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		t.Errorf("the leader got %s %s", r.Method, r.URL)
-	}))
-	p.leadTo(leader)
-	p.do("DELETE", "/tf/net", "").is(405, "method_not_allowed")
 }
 
 // Terraform prints only the status of these answers.

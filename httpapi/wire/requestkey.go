@@ -35,8 +35,6 @@ func (l *Lane) Sequence() uint64 { return l.sequence }
 // NextKey returns the lane's next key, "ID.lane-SEQUENCE.NONCE.fencepost-until-MS", which can be used until untilMS:
 // see [KeyUntilMark]. If untilMS is 0, the key doesn't expire. The cluster then remembers its request for the same time
 // as that of any key without the mark.
-//
-// A node of an older version, which doesn't know lanes, remembers each request of a lane separately.
 func (l *Lane) NextKey(untilMS uint64) string {
 	l.sequence++
 	if l.sequence == 1 {

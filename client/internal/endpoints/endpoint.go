@@ -72,7 +72,7 @@ func (s statusError) Error() string { return fmt.Sprintf("HTTP status %d", int(s
 // A Listing is a node's answer to a request for the cluster's members.
 type Listing struct {
 	*wire.Cluster
-	digest string // a digest of the members' addresses; "" from a node of an older version
+	digest string // a digest of the members' addresses; "" if the node has sent none
 }
 
 // Cluster asks the node for the cluster's id, its clock and its members' addresses. It is a stale read, which the node

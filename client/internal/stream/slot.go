@@ -13,8 +13,8 @@ import (
 const (
 	// BusyCalls is how many short calls to a node within one second make the client open a stream to that node.
 	BusyCalls = 5
-	// An upgrade is the request that opens a stream. It may be refused, as by a follower, a node of an older version,
-	// or a proxy. The pause before the next try then doubles from firstUpgradePause up to maxUpgradePause.
+	// An upgrade is the request that opens a stream. It may be refused, as by a follower or a proxy. The pause
+	// before the next try then doubles from firstUpgradePause up to maxUpgradePause.
 	firstUpgradePause = 500 * time.Millisecond
 	maxUpgradePause   = time.Minute
 	// plainReads is how many reads bypass the stream after a value was too large for it.

@@ -54,10 +54,7 @@ export class Members {
   #told = { cluster: "", index: 0, urls: [] as string[] };
   /** The members' advertised addresses, as host:port. */
   #addresses: string[] = [];
-  /**
-   * A hash of the list in #told, from the header Fencepost-Members. Answers to renewals have that header, too. Older
-   * nodes send none.
-   */
+  /** A hash of the list in #told, from the header Fencepost-Members. Answers to renewals have that header, too. */
   #digest: Answer["headers"][string];
   /** When a renewal's answer last had the same digest. */
   #confirmedAt = -Infinity;

@@ -44,9 +44,7 @@ export function judge(
   // `ours` is the problem, if it can be trusted to come from a node: the status must be an error, and a 503 must have
   // one of the codes in NOT_ACCEPTED. Otherwise it is undefined.
   const ours = status >= 400 && problem && (status !== 503 || NOT_ACCEPTED.includes(problem.code)) ? problem : undefined;
-  const text = ours
-    ? `${ours.code}: ${ours.detail ?? ours.title}`
-    : describeForeign(node, status, body, sentBytes);
+  const text = ours ? `${ours.code}: ${ours.detail ?? ours.title}` : describeForeign(node, status, body, sentBytes);
   // Three kinds of answer leave the outcome unknown:
   // - A 2xx. It gets here only without the expected body, so it may be a proxy's.
   // - A 5xx. The exception is a node's own 503, which says that the request was not accepted.

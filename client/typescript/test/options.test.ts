@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Client } from "../src/index.js";
-import { FakeNode, HOUR_MS, recorder, refuse } from "./fakenode.js";
+import { HOUR_MS, recorder } from "./fakenode.js";
 import { shareNode } from "./realnode.js";
 
 shareNode();
@@ -98,7 +98,7 @@ test("an entry can be spread into an operation that has its condition", async ()
   });
 });
 
-test("a value that is too large is refused with its size and the limit", async (t) => {
+test("a value that is too large is refused with its size and the limit", async () => {
   const key = randomUUID();
   await client.withLease(key, long, async (lease) => {
     await assert.rejects(lease.put(key, Buffer.alloc(600_000)), { code: "too_large", message: /600,?000.*524,?288/ });

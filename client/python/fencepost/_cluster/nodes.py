@@ -53,7 +53,7 @@ class _Listing(NamedTuple):
     """The answer to a poll."""
 
     cluster: Mapping[str, Any]
-    digest: str | None  # None from an older node, which sends no digest
+    digest: str | None  # None if the node has sent none
 
 
 class Nodes:

@@ -77,7 +77,7 @@ public final class Members {
     private volatile boolean renewalsSlow;
     private volatile long polledAt = -Time.FOREVER;
     /**
-     * The digest of the member list in the view, from the header Fencepost-Members. It is empty if an older node sent
+     * The digest of the member list in the view, from the header Fencepost-Members. It is empty if the node sent
      * none.
      */
     private volatile String digest = "";
