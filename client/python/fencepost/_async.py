@@ -31,7 +31,6 @@ from ._lease.interrupter import Interrupter
 from ._mirror.reader import Reader
 from ._mirror.views import View
 from ._once import Run, Turn, check_has_run
-from ._runtime.driver import T
 from ._runtime.eventloop import EventLoop
 from ._watch import Event, Follower
 
@@ -128,7 +127,7 @@ class AsyncClient(BaseClient):
                         await turn.record(lease, extend=not self._patience_given)
         return turn.run()
 
-    async def lead(
+    async def lead[T](
         self,
         name: str,
         job: Callable[[AsyncLease], Awaitable[T]],
@@ -166,7 +165,7 @@ class AsyncClient(BaseClient):
                 await asyncio.sleep(_lead.announce_retry(lease, error))  # logs the error, and returns the pause
 
 
-async def _term(lease: AsyncLease, job: Callable[[AsyncLease], Awaitable[T]]) -> T:
+async def _term[T](lease: AsyncLease, job: Callable[[AsyncLease], Awaitable[T]]) -> T:
     """Runs one term of lead(): waits for the lease, runs the job, and releases the lease."""
     async with lease:
         try:

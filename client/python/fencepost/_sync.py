@@ -31,7 +31,6 @@ from ._mirror.reader import Reader
 from ._mirror.views import View
 from ._once import Run, Turn, check_has_run
 from ._runtime.blocking import Blocking, run
-from ._runtime.driver import T
 from ._watch import Event, Follower
 
 
@@ -145,7 +144,7 @@ class Client(BaseClient):
                     run(turn.record(lease, extend=not self._patience_given))
         return turn.run()
 
-    def lead(
+    def lead[T](
         self,
         name: str,
         job: Callable[[Lease], T],
@@ -179,7 +178,7 @@ class Client(BaseClient):
                 time.sleep(_lead.announce_retry(lease, error))  # logs the error, and returns the pause
 
 
-def _term(lease: Lease, job: Callable[[Lease], T]) -> T:
+def _term[T](lease: Lease, job: Callable[[Lease], T]) -> T:
     """Runs one round ("term") of lead(): waits for the lease, runs the job, and releases the lease."""
     with lease:
         try:

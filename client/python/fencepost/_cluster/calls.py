@@ -14,7 +14,7 @@ import math
 import os
 import random
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, NamedTuple, Union
+from typing import Any, NamedTuple
 
 from .. import _limits as limits
 from .._credentials.credentials import authorization
@@ -37,7 +37,7 @@ _NEEDS_TLS = b"Client sent an HTTP request to an HTTPS server"
 
 # How to tell a node's answer from another server's JSON: the name of an uncommon field that the answer must have, or a
 # function that checks the JSON body. "" accepts any body.
-Expect = Union[str, "Callable[[Mapping[str, Any]], bool]"]
+type Expect = str | Callable[[Mapping[str, Any]], bool]
 
 
 async def back_off(nodes: Nodes, again: bool = False) -> None:

@@ -12,10 +12,10 @@ import time
 from collections.abc import Coroutine, Sequence
 from typing import Any, cast
 
-from .driver import Alarm, Job, T, Work, poll
+from .driver import Alarm, Job, Work, poll
 
 
-def run(coroutine: Coroutine[Any, Any, T]) -> T:
+def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine that never suspends, and returns its result."""
     try:
         coroutine.send(None)
@@ -56,7 +56,7 @@ class Blocking:
             return None
         return thread
 
-    async def finish(self, work: Work[T]) -> T:
+    async def finish[T](self, work: Work[T]) -> T:
         """Runs work. The asyncio driver shields it from cancellation here, but a thread can't be cancelled."""
         return await work()
 

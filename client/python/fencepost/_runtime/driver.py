@@ -6,12 +6,11 @@ API (blocking.py) and the asyncio API (eventloop.py)."""
 import math
 import select
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from .clock import monotonic
 
-T = TypeVar("T")
-Work = Callable[[], Coroutine[Any, Any, T]]  # a coroutine function without arguments
+type Work[T] = Callable[[], Coroutine[Any, Any, T]]  # a coroutine function without arguments
 
 
 class Alarm(Protocol):
@@ -59,7 +58,7 @@ class Driver(Protocol):
         The work gets an empty contextvars context, because it serves all leases and can outlive the caller's job. In
         that job's context, a log handler that writes to the database would be refused."""
 
-    async def finish(self, work: Work[T]) -> T:
+    async def finish[T](self, work: Work[T]) -> T:
         """Runs work to completion. If the calling task is cancelled meanwhile, the cancellation is raised only
         afterwards."""
 

@@ -11,7 +11,7 @@ import weakref
 from collections.abc import Sequence
 from typing import Any
 
-from .driver import Alarm, Job, T, Work, poll
+from .driver import Alarm, Job, Work, poll
 
 _POLL_SECONDS = 0.015  # how often to poll a socket if the event loop can't watch sockets
 _ATTEMPTS_PER_TURN = 8  # the most attempts that may start in one iteration ("turn") of an event loop
@@ -86,7 +86,7 @@ class EventLoop:
         task.add_done_callback(self._tasks.discard)
         return _Job(task)
 
-    async def finish(self, work: Work[T]) -> T:
+    async def finish[T](self, work: Work[T]) -> T:
         """Runs work to completion, in a task of its own that the caller's cancellation doesn't reach. If the caller is
         cancelled meanwhile, the cancellation is raised afterwards."""
         cancelled: asyncio.CancelledError | None = None

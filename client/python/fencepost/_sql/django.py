@@ -17,7 +17,7 @@ in_turn(f, ...) calls f, and in auto-commit mode holds the connection's lock mea
 import contextlib
 import functools
 from collections.abc import Callable, Hashable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.db import Error as DjangoError
@@ -33,8 +33,6 @@ from .fence import Fence, already_in_transaction
 from .link import Link
 from .refusal import is_from_driver, mysql_number
 from .transaction import caller
-
-T = TypeVar("T")
 
 _MYSQL_IN_TRANSACTION = 1568  # MySQL's error number for SET TRANSACTION inside a transaction
 _POOL_WAIT_SECONDS = 0.1  # how long to wait for a pooled connection that was idle a moment ago
@@ -102,7 +100,7 @@ class AliasDatabase:
         if pool := getattr(db, "pool", None):
             _close_tainted_in(pool)
 
-    async def run_blocking(self, function: Callable[[], T]) -> T:
+    async def run_blocking[T](self, function: Callable[[], T]) -> T:
         result: T = await sync_to_async(function)()
         return result
 

@@ -30,7 +30,7 @@ import os
 import threading
 import weakref
 from collections.abc import Callable, Generator, Hashable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from .._errors import Error, GuardSetupError, StaleToken, log
 from .._runtime.clock import monotonic
@@ -44,8 +44,6 @@ from .snapshot import Snapshot
 from .statements import Kind
 from .tasklock import TaskLock
 from .transaction import Transaction, caller
-
-T = TypeVar("T")
 
 _MYSQL_READ_ONLY = 1792  # MySQL's error number for a write in a read-only transaction
 _POSTGRES_ALREADY_FAILED = "25P02"
@@ -134,7 +132,7 @@ class Fence(abc.ABC):
             return None
         return copy.copy(transaction.failure)
 
-    def in_turn(self, function: Callable[..., T], *arguments: Any) -> T:
+    def in_turn[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Calls function. In auto-commit mode, it holds the connection's lock meanwhile.
 
         Threads or tasks may share such a connection, and the lock keeps their statements out of each other's
@@ -186,7 +184,7 @@ class Fence(abc.ABC):
             return False
         return transaction.scopes == self.scopes() and self._is_guarded(transaction)
 
-    def run_guarded(self, sql: str, send: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
+    def run_guarded[T](self, sql: str, send: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
         """Sends a plain statement by calling send. It is a cheaper form of the method `statement`, for use while
         is_guarded is true."""
         transaction = self._transaction
@@ -199,7 +197,7 @@ class Fence(abc.ABC):
             self._handle_error(transaction, error, alone=False)
             raise
 
-    def statement(self, sql: str, kind: Kind, send: Callable[[bool], Iterator[T]]) -> Generator[T]:
+    def statement[T](self, sql: str, kind: Kind, send: Callable[[bool], Iterator[T]]) -> Generator[T]:
         """Guards the transaction if necessary, and then runs the job's statement.
 
         send(alone) is a generator function that sends the statement, and this method yields whatever it yields. alone
@@ -312,7 +310,7 @@ class Fence(abc.ABC):
                 "finish the first one, use another connection, or run both in a transaction"
             )
 
-    def _send(self, transaction: Transaction, sql: str, kind: Kind, send: Callable[[bool], Iterator[T]]) -> Iterator[T]:
+    def _send[T](self, transaction: Transaction, sql: str, kind: Kind, send: Callable[[bool], Iterator[T]]) -> Iterator[T]:
         """Prepares and sends a statement, and commits it if it runs alone."""
         self._prepare(transaction, sql, kind)
         alone = transaction.ours

@@ -7,11 +7,9 @@ import contextlib
 import functools
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from .refusal import causes, is_from_driver, mysql_number, sqlstate
-
-T = TypeVar("T")
 
 _LIBPQ_ACTIVE = 1  # libpq's transaction status while a command is in progress
 _LIBPQ_IN_TRANSACTION = 2, 3  # libpq's statuses for "idle in a transaction" and "in a failed transaction"
@@ -50,7 +48,7 @@ class Link:
         finally:
             cursor.close()
 
-    def complete(self, send: Callable[[], T]) -> T:
+    def complete[T](self, send: Callable[[], T]) -> T:
         """Calls send, and waits for its statement to finish. In psycopg's pipeline mode, send alone would only queue
         the statement."""
         if not self.in_pipeline():

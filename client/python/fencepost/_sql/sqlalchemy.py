@@ -19,7 +19,7 @@ import contextlib
 import functools
 import weakref
 from collections.abc import Callable, Hashable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import sqlalchemy
 from sqlalchemy.orm import Session, SessionTransactionOrigin, scoped_session
@@ -32,8 +32,6 @@ from .link import Link
 from .scope import Scope
 from .sessions import Origin
 from .transaction import caller
-
-T = TypeVar("T")
 
 _Proxy = sqlalchemy.pool._ConnectionFairy
 
@@ -97,7 +95,7 @@ class EngineDatabase:
                 if pool.checkedin():  # another thread may have taken the rest meanwhile
                     taken.callback(pool.connect().close)
 
-    async def run_blocking(self, function: Callable[[], T]) -> T:
+    async def run_blocking[T](self, function: Callable[[], T]) -> T:
         if not self.asyncio_only:
             return await asyncio.to_thread(function)
         result: T = await sqlalchemy.util.greenlet_spawn(function)
@@ -329,8 +327,7 @@ def _check_in(_: object, entry: Any) -> None:
     except asyncio.CancelledError:
         task = asyncio.current_task()
         assert task
-        if hasattr(task, "uncancel"):
-            task.uncancel()
+        task.uncancel()
         task.cancel()
 
 
