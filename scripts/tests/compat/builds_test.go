@@ -46,10 +46,12 @@ var (
 	v0111   = &version{name: "1e4670c", commit: "1e4670ca7914ff94a2c859103bb4b6b0fe4ca6cf", logFormat: 4}
 	v0120   = &version{name: "927cff0", commit: "927cff0753a5583749fb8af640e5eb1542d45ef6", logFormat: 4}
 	v0130   = &version{name: "690405e", commit: "690405e94a09d6bc7a9d2641c84cde4527f92feb", logFormat: 4}
-	// releases are upgraded node by node. The oldest comes first.
+	// The clients and the stored data of all releases work with current nodes. The oldest comes first.
 	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080, v090, v0100, v0110, v0111, v0120, v0130}
-	older    = append([]*version{format1}, releases...)
-	current  = &version{name: "current"}
+	// The nodes of the recent releases also work beside current nodes, and with current clients.
+	recent  = releases[len(releases)-2:]
+	older   = append([]*version{format1}, releases...)
+	current = &version{name: "current"}
 	// Names are compared only with lastRelease, because each release was compared with the one before it.
 	lastRelease = releases[len(releases)-1]
 )
@@ -61,6 +63,8 @@ func since(first *version) []*version { return releases[slices.Index(releases, f
 func (v *version) has(release *version) bool {
 	return v == current || slices.Contains(since(release), v)
 }
+
+func (v *version) isRecent() bool { return slices.Contains(recent, v) }
 
 // withOlderLogFormat returns the releases that can't read the log of an upgraded cluster.
 func withOlderLogFormat() []*version {

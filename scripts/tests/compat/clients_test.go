@@ -20,7 +20,7 @@ func TestOldClientsWithNewNodes(t *testing.T) {
 }
 
 func TestNewClientsWithOldNodes(t *testing.T) {
-	forEach(t, releases, func(t *testing.T, v *version) { startCluster(t, v).useClients(current) })
+	forEach(t, recent, func(t *testing.T, v *version) { startCluster(t, v).useClients(current) })
 }
 
 func (c *cluster) useClients(v *version) {
@@ -73,7 +73,7 @@ func (c *cluster) useCLI(v *version) surface {
 	c.cli(v, "lock", "cli", "--ttl=1h", "--", v.program, "kv", "put", "cli/key", "locked")
 	mustFail(c.t, c.client(v.program, "kv", "put", "cli/key", "late", "--token", token), 1, "stale_token")
 	c.wantValue(v, "cli/key", "locked")
-	if v.has(v020) && c.founder.has(v020) {
+	if v.has(v020) {
 		run("history", "cli")
 		run("auth list")
 		run("kv put", "prefix/key", "x", "--token", keeper)

@@ -65,6 +65,32 @@ func (c *cluster) start(v *version, stopped ...*nodes.Node) {
 	c.awaitAll()
 }
 
+// upgrade restarts nodes with the current version, one at a time.
+func (c *cluster) upgrade(all ...*nodes.Node) {
+	c.t.Helper()
+	for _, n := range all {
+		c.Terminate(n)
+		c.start(current, n)
+	}
+}
+
+// upgradeAtOnce stops all nodes, and starts them with the current version.
+func (c *cluster) upgradeAtOnce() {
+	c.t.Helper()
+	c.Terminate(c.Nodes...)
+	c.start(current, c.Nodes...)
+}
+
+// upgradeAtLeast upgrades only n if the cluster is of a recent release, and otherwise all nodes at once.
+func (c *cluster) upgradeAtLeast(n *nodes.Node) {
+	c.t.Helper()
+	if c.founder.isRecent() {
+		c.upgrade(n)
+	} else {
+		c.upgradeAtOnce()
+	}
+}
+
 // awaitAll waits until all nodes are ready, and healthy voters.
 func (c *cluster) awaitAll() {
 	c.t.Helper()
@@ -147,4 +173,32 @@ func (c *cluster) awaitSnapshots() {
 		}
 		return nil
 	})
+}
+
+// awaitNewSnapshot adds log entries until the node has written another snapshot.
+func (c *cluster) awaitNewSnapshot(n *nodes.Node) {
+	c.t.Helper()
+	before := snapshotIndex(n)
+	poll.Succeeds(c.t, func() error {
+		for range 20 {
+			_, err := c.api.Release(c.t.Context(), "filler", 1)
+			must(c.t, err)
+		}
+		if snapshotIndex(n) == before {
+			return fmt.Errorf("%s has no new snapshot", n.Name)
+		}
+		return nil
+	})
+}
+
+// snapshotIndex returns the Raft index of a node's newest snapshot, or 0. The API's indexes can be far above Raft's.
+func snapshotIndex(n *nodes.Node) (newest uint64) {
+	found, _ := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*[0-9]")) // the pattern is valid
+	for _, path := range found {
+		var term, index uint64
+		if _, err := fmt.Sscanf(filepath.Base(path), "%d-%d-", &term, &index); err == nil {
+			newest = max(newest, index)
+		}
+	}
+	return newest
 }

@@ -17,23 +17,19 @@ import (
 	"fencepost/scripts/testkit/relay"
 )
 
-// Version 0.5.0 repeats entries in overlapping appends, and later ones have the follower order them.
-// With TLS and a round trip of 30 ms, each version leads the other, and no write fails.
+// With TLS and a round trip of 30 ms, each version leads the other with overlapping appends, and no write fails.
 func TestRollingUpgradeOfDistantNodes(t *testing.T) {
-	forEach(t, since(v050), func(t *testing.T, v *version) {
+	forEach(t, recent, func(t *testing.T, v *version) {
 		c := startDistantCluster(t, v)
 		written, stop := c.writeSteadily()
 		defer stop()
 		n1 := c.Nodes[0]
 		n2 := c.Nodes[1]
 		n3 := c.Nodes[2]
-		for _, step := range []struct {
-			upgrade, leader *nodes.Node
-			overlaps        bool
-		}{
-			{n1, n1, v.has(v060)}, // only released followers
-			{n2, n3, true},        // only the leader is released
-			{n3, n1, true},
+		for _, step := range []struct{ upgrade, leader *nodes.Node }{
+			{n1, n1}, // only released followers
+			{n2, n3}, // only the leader is released
+			{n3, n1},
 		} {
 			c.Terminate(step.upgrade)
 			c.start(current, step.upgrade)
@@ -41,14 +37,10 @@ func TestRollingUpgradeOfDistantNodes(t *testing.T) {
 			before := c.overlapped(step.leader)
 			goal := written.Load() + 400
 			poll.Eventually(t, "writes go on", func() bool { return written.Load() > goal })
-			if step.overlaps {
-				poll.Eventually(t, "appends overlap", func() bool {
-					c.transfer(step.leader) // a busy machine may have caused an election
-					return c.overlapped(step.leader) != before
-				})
-			} else if got := c.overlapped(step.leader); got != before {
-				t.Errorf("released followers got overlapping appends: %s", got)
-			}
+			poll.Eventually(t, "appends overlap", func() bool {
+				c.transfer(step.leader) // a busy machine may have caused an election
+				return c.overlapped(step.leader) != before
+			})
 		}
 	})
 }

@@ -2,6 +2,9 @@
 // history. Run it with 'make compat'. It needs Linux, git, tar, python3, mypy, pytest, Node.js, npm,
 // JDK 25 and Maven 3.10.
 //
+// Rolling upgrades, mixed clusters, and new clients at old nodes are checked for the last two releases.
+// Old clients at new nodes, and stored data, are checked for all.
+//
 // Names are compared with the last release only. A break that is meant has a step in the changelog,
 // and a line in testdata/COMMIT.exceptions.
 //

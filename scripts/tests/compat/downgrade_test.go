@@ -5,7 +5,6 @@ package compat
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,15 +12,6 @@ import (
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 )
-
-// upgrade restarts nodes with the current version, one at a time.
-func (c *cluster) upgrade(all ...*nodes.Node) {
-	c.t.Helper()
-	for _, n := range all {
-		c.Terminate(n)
-		c.start(current, n)
-	}
-}
 
 // saveLargeState saves a Terraform state that needs log format 3, and reads it back.
 func (c *cluster) saveLargeState(at *nodes.Node, seed byte) (state string) {
@@ -84,7 +74,7 @@ func TestAMemberThatGoesBackAfterTheUpgradeExits(t *testing.T) {
 		c := startCluster(t, v020)
 		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 		state := c.saveLargeState(n1, 1)
-		c.upgrade(n1, n2, n3)
+		c.upgradeAtOnce()
 		c.transfer(n1)
 
 		c.Terminate(n3)
@@ -112,44 +102,6 @@ func TestAMemberThatGoesBackAfterTheUpgradeExits(t *testing.T) {
 	})
 }
 
-// awaitNewSnapshot adds log entries until the node has written another snapshot.
-func (c *cluster) awaitNewSnapshot(n *nodes.Node) {
-	c.t.Helper()
-	snapshots := func() string {
-		found, _ := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*[0-9]")) // the pattern is valid
-		return fmt.Sprint(found)
-	}
-	before := snapshots()
-	poll.Succeeds(c.t, func() error {
-		for range 20 {
-			_, err := c.api.Release(c.t.Context(), "filler", 1)
-			must(c.t, err)
-		}
-		if snapshots() == before {
-			return fmt.Errorf("%s has no new snapshot", n.Name)
-		}
-		return nil
-	})
-}
-
-// Format 4 can't be recorded yet, and no entry so far needs more than format 1.
-func TestAMemberThatGoesBackTooFarDuringTheUpgradeExits(t *testing.T) {
-	t.Parallel()
-	need(t, v010, v020)
-	c := startCluster(t, v020)
-	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	state := c.saveLargeState(n1, 1)
-	c.upgrade(n1)
-	c.transfer(n1)
-
-	c.Terminate(n3)
-	c.wantExit(v010, n3)
-	c.wantAdvice(n3, installAdvice)
-	c.wantState(n2, state)
-	c.saveLargeState(n1, 2)
-	c.start(v020, n3)
-}
-
 func TestAnEmptyNodeOfAnOldVersionIsNotAdmitted(t *testing.T) {
 	forEach(t, withOlderLogFormat(), func(t *testing.T, v *version) {
 		c := startCluster(t, current)
@@ -171,9 +123,9 @@ func TestAnEmptyNodeOfAnOldVersionIsNotAdmitted(t *testing.T) {
 	})
 }
 
-// The calls that format 4 changes leave nothing in the log or in a snapshot that closes the way back.
+// An upgraded leader leaves nothing in the log or in a snapshot that closes the way back.
 func TestRollbackBeforeTheLastNodeIsUpgraded(t *testing.T) {
-	forEach(t, releases, func(t *testing.T, v *version) {
+	forEach(t, recent, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		n1, n2 := c.Nodes[0], c.Nodes[1]
 		c.upgrade(n1, n2)
@@ -182,10 +134,8 @@ func TestRollbackBeforeTheLastNodeIsUpgraded(t *testing.T) {
 		c.cli(current, "kv", "put", "kept", "value", "--token", token)
 		c.cli(current, "kv", "put", "tmp/a", "value", "--token", token)
 		mustFail(t, c.client(current.program, "unblock", "db", "--yes"), 1, "no lease from before")
-		if v != v010 {
-			c.cli(current, "kv", "delete-prefix", "tmp/", "--yes")
-			c.cli(current, "snapshot", "save", "mixed.fp")
-		}
+		c.cli(current, "kv", "delete-prefix", "tmp/", "--yes")
+		c.cli(current, "snapshot", "save", "mixed.fp")
 		c.awaitSnapshots()
 		for _, n := range []*nodes.Node{n2, n1} {
 			c.Terminate(n)

@@ -9,7 +9,7 @@ const smallToken = 1_000_000
 
 // The first upgraded leader makes the jump. Older nodes apply it, keep it when they lead, and read it from their disks.
 func TestOlderNodesFollowTheFirstJump(t *testing.T) {
-	forEach(t, releases, func(t *testing.T, v *version) {
+	forEach(t, recent, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		c.upgrade(c.Nodes[0])
 		c.transfer(c.Nodes[0])

@@ -41,8 +41,8 @@ func example(t *testing.T, release *version, guide, language, marker string) []b
 	return nil
 }
 
-// checkFixture runs the tests in a release's guide with its fixture and today's program, and the other way round.
-// prepare returns the command that runs them, whose output must contain passed.
+// checkFixture runs the tests in a release's guide with its fixture and today's program, and for a recent release
+// the other way round. prepare returns the command that runs them, whose output must contain passed.
 func checkFixture(t *testing.T, passed string, prepare func(t *testing.T, release, fixture *version) *exec.Cmd) {
 	forEach(t, since(v030), func(t *testing.T, v *version) {
 		run := func(t *testing.T, fixture, node *version) {
@@ -53,7 +53,9 @@ func checkFixture(t *testing.T, passed string, prepare func(t *testing.T, releas
 			}
 		}
 		t.Run("NewProgram", func(t *testing.T) { run(t, v, current) })
-		t.Run("NewFixture", func(t *testing.T) { run(t, current, v) })
+		if v.isRecent() {
+			t.Run("NewFixture", func(t *testing.T) { run(t, current, v) })
+		}
 	})
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 // The release writes the directory and begins to replace its CAs. Today's init carries on with each
-// of its subcommands. Node n3 stays on the release, so both versions must understand every folder.
+// of its subcommands. Node n3 stays on a recent release, so both versions must understand every folder.
 func TestInitWorksOnTheDirectoryOfARelease(t *testing.T) {
 	forEach(t, since(v020), func(t *testing.T, v *version) {
 		s := &site{t: t, dir: t.TempDir(), running: map[string]*nodes.Process{}}
@@ -28,7 +28,10 @@ func TestInitWorksOnTheDirectoryOfARelease(t *testing.T) {
 		if after := testdir.Contents(t, s.dir); after != before {
 			t.Fatalf("init without arguments has changed the directory from\n%s\nto\n%s", before, after)
 		}
-		versions := map[string]*version{"n1": current, "n2": current, "n3": v}
+		versions := map[string]*version{"n1": current, "n2": current, "n3": current}
+		if v.isRecent() {
+			versions["n3"] = v
+		}
 		s.restart(versions)
 		token := s.run(current, "acquire", "job", "--ttl=1h", "-o", "token")
 

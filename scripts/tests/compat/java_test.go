@@ -56,7 +56,11 @@ func TestJava(t *testing.T) {
 	// The programs stay as the release has compiled them. The second client reads the first one's record of the run.
 	t.Run("ProgramsOfAReleaseWork", func(t *testing.T) {
 		forEach(t, released, func(t *testing.T, v *version) {
-			for _, clients := range [][2]*version{{v, current}, {current, v}} {
+			orders := [][2]*version{{v, current}} // the nodes have the second version
+			if v.isRecent() {
+				orders = append(orders, [2]*version{current, v})
+			}
+			for _, clients := range orders {
 				c := startCluster(t, clients[1])
 				for _, jars := range clients {
 					for class, want := range map[string]string{"Export": "exported 3 pages", "Report": "put done"} {

@@ -16,7 +16,7 @@ import (
 
 // One node is upgraded, writes records of all lengths around a page, is killed, and goes back.
 func TestAReleaseReadsTheJournalOfTheCurrentVersion(t *testing.T) {
-	forEach(t, releases, func(t *testing.T, v *version) {
+	forEach(t, recent, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		n := c.Followers()[0]
 		c.Terminate(n)

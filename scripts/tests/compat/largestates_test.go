@@ -11,7 +11,7 @@ import (
 )
 
 // A large state is stored compressed, in many parts. Each version reads what the other has
-// written: in a mixed cluster, after the upgrade, and from a backup.
+// written: in a mixed cluster with a recent release, after the upgrade, and from a backup.
 func TestLargeTerraformStatesAreReadByBothVersions(t *testing.T) {
 	forEach(t, since(v020), func(t *testing.T, v *version) {
 		c := startCluster(t, v)
@@ -39,8 +39,7 @@ func TestLargeTerraformStatesAreReadByBothVersions(t *testing.T) {
 		fromRelease := filepath.Join(t.TempDir(), "release.fp")
 		c.cli(v, "snapshot", "save", fromRelease)
 
-		c.Terminate(n1)
-		c.start(current, n1)
+		c.upgradeAtLeast(n1)
 		c.transfer(n1)
 		wantStates(c)
 		save(randomText(3, 7<<20))

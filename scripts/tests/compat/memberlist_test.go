@@ -16,41 +16,32 @@ import (
 	"fencepost/scripts/testkit/poll"
 )
 
-// A late snapshot has left n3 with a list in which n2 has no vote yet. It is found whether the leader
-// or n3 is upgraded first, and the status gives a step that repairs it.
-func TestAnOutdatedMemberListIsFoundDuringTheUpgrade(t *testing.T) {
+// A late snapshot has left n3 with a list in which n2 has no vote yet. After all nodes have stopped, and
+// started on the current version, the leader finds that, and the status gives a step that repairs it.
+func TestAnOutdatedMemberListIsFoundAfterTheUpgrade(t *testing.T) {
 	forEach(t, releases, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		n1 := c.Nodes[0]
 		n2 := c.Nodes[1]
 		n3 := c.Nodes[2]
-		c.Terminate(n2)
-		c.start(current, n2)
 		c.awaitSnapshots()
-		for _, step := range []struct {
-			leader   *nodes.Node
-			follower *version
-			explains bool
-		}{{n2, v, true}, {n1, current, v.has(v030)}} {
-			c.Terminate(n3)
-			c.transfer(step.leader)
-			c.takeVoteInSnapshots(n3, n2)
-			n3.Program = step.follower.program
-			c.Launch(n3)
-			poll.Succeeds(t, func() error {
-				const problem = "it has caught up, but its member list differs"
-				status, _ := output(c.client(current.program, "cluster", "status"))
-				explanation := status
-				if !step.explains {
-					explanation, _ = c.get(n3, "/v1/cluster/formation")
-				}
-				if !strings.Contains(status, "are up, not n3") || !strings.Contains(explanation, problem) {
-					return fmt.Errorf("under %s, the status is:\n%s", step.leader.Name, status)
-				}
-				return nil
-			})
-			mustFail(t, c.client(current.program, "cluster", "transfer", n3.Name), 1, "should not lead")
+		c.Terminate(c.Nodes...)
+		for _, n := range c.Nodes {
+			n.Program = current.program
 		}
+		c.Launch(n1, n2)
+		c.AwaitReady(n1, n2)
+		c.takeVoteInSnapshots(n3, n2)
+		c.Launch(n3)
+		poll.Succeeds(t, func() error {
+			status, _ := output(c.client(current.program, "cluster", "status"))
+			if !strings.Contains(status, "are up, not n3") || !strings.Contains(status, "it has caught up, but its member list differs") {
+				return fmt.Errorf("the status is:\n%s", status)
+			}
+			return nil
+		})
+		mustFail(t, c.client(current.program, "cluster", "transfer", n3.Name), 1, "should not lead")
+
 		c.Terminate(n3)
 		must(t, os.RemoveAll(n3.Dir))
 		c.start(current, n3)

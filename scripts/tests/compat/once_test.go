@@ -15,14 +15,9 @@ func TestNamedOnceRecords(t *testing.T) {
 			}
 		}
 		run(v, "report", "ran")
+		c.upgradeAtOnce()
 		run(current, "report", "")
 		run(current, "export", "ran")
-		run(v, "export", "")
-		for _, n := range c.Nodes {
-			c.Terminate(n)
-			c.start(current, n)
-		}
-		run(current, "report", "")
 		run(v, "export", "")
 		run(v, "cleanup", "ran")
 	})

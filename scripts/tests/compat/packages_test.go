@@ -101,7 +101,7 @@ func TestClientPackages(t *testing.T) {
 			goPrograms[v] = buildGoProgram(t, v, "goclient020")
 			tsPrograms[v] = buildTypeScriptProgram(t, packages[v], tsSource)
 		}
-		forEach(t, append(slices.Clone(releases), current), func(t *testing.T, nodes *version) {
+		forEach(t, append(slices.Clone(recent), current), func(t *testing.T, nodes *version) {
 			c := startCluster(t, nodes)
 			// All share one record of runs, so only the first runs the job. New nodes get
 			// the oldest client first, and old nodes the newest.
@@ -121,9 +121,7 @@ func TestClientPackages(t *testing.T) {
 					}
 					want = "ran: false"
 				}
-				if nodes.has(v020) {
-					streamed = c.awaitStream(goPrograms[v], streamed)
-				}
+				streamed = c.awaitStream(goPrograms[v], streamed)
 			}
 		})
 	})

@@ -8,8 +8,8 @@ import (
 )
 
 // The release leaves a permissions file in the middle of two rotations, and today's commands
-// finish them. Nodes of both versions use the file at each step.
-func TestRotationsOfAReleaseAreFinishedInAMixedCluster(t *testing.T) {
+// finish them. With a recent release, nodes of both versions use the file at each step.
+func TestRotationsOfAReleaseAreFinished(t *testing.T) {
 	forEach(t, since(v020), func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		auth := func(v *version, args ...string) string { return c.cli(v, append([]string{"auth"}, args...)...) }
@@ -22,9 +22,8 @@ func TestRotationsOfAReleaseAreFinishedInAMixedCluster(t *testing.T) {
 		auth(v, "rotate-secret")
 		auth(v, "wait")
 
-		upgraded, released := c.Nodes[0], c.Nodes[1]
-		c.Terminate(upgraded)
-		c.start(current, upgraded)
+		upgraded, other := c.Nodes[0], c.Nodes[1]
+		c.upgradeAtLeast(upgraded)
 		auth(current, "wait") // both versions compute the same digest of the file
 		if got, want := auth(current, "list"), auth(v, "list"); got != want {
 			t.Errorf("principals:\n%s\nwant\n%s", got, want)
@@ -36,7 +35,7 @@ func TestRotationsOfAReleaseAreFinishedInAMixedCluster(t *testing.T) {
 				c.transfer(leader)
 				for _, token := range accepted {
 					c.cli(v, append(read(token), "--endpoints", upgraded.URL())...)
-					c.cli(v, append(read(token), "--endpoints", released.URL())...)
+					c.cli(v, append(read(token), "--endpoints", other.URL())...)
 				}
 				for _, token := range refused {
 					mustFail(t, c.client(v.program, append(read(token), "--endpoints", leader.URL())...), 1, "unauthenticated")

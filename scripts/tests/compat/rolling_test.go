@@ -21,7 +21,7 @@ import (
 // Under load, each version leads the other, and one node goes back to the release. No request
 // fails, no write is lost or applied twice, and holder and waiters keep their places.
 func TestRollingUpgrade(t *testing.T) {
-	forEach(t, releases, func(t *testing.T, v *version) {
+	forEach(t, recent, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		token := c.fill(v)
 		grants := c.queue("writer", v, current, v)

@@ -95,7 +95,7 @@ func (c *cluster) wantJob(v *version, pattern string) {
 
 func TestLocksOfTwoVersionsShareAJob(t *testing.T) {
 	forEach(t, since(v040), func(t *testing.T, v *version) {
-		c := startCluster(t, v)
+		c := startCluster(t, current)
 		c.shareJob("lock", func(value string) bool {
 			return c.cli(v, "lock", "shared", "--ttl=1h", "--once-for="+value, "--", "echo", "ran") == "ran"
 		})
@@ -154,7 +154,7 @@ func detailsOf(v *version, code int) string {
 
 func TestLocksOfTwoVersionsShareALateJob(t *testing.T) {
 	forEach(t, since(v070), func(t *testing.T, v *version) {
-		c := startCluster(t, v)
+		c := startCluster(t, current)
 		lock := func(program *version, period, command string) *exec.Cmd {
 			return c.client(program.program, "lock", "shared", "--ttl=1h", "--once-per="+period, "--", "sh", "-c", command)
 		}

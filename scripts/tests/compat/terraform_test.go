@@ -16,7 +16,8 @@ import (
 	"fencepost/scripts/testkit/poll"
 )
 
-// One name gets states from the release, from both versions in turn, and from the current version alone.
+// One name gets states from the release, from both versions in turn if the release is recent, and from the
+// current version alone.
 func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 	forEach(t, releases, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
@@ -40,10 +41,6 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 			states = slices.Insert(states, 0, state)
 			check()
 		}
-		upgrade := func(n *nodes.Node) {
-			c.Terminate(n)
-			c.start(current, n)
-		}
 		for _, size := range []int{100, 512 << 10, 4 << 20, 700_000, 100, 100} { // which use all eleven slots
 			run(n1, size)
 		}
@@ -54,7 +51,7 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 		}
 		c.terraform(n1, "LOCK", "", script(0), 200)
 
-		upgrade(n1)
+		c.upgradeAtLeast(n1)
 		c.transfer(n1)
 		c.terraform(n1, "UNLOCK", "", script(0), 200)
 		c.terraform(n1, "LOCK", "", script(1), 200)
@@ -62,22 +59,18 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 		c.terraform(n1, "POST", "?ID=run5", states[0], 200) // a repetition of what the release has saved
 		run(n2, 1<<20)
 		c.terraform(n1, "LOCK", "", `{"ID":"across","Who":"w"}`, 200)
-		if v == v010 { // it could not read a large state
-			c.terraform(n1, "POST", "?ID=across", randomText(100, 5<<20), 413)
-		}
 		c.terraform(n1, "POST", "?ID=across", "small", 200)
 		states = slices.Insert(states, 0, "small")
-		c.transfer(n2) // the release reads what the current version wrote, and knows its lock
+		c.transfer(n2) // a recent release reads what the current version wrote, and knows its lock
 		check()
 		c.terraform(n1, "POST", "?ID=across", "small", 200)
 		c.terraform(n1, "UNLOCK", "", `{"ID":"across"}`, 200)
-		c.terraform(n1, "DELETE", "", "", 405) // the leader would obey it
+		c.terraform(n1, "DELETE", "", "", 405)
 		run(n1, 600_000)
 		c.terraform(n1, "LOCK", "", script(2), 200)
 		c.terraform(n1, "UNLOCK", "", script(2), 200)
 
-		upgrade(n2)
-		upgrade(n3)
+		c.upgrade(n2, n3)
 		check()
 		c.terraform(n2, "LOCK", "", script(0), 423)
 		c.terraform(n2, "LOCK", "", script(1), 423)

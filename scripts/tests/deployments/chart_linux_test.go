@@ -33,21 +33,12 @@ const (
 )
 
 // A chartRelease is a release that has the chart.
-type chartRelease struct{ version, imageTag, commit string }
+type chartRelease struct{ version, commit string }
 
-// chartReleases has the oldest first.
+// chartReleases are the last two releases, the older first. 'make compat' renders the chart with the values of all.
 var chartReleases = []chartRelease{
-	{"0.4.0", "0.4.0-dev", "a55bfa317274706ea7e3fb50bd0ddac69959a905"},
-	{"0.5.0", "0.5.0-dev", "5f0cd7b25907c1621b39e4ad69fc972aa56d2d25"},
-	{"0.6.0", "0.6.0", "e5a6907490c30c063ec27643da79f93b3e6d9219"},
-	{"0.7.0", "0.7.0", "9af102d0386c948348b97713369704b934c26e47"},
-	{"0.8.0", "0.8.0", "97f872ad0d80e3f96e81bca72f86ef737a83fda0"},
-	{"0.9.0", "0.9.0", "755569972fb132a720028f6166be28efbbb2f7f8"},
-	{"0.10.0", "0.10.0", "9d196166dd367bdb7f1acc01e3e266795c2bd6e3"},
-	{"0.11.0", "0.11.0", "f8a3e8305815f01fea0157ea3254de7293140a52"},
-	{"0.11.1", "0.11.1", "1e4670ca7914ff94a2c859103bb4b6b0fe4ca6cf"},
-	{"0.12.0", "0.12.0", "927cff0753a5583749fb8af640e5eb1542d45ef6"},
-	{"0.13.0", "0.13.0", "690405e94a09d6bc7a9d2641c84cde4527f92feb"},
+	{"0.12.0", "927cff0753a5583749fb8af640e5eb1542d45ef6"},
+	{"0.13.0", "690405e94a09d6bc7a9d2641c84cde4527f92feb"},
 }
 
 // scenario names the upgrade from this release, and its namespace.
@@ -95,7 +86,7 @@ func TestChart(t *testing.T) {
 		"fencepost:old": filepath.Join(os.Getenv("OLD_RELEASE"), "fencepost"),
 	}
 	for _, release := range chartReleases {
-		images["registry.example.com/fencepost:"+release.imageTag] = filepath.Join(release.dir(), "fencepost")
+		images["registry.example.com/fencepost:"+release.version] = filepath.Join(release.dir(), "fencepost")
 	}
 	r := startRunner(k, network, images)
 	var running sync.WaitGroup
@@ -372,7 +363,7 @@ kubectl wait --for=condition=Failed --timeout=5m job/fencepost-check`)
 	o.run("kubectl delete statefulset/fencepost")
 }
 
-// The generated manifests replace those of 0.3.0 under a holder. Then Helm takes the cluster over.
+// The generated manifests replace those of 0.3.0, after all nodes have stopped. Then Helm takes the cluster over.
 func manifestsOverOldRelease(o *operator) {
 	o.run(`fencepost auth add ops --admin --read '' > ops.token
 fencepost auth add backup --backup > backup.token
@@ -385,9 +376,10 @@ done
 kubectl rollout status statefulset/fencepost`)
 	status := inPod + `cluster status --auth-token "$(cat ops.token)"`
 	o.await(status, "0.3.0")
-	finish := o.hold(o.connect("http"))
+	o.run("kubectl scale statefulset/fencepost --replicas=0; kubectl wait --for=delete pod/fencepost-{0,1,2} --timeout=5m")
 	o.run("kubectl apply --warnings-as-errors -f deploy/kubernetes.yaml -f deploy/kubernetes-backup.yaml; kubectl rollout status statefulset/fencepost")
 	o.await(status+" | grep -cF "+checkout.Version(o.t), "3\n")
+	finish := o.hold(o.connect("http"))
 	o.run(o.blocks("Back up", "console")[0])
 	finish()
 

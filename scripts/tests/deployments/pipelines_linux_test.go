@@ -226,10 +226,8 @@ func (r chartRelease) upgrade(o *operator) {
 
 	// The hooks work with a pinned image, and the chart alone restarts no node.
 	samePods := o.unchanged(showPods)
-	if r.version != "0.4.0" { // whose rollback would wait for the backups' volume
-		o.checkAtomicRollback()
-	}
-	o.run(upgrade + " --set image.tag=" + r.imageTag + waiting)
+	o.checkAtomicRollback()
+	o.run(upgrade + " --set image.tag=" + r.version + waiting)
 	o.run("helm rollback fencepost 1")
 	samePods()
 

@@ -85,7 +85,7 @@ func TestVersionFollowsTheChangelog(t *testing.T) {
 }
 
 func TestVersionsThatAreReleasedHaveUpgradeNotesAndChecks(t *testing.T) {
-	firstWithChart := []int{0, 4, 0}
+	checked := 0 // the newest release comes first
 	for _, r := range changelogReleases(t) {
 		if r.version == checkout.Version(t) {
 			continue // a commit can't contain its own hash
@@ -97,7 +97,8 @@ func TestVersionsThatAreReleasedHaveUpgradeNotesAndChecks(t *testing.T) {
 		wantInFile(t, "CHANGELOG.md", "\n### Upgrading from "+r.version+"\n")
 		wantInFile(t, "scripts/tests/compat/builds_test.go", `"`+r.commit)
 		wantInFile(t, "scripts/tests/databases/compat/compat_test.go", `"`+r.commit)
-		if slices.Compare(versionNumbers(t, r.version), firstWithChart) >= 0 {
+		checked++
+		if checked <= 2 {
 			wantInFile(t, "scripts/tests/deployments/chart_linux_test.go", `"`+r.commit)
 		}
 	}

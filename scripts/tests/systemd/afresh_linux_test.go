@@ -26,10 +26,12 @@ func TestAnInstalledClusterNeverStartsAfresh(t *testing.T) {
 			c.awaitVoters(3)
 			if first != current {
 				c.install(current)
+				s.onAll("systemctl stop fencepost")
 				for _, m := range s.nodes {
 					m.install(current)
-					c.awaitVoters(3)
 				}
+				s.onAll("systemctl start fencepost")
+				c.awaitVoters(3)
 			}
 			s.checkStartsByHand(c)
 			if first != current {
@@ -38,8 +40,6 @@ func TestAnInstalledClusterNeverStartsAfresh(t *testing.T) {
 			s.checkEmptyDisks(c)
 			if first == current {
 				s.checkRecovery(c)
-			} else {
-				s.checkWayBack(c)
 			}
 		})
 	}
@@ -127,14 +127,4 @@ func (s *site) checkRecovery(c *console) {
 	}
 	c.sh("fencepost init push --start")
 	c.awaitVoters(3)
-}
-
-func (s *site) checkWayBack(c *console) {
-	c.run("dpkg -i " + v060.path())
-	s.nodes[0].run("dpkg -i " + v060.path())
-	c.awaitVoters(3)
-	c.sh(commandsAfter(s.t, "CHANGELOG.md", "can't lift `join-only`", "$"))
-	for _, m := range s.nodes {
-		m.want("grep -c join-only /etc/fencepost/fencepost.yaml || true", "0")
-	}
 }

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Version 0.2.0 has written the directory, and the folders were copied by hand. Each node runs another version.
+// Version 0.2.0 has written the directory, and the folders were copied by hand. The machines have had the packages
+// of different versions.
 func TestPushTakesOverAClusterThatWasInstalledByHand(t *testing.T) {
 	if testing.Short() {
 		t.Skip("boots four machines; the tests of package push cover most of this without any")
@@ -22,6 +23,8 @@ func TestPushTakesOverAClusterThatWasInstalledByHand(t *testing.T) {
 	n3.install(vNfpm)
 	c := newConsole(s.lab, s.nodes...)
 	s.runInit()
+	n1.install(current)
+	n3.install(current)
 	s.enable()
 	n1.copyTo(c.machine, initFolder, "/home/admin/fencepost-cluster")
 	c.run("chown -R admin: ~admin/fencepost-cluster; chmod -R go= ~admin/fencepost-cluster")

@@ -10,8 +10,8 @@ import (
 
 const configChecksums = "find /etc/fencepost -type f -printf '%U %m ' -exec sha256sum {} ';' | sort"
 
-// An unattended upgrade asks nothing, keeps the configuration, and restarts the node. A holder that
-// runs the old program keeps its lease throughout.
+// An unattended upgrade asks nothing, keeps the configuration, and restarts the node. These releases can't run
+// beside the current version, so the other nodes stop first. A holder that runs the old program keeps its lease.
 func TestUpgradeFromEachReleaseUnderAHolder(t *testing.T) {
 	t.Parallel()
 	for _, release := range releases {
@@ -27,13 +27,21 @@ func TestUpgradeFromEachReleaseUnderAHolder(t *testing.T) {
 			}
 			s.enable()
 			n1 := s.nodes[0]
-			s.run("systemd-run --unit holder -p KillMode=mixed -E FENCEPOST_CONFIG fencepost lock job --ttl 2m --timeout 2m -- sh -c 'echo $FENCEPOST_TOKEN >/root/token; exec sleep 1h'")
+			s.run("systemd-run --unit holder -p KillMode=mixed -E FENCEPOST_CONFIG fencepost lock job --ttl 10m --timeout 10m -- sh -c 'echo $FENCEPOST_TOKEN >/root/token; exec sleep 1h'")
 			token := n1.await("grep . token")
 
+			for _, m := range s.nodes[1:] {
+				m.run("systemctl stop fencepost")
+			}
 			for _, m := range s.nodes {
 				before := m.run(configChecksums)
 				m.install(current)
 				m.want(configChecksums, before)
+			}
+			for _, m := range s.nodes[1:] {
+				m.run("systemctl start fencepost")
+			}
+			for _, m := range s.nodes {
 				m.await("cmp /usr/bin/fencepost /proc/$(systemctl show --value -p MainPID fencepost)/exe")
 				s.awaitHealthy()
 				s.run("fencepost kv put upgraded " + m.name + " --token " + token)
