@@ -35,10 +35,14 @@ func patientFlags() []string {
 
 // startCluster starts nodes of a version, with a permissions file that it wrote, if it has permissions.
 func startCluster(t *testing.T, v *version) *cluster {
-	c := &cluster{t: t, founder: v, TestCluster: nodes.Prepare(t, nodes.Config{
-		Program: v.program, Permissions: v != format1,
-		Flags: append(patientFlags(), "--snapshot-entries=100"),
-	})}
+	return startClusterWith(t, v, nodes.Config{Permissions: v != format1})
+}
+
+// startClusterWith is like startCluster, but has the TLS and permissions of config.
+func startClusterWith(t *testing.T, v *version, config nodes.Config) *cluster {
+	config.Program = v.program
+	config.Flags = append(patientFlags(), "--snapshot-entries=100")
+	c := &cluster{t: t, founder: v, TestCluster: nodes.Prepare(t, config)}
 	for _, n := range c.Nodes {
 		n.Wrap = func(cmd *exec.Cmd) *exec.Cmd { return command(context.Background(), c.Dir, cmd.Path, cmd.Args[1:]...) }
 		n.OnCrash = func(state *os.ProcessState) { t.Errorf("%s has exited: %s", n.Name, state) }
@@ -46,6 +50,9 @@ func startCluster(t *testing.T, v *version) *cluster {
 	options := []client.Option{client.WithPatience(patience), client.WithConnectTimeout(patience)}
 	if c.Token != "" {
 		options = append(options, client.WithBearerToken(c.Token))
+	}
+	if config.TLS {
+		options = append(options, client.WithTLS(c.TLS))
 	}
 	var err error
 	c.api, err = client.New(c.URLs(), options...)
