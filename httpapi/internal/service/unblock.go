@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"fencepost/cluster"
 	"fencepost/fsm"
@@ -55,7 +54,7 @@ func (s *Service) Unblock(ctx context.Context, c *Caller, a Attempt, req wire.Un
 			return false, err
 		}
 		r.Index = max(r.Index, reply.Index)
-		return addUnblocked(r.Value, found, reply.Outcome), nil
+		return addUnblocked(r.Value, reply.Outcome.Unblocking), nil
 	})
 	// If an earlier entry has unblocked names, report an unknown outcome. Another error could suggest that nothing was
 	// changed (P10).
@@ -74,20 +73,9 @@ func addBlocks(answer *wire.Unblocked, blocks []fsm.Block) {
 	}
 }
 
-// addUnblocked updates the answer with the outcome of one entry, which was proposed for the blocks in found. It
-// returns true if the outcome says that the request needs no further entry.
-func addUnblocked(answer *wire.Unblocked, found []fsm.Block, o *fsmpb.Outcome) (finished bool) {
-	total := o.Unblocking
-	// total normally sums up all the request's entries so far. It is nil while a member is too old to support log
-	// format 4. The outcome then lists only this entry's names (o.Unblocked, sorted), so add their blocks to the
-	// answer.
-	if total == nil {
-		addBlocks(answer, slices.DeleteFunc(found, func(b fsm.Block) bool {
-			_, freed := slices.BinarySearch(o.Unblocked, b.Name)
-			return !freed
-		}))
-		return false
-	}
+// addUnblocked updates the answer with total, which sums up all the request's entries so far. It returns true if the
+// request needs no further entry.
+func addUnblocked(answer *wire.Unblocked, total *fsmpb.Unblocking) (finished bool) {
 	answer.Count = total.Count
 	answer.Leases = answer.Leases[:0]
 	for _, n := range total.Names {
