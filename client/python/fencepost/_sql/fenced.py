@@ -28,7 +28,7 @@ from .refusal import is_from_driver
 from .scope import AllThreadsScope, Database, Scope
 
 # For each ORM, the oldest and the newest release whose private methods the adapters are known to work with.
-_KNOWN_RELEASES = {"django": ((3, 2), (6, 1)), "sqlalchemy": ((2, 0), (2, 1))}
+_KNOWN_RELEASES = {"django": ((4, 1), (6, 1)), "sqlalchemy": ((2, 0), (2, 1))}
 
 switched_off: set[object] = set()  # one item for each active testing.without_fence; empty outside tests
 
