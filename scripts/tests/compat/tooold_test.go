@@ -27,6 +27,7 @@ func TestANewNodeExitsWhileAnOldMemberRuns(t *testing.T) {
 	forEach(t, releases[:slices.Index(releases, v060)], func(t *testing.T, v *version) {
 		withEachSecurity(t, v, func(c *cluster) {
 			token := c.acquire(v, "job")
+			c.awaitSnapshots()
 			n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 			c.Terminate(n1)
 			c.wantRefusal(n1)
@@ -34,7 +35,13 @@ func TestANewNodeExitsWhileAnOldMemberRuns(t *testing.T) {
 			c.wantRefusal(n1) // the last old member has no leader
 
 			c.Terminate(n3)
-			c.start(current, c.Nodes...)
+			// Until it has a leader, n1 knows itself only by the old record in its snapshot.
+			c.Launch(n1)
+			poll.Eventually(c.t, "n1 lists the members", func() bool {
+				status, err := n1.Status(c.t.Context())
+				return err == nil && len(status.Nodes) == len(c.Nodes)
+			})
+			c.start(current, n2, n3)
 			c.cli(current, "kv", "put", "k", "still held", "--token", token, "--guard=held")
 		})
 	})
