@@ -74,7 +74,7 @@ func TestP14_ANodeOlderThanTheFormatInUseIsRefused(t *testing.T) {
 				t.Errorf("got %v, want a refusal", err)
 			}
 		}
-		if !l.AllUnderstand(fsm.Understands) || len(l.machine.Members()) != 3 || l.machine.Member(member.Id) == nil {
+		if !l.proposer.allUnderstand(fsm.Understands) || len(l.machine.Members()) != 3 || l.machine.Member(member.Id) == nil {
 			t.Errorf("the members have changed to %v", l.machine.Members())
 		}
 		if got := l.neededSince(0); got != fsm.Understands {

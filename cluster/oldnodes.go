@@ -82,7 +82,7 @@ func (t *tooOldNodes) problems(mb *lifecycle.Member) (problems []string) {
 	return problems
 }
 
-// versionCheckTimeout is how long a silent peer can delay a start.
+// versionCheckTimeout limits each request of CheckPeerVersions, so that a silent peer hardly delays a start.
 const versionCheckTimeout = time.Second
 
 // CheckPeerVersions returns an error if a member of this node's cluster is running version 0.5.0 or older, with which
@@ -104,17 +104,15 @@ func CheckPeerVersions(ctx context.Context, cfg Config) error {
 
 // checkPeerVersion is CheckPeerVersions for the node at url. clusterID is "" if this node has no cluster yet.
 func checkPeerVersion(ctx context.Context, client *peers.Client, url, clusterID string) error {
-	list, name, err := client.ListMembers(ctx, url)
-	if err != nil || clusterID != "" && list.ClusterID != clusterID {
+	peer, err := client.Status(ctx, url)
+	if err != nil || peer.Removed || clusterID != "" && peer.ClusterID != clusterID {
 		return nil
 	}
-	tooOld := regexp.MustCompile(`^v?0\.[0-5]\.`)
-	for _, node := range list.Nodes {
-		if node.Name == name && tooOld.MatchString(node.Version) { // the other rows are only stored records
-			return fmt.Errorf("node %.64s at %s runs version %.64s, which is too old to share a cluster with this one. Nothing was changed. "+
-				"Upgrade the nodes to 0.13.0 first, one at a time. Or stop all nodes, and then start them on this version. See docs/operations/upgrades.md",
-				name, url, node.Version)
-		}
+	version := client.Version(ctx, url)
+	if !regexp.MustCompile(`^v?0\.[0-5]\.`).MatchString(version) {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("node %.64s at %s runs version %.64s, which is too old to share a cluster with this one. Nothing was changed. "+
+		"Upgrade the nodes to 0.13.0 first, one at a time. Or stop all nodes, and then start them on this version. See docs/operations/upgrades.md",
+		peer.Name, url, version)
 }

@@ -2,20 +2,23 @@ package cluster
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"fencepost/cluster/datadir"
-	"fencepost/httpapi/wire"
 )
 
-// peerOfVersion is a running node n2. It has a stored record of a very old n3.
-func peerOfVersion(t *testing.T, clusterID, version string) (url string) {
-	peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set(wire.HeaderNode, "n2")
-		json.NewEncoder(w).Encode(wire.Cluster{ClusterID: clusterID, Nodes: []wire.Node{{Name: "n3", Version: "0.1.0"}, {Name: "n2", Version: version}}})
+// peerOfVersion is a running node n2.
+func peerOfVersion(t *testing.T, status PeerStatus, version string) (url string) {
+	peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == PeerStatusPath {
+			json.NewEncoder(w).Encode(status)
+			return
+		}
+		fmt.Fprintf(w, "# TYPE fencepost_build_info gauge\nfencepost_build_info{version=%q} 1\n", version)
 	}))
 	t.Cleanup(peer.Close)
 	return peer.URL
@@ -36,15 +39,15 @@ func TestANodeRefusesToStartBesideAnOldMember(t *testing.T) {
 		"0.1.0": true, "0.4.0-dev": true, "0.5.0+1a2b3c4": true,
 		"0.6.0-dev": false, "0.10.0": false, "0.13.0": false, "0.50.0": false, "1.0.5": false, "": false,
 	} {
-		cfg := Config{DataDir: t.TempDir(), Peers: []string{"http://127.0.0.1:1", peerOfVersion(t, "c1", version)}}
+		cfg := Config{DataDir: t.TempDir(), Peers: []string{"http://127.0.0.1:1", peerOfVersion(t, PeerStatus{ClusterID: "c1"}, version)}}
 		if got := refusesToStart(t, cfg); got != want {
 			t.Errorf("beside %q: refused %t, want %t", version, got, want)
 		}
 	}
 }
 
-func TestOnlyAnOldNodeOfItsOwnClusterBlocksAStart(t *testing.T) {
-	for clusterID, want := range map[string]bool{"c1": true, "other": false} {
+func TestOnlyAnOldMemberOfItsOwnClusterBlocksAStart(t *testing.T) {
+	for status, want := range map[*PeerStatus]bool{{ClusterID: "c1"}: true, {ClusterID: "other"}: false, {ClusterID: "c1", Removed: true}: false} {
 		dir, err := datadir.Open(t.TempDir())
 		if err != nil {
 			t.Fatal(err)
@@ -55,12 +58,12 @@ func TestOnlyAnOldNodeOfItsOwnClusterBlocksAStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		id.ClusterID = "c1"
-		id.Known = []string{peerOfVersion(t, clusterID, "0.5.0")}
+		id.Known = []string{peerOfVersion(t, *status, "0.5.0")}
 		if err := dir.Save(id); err != nil {
 			t.Fatal(err)
 		}
 		if got := refusesToStart(t, Config{DataDir: dir.Path}); got != want {
-			t.Errorf("beside a node of cluster %s: refused %t, want %t", clusterID, got, want)
+			t.Errorf("beside %+v: refused %t, want %t", status, got, want)
 		}
 	}
 }

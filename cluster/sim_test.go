@@ -170,7 +170,7 @@ func (n *simNode) settleFormat() {
 		n.s.t.Fatal(err)
 	}
 	defer done()
-	if !n.members.recordFormat(n.s.t.Context()) && n.AllUnderstand(fsm.Understands) {
+	if !n.members.recordFormat(n.s.t.Context()) && n.proposer.allUnderstand(fsm.Understands) {
 		n.s.t.Fatal("the log format was not recorded")
 	}
 }

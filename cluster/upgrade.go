@@ -56,9 +56,7 @@ func (pr *proposer) understoodByAll(mb *lifecycle.Member, c *fsmpb.Command) erro
 	return nil
 }
 
-// AllUnderstand reports whether every member has announced at least this version of the log format.
-func (n *Node) AllUnderstand(version uint32) bool { return n.proposer.allUnderstand(version) }
-
+// allUnderstand reports whether every member has announced at least this version of the log format.
 func (pr *proposer) allUnderstand(version uint32) bool {
 	mb := pr.life.Member()
 	if mb == nil {

@@ -122,8 +122,8 @@ type Status struct {
 	RaftAddr        string       `json:"raft_addr"`
 	HTTPAddr        string       `json:"http_addr"`         // the host:port that it advertises for its API
 	ClusterID       string       `json:"cluster_id"`        // "" if it is in no cluster
-	Boot string `json:"boot"` // a random id that is new at each start
-	Index uint64 `json:"index"` // the public index of its last applied entry
+	Boot            string       `json:"boot"`              // a random id that is new at each start
+	Index           uint64       `json:"index"`             // the public index of its last applied entry
 	LastContactMS   int64        `json:"last_contact_ms"`   // how long ago it heard from the leader
 	Removed         bool         `json:"removed"`           // it was removed from its cluster
 	LeaderCheck     *LeaderCheck `json:"leader_check"`      // whether it reaches the leader's addresses, or nil
@@ -182,19 +182,13 @@ func (c *Client) readStatus(ctx context.Context, base string) (Status, error) {
 	return s, nil
 }
 
-// ListMembers returns the members as the node at the URL base knows them, and that node's name. Nodes of every version
-// answer it, and show the version that they run in their own row.
-func (c *Client) ListMembers(ctx context.Context, base string) (list wire.Cluster, name string, err error) {
-	// With these options, the node answers from its own state, and doesn't probe the other members.
-	resp, body, err := c.get(ctx, base, "/v1/cluster?consistency=stale", http.Header{wire.HeaderPrefer: {wire.PreferMinimal}})
-	if err != nil {
-		return list, "", err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return list, "", fmt.Errorf("%s answered %s", base, resp.Status)
-	}
-	err = json.Unmarshal(body, &list)
-	return list, resp.Header.Get(wire.HeaderNode), err
+// Version returns the version that the node at the URL base is running, or "" if it does not say. It reads the node's
+// metrics, because in released versions all else shows the member's stored record, which is stale after an upgrade.
+func (c *Client) Version(ctx context.Context, base string) string {
+	_, metrics, _ := c.get(ctx, base, "/metrics", nil) // after an error, nothing matches
+	_, rest, _ := strings.Cut(string(metrics), "\nfencepost_build_info{version=\"")
+	version, _, _ := strings.Cut(rest, `"`)
+	return version
 }
 
 // hostOf returns the host:port of a URL, or "" if the URL is invalid.
