@@ -170,8 +170,7 @@ func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
 		return c.longPoll(ctx, node)
 	}
 	a := c.newAttempt(node)
-	// Hedging abandons the attempts that lose. For an acquire, a node of an older version may then cancel a grant that
-	// it has already delivered. So an acquire's timeouts are doubled instead.
+	// An acquire is not hedged (rule C18 in docs/reference/clients.md). Its timeouts are doubled instead.
 	if c.req.isAcquire() || c.req.NoHedging || c.Config.NoRetry {
 		return c.sendPlain(ctx, a)
 	}

@@ -22,10 +22,8 @@ import java.util.function.Supplier;
 /**
  * Sends the attempts of an acquire, and waits for their answers, also while the acquire is in the lease's queue.
  *
- * <p>Other calls keep a timed-out attempt open while they retry. An acquire must not do that. The client would get the
- * grant through one attempt and then close the other, and a node of an older version may react to that by cancelling
- * the grant. So an attempt that times out is closed, and the next one gets twice as long (rule C18 in
- * docs/reference/clients.md).
+ * <p>Other calls keep a timed-out attempt open while they retry. An acquire does not: an attempt that times out is
+ * closed, and the next one gets twice as long (rule C18 in docs/reference/clients.md).
  */
 final class AcquireSender implements Sender {
     /** The longest wait that the API allows in one request. A longer wait takes several requests. */
