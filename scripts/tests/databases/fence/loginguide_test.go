@@ -107,8 +107,8 @@ func jdbcURL(d database) {
 
 func postgresJSURL(d database) {
 	testtools.Need(d.t, "npm")
-	dir := tools.Install(d.t, "npm install --silent --no-audit --no-fund --no-update-notifier --ignore-scripts --prefix . postgres@3.4.7")
-	d.run(`echo 'const sql = require("postgres")(process.argv[2]); sql.unsafe("TABLE report").finally(() => sql.end())' >job.cjs`)
+	dir := tools.Install(d.t, "npm install --silent --no-audit --no-fund --no-update-notifier --ignore-scripts --prefix . postgres@4.4.0")
+	d.run(`echo 'const sql = require("postgres").default(process.argv[2]); sql.unsafe("TABLE report").finally(() => sql.end())' >job.cjs`)
 	d.with("NODE_PATH="+dir+"/node_modules").wantURL("postgres:", "node job.cjs")
 }
 
