@@ -7,8 +7,8 @@ toolchain go1.27.5
 
 require (
 	fencepost v0.0.0
-	github.com/chromedp/cdproto v0.162.8
-	github.com/chromedp/chromedp v0.25.0
+	github.com/chromedp/cdproto v0.162.11
+	github.com/chromedp/chromedp v0.25.3
 )
 
 require github.com/go-json-experiment/json v1.27.2 // indirect
