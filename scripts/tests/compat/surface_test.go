@@ -17,7 +17,7 @@ import (
 )
 
 // apidiff is installed apart from the module, so that it stays out of go.mod.
-const apidiff = "golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5"
+const apidiff = "golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f"
 
 // A surface is a set of names that users may rely on.
 type surface map[string]bool
