@@ -55,7 +55,7 @@
 //
 // # Parts in packages
 //
-// These parts are packages in the folder internal. None knows the Node, and each imports only those above it here.
+// These parts are packages in the folder internal. None knows the Node. Of these, each imports only those above it.
 //
 //	lifecycle    the node's phase, its identity, and its running Raft
 //	disk         reporting a slow disk and lost files, and retrying a full disk
@@ -115,7 +115,7 @@
 //
 // Reports:
 //
-//	status.go            the node's status, readiness and lag
+//	status.go            the node's status and readiness
 //	noleader.go          explaining why there is no leader
 //	condition.go         reporting the use of each limit, and the reloaded files
 //	metrics.go           Prometheus metrics

@@ -44,7 +44,7 @@ const historyDiskReserve = 128 << 20
 // newHistory creates the history's store, and registers its metrics.
 func (n *Node) newHistory() *history.Store {
 	hasRoom := func() bool {
-		free := n.quotas.DiskFreeBytes.Load() // nil if unknown
+		free := n.quotas.DiskFree() // nil if unknown
 		return free == nil || *free >= historyDiskReserve+n.machine.LastSnapshotBytes.Load()
 	}
 	s := history.New(filepath.Join(n.cfg.DataDir, "history"), n.cfg.MaxHistoryBytes, hasRoom, n.cfg.Logger.Named("history"))

@@ -63,7 +63,7 @@ type leaderWork struct {
 // observeRaft registers a callback for Raft's events. Raft normally sends events to a channel, after asking a filter
 // function. Here the filter is the callback: it does the work and returns false, and the channel is nil. Raft calls
 // it synchronously, so changes of state arrive on Raft's main goroutine, in order with Raft's own reports of
-// leadership on mb.notify. The callback must never block.
+// leadership on mb.Notify. The callback must never block.
 func (n *Node) observeRaft(mb *lifecycle.Member) {
 	var ledTerm uint64 // the term in which this node leads; 0 if it does not lead
 	var won time.Time  // when it won that term
@@ -97,7 +97,7 @@ func (n *Node) observeRaft(mb *lifecycle.Member) {
 }
 
 // followLeadership runs serve whenever Raft reports that this node leads, and stops it at the next report. It
-// must keep draining mb.notify, or Raft would block.
+// must keep draining mb.Notify, or Raft would block.
 func (w *leaderWork) followLeadership(ctx context.Context, mb *lifecycle.Member) {
 	stop := func() {}
 	defer func() { stop() }()

@@ -146,7 +146,7 @@ func (ro *roster) markDifferingLists(mb *lifecycle.Member, members []Member) {
 // over, even from a leader that can't ask for its list, such as one whose certificate has expired.
 func (ro *roster) checkOwnMemberList(ctx context.Context, mb *lifecycle.Member) {
 	self := ro.identity.Get().ID
-	// Check immediately, and then with pauses that grow up to a second.
+	// Check immediately, and then with pauses that grow by 50 ms up to a second.
 	for pause := time.Duration(0); await.Sleep(ctx, pause); pause = min(pause+50*time.Millisecond, lifecycle.MemberCheckEvery) {
 		status := ro.report.Status()
 		if status.IsLeader {

@@ -24,7 +24,7 @@ func (n *Node) raftConfig(notify chan bool) *raft.Config {
 	c.MaxAppendEntries = maxAppendEntries
 	c.BatchApplyCh = false         // if true, a shutdown would leave futures unanswered
 	c.ShutdownOnRemove = false     // a removed node stops Raft itself (registrar.leave)
-	c.SnapshotThreshold = 1 << 62  // never reached: compactor.compact decides when to take snapshots
+	c.SnapshotThreshold = 1 << 62  // never reached: package compaction decides when to take snapshots
 	c.SnapshotInterval = time.Hour // how often Raft checks that threshold
 	c.TrailingLogs = n.cfg.TrailingEntries
 	c.NotifyCh = notify

@@ -17,7 +17,7 @@ import (
 	"fencepost/internal/peers"
 )
 
-// reporter works out this node's status, readiness, lag and problems from the facts, and from the findings of the
+// reporter works out this node's status, readiness and problems from the facts, and from the findings of the
 // node's other parts. None of those parts reads the reporter.
 type reporter struct {
 	*facts

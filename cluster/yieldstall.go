@@ -32,7 +32,7 @@ func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *lifecycle.Member
 	var term, applied, begun uint64 // as of the previous check: Raft's term, entries applied, proposals begun
 	// stalled is a score, and the leader resigns when it reaches stallChecks. A check that finds work but no progress
 	// adds 1, and one that finds the disk hanging adds half of stallChecks. Progress resets it to 0. An idle check leaves
-	// it as it is.
+	// it as it is. If no other leader could do better, the score is set back to half, and the leader stays.
 	//
 	// w.lead.ready.term() is 0 until this node is ready as leader.
 	for stalled := 0; await.Sleep(ctx, interval); {

@@ -47,7 +47,7 @@ type Locator struct {
 	ledSince time.Time                            // when mayCatchUp first saw this node lead in that term
 }
 
-// NewLocator returns the locator of the node that copies guards.
+// NewLocator returns the locator of the node that has this Guard.
 func NewLocator(copies *Guard) *Locator {
 	return &Locator{life: copies.life, copies: copies, speakers: map[raft.ServerID]raft.ServerAddress{}, checking: map[raft.ServerID]bool{}}
 }

@@ -29,7 +29,7 @@ func (lo *Locator) ProbeVoter(ctx context.Context, id, address string) error {
 }
 
 // LocateMember searches for a member that may have moved, and sets a route to it. advertised has the Raft addresses
-// that the monitor has read in the PeerStatus of nodes with this id. It returns an error if it finds no process that
+// that the monitor has read in the status of nodes with this id. It returns an error if it finds no process that
 // may speak for the member. It implements peers.Config.Locate.
 //
 // Recording a new address takes a leader, and electing a leader takes the right addresses. Routes break that

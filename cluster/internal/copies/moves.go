@@ -58,7 +58,7 @@ func NewProver(locator *Locator, state *machine.Machine, client *peers.Client) *
 // ProveAddresses allows a change of a member's record only if the member answers at the new addresses, no other
 // process has a better claim to its id, and it has caught up. Wrong addresses for two of three nodes would leave the
 // cluster without a leader for good, and an outdated copy would lose writes (P9). A node that is not a member yet needs
-// no proof here, because it gets no vote until it answers (see promote).
+// no proof here, because it gets no vote until it answers (see promote in package cluster).
 //
 // It is called on the leader, before the lock for changes of members is taken, because a probe of a dead address may
 // take long to time out.

@@ -13,7 +13,7 @@ const noticeTTL = 10 * time.Second
 // maxNoticeBytes limits the length of a notice, and of the evidence that another node sends.
 const maxNoticeBytes = 1000
 
-// notices holds short-lived warnings about members, this node included, which the status shows as Member.Problem.
+// notices holds short-lived warnings about members, this node included, which the status shows as cluster.Member.Problem.
 // An example is that a copy of the member is running. Each member has at most one notice.
 type notices struct {
 	mu   sync.Mutex // guards byID

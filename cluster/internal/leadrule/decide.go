@@ -42,7 +42,7 @@ type electionFacts struct {
 
 // A Verdict says what a node must do or avoid. Each field holds the reason, and is "" if it does not apply.
 //
-// Two cases are handled outside the rule: resignWhenStalled makes a leader resign that can't commit, and the transport
+// Two cases are handled outside the rule: the node makes a leader resign that can't commit, and the transport
 // keeps a copy from standing and voting.
 type Verdict struct {
 	whyHandOver    string // why it must hand over if it leads

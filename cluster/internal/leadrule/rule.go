@@ -40,7 +40,7 @@ const (
 // hand over, may stand for election, and may take over. It also remembers this node's last failure as leader.
 // After such a failure the node abstains for a while: it votes, but asks for no votes.
 //
-// The rule takes leadFacts, and returns a verdict. In both, a string describes a fault or a reason, and is "" if
+// The rule takes leadFacts, and returns a Verdict. In both, a string describes a fault or a reason, and is "" if
 // there is none. The hooks in rafthooks.go set appendError, candidacyTerm and deposedTerm.
 type Rule struct {
 	electionTimeout time.Duration
@@ -120,7 +120,7 @@ func (e *Rule) NoteRestart(store *storage.Store, address []byte) {
 // Verdict.whyHandOver, so call the method WhyHandOver for that.
 func (e *Rule) Verdict() Verdict { return e.facts().decide() }
 
-// WhyHandOver returns why this node should hand over if it leads, or "". Only the hand-over loop (handOverWhenDue) may
+// WhyHandOver returns why this node should hand over if it leads, or "". Only the hand-over loop of the node may
 // call it, because it changes slowerSince without a lock.
 func (e *Rule) WhyHandOver(ctx context.Context, mb *lifecycle.Member) string {
 	f := e.facts()

@@ -16,7 +16,7 @@ type Identity struct {
 	// empty. They are set before the node starts, and never change.
 	FormerClusterID, FormerID string
 
-	saving sync.Mutex // held by update, so that no change overwrites another
+	saving sync.Mutex // held by Update, so that no change overwrites another
 }
 
 func (i *Identity) Get() datadir.Identity {
@@ -43,7 +43,7 @@ func (i *Identity) Set(id datadir.Identity) {
 	i.id = id
 }
 
-// Update applies change to the identity, and saves the result. Unlike become, it is safe while other goroutines
+// Update applies change to the identity, and saves the result. Unlike Become, it is safe while other goroutines
 // make changes too.
 func (i *Identity) Update(change func(*datadir.Identity)) error {
 	i.saving.Lock()

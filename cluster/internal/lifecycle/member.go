@@ -80,7 +80,7 @@ func (m *Member) AnswersHeartbeats(id string) bool {
 	return m.Raft.State() != raft.Leader || !m.Transport.IsSilent(raft.ServerID(id), m.Raft.CurrentTerm())
 }
 
-// RPCHeader returns the header for a Raft message that this package sends itself, bypassing the library. id is
+// RPCHeader returns the header for a Raft message that the node sends itself, bypassing the library. id is
 // this node's id.
 func (m *Member) RPCHeader(id string) raft.RPCHeader {
 	return raft.RPCHeader{

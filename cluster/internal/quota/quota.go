@@ -44,7 +44,7 @@ type Quotas struct {
 	memory        memoryBaseline
 	cleanup       cleanupReserve
 	refusedValue  atomic.Pointer[refusedValue] // the last write that was refused for lack of space; nil if there was none
-	DiskFreeBytes atomic.Pointer[uint64]       // nil if unknown
+	diskFreeBytes atomic.Pointer[uint64]       // nil if unknown
 }
 
 // New returns the quotas of a node with this state.

@@ -23,7 +23,7 @@ type Room struct {
 
 // Room returns this node's Room.
 func (q *Quotas) Room() Room {
-	r := Room{DiskFree: q.DiskFreeBytes.Load()}
+	r := Room{DiskFree: q.diskFreeBytes.Load()}
 	q.machine.View(func(s *fsm.State) {
 		r.MaxDataBytes = q.cfg.MaxDataBytes
 		r.MemoryUsed, r.MemoryLimit = q.memoryUse(s)
@@ -43,8 +43,11 @@ func (q *Quotas) WatchDiskSpace(ctx context.Context, dir string) {
 	}
 }
 
+// DiskFree returns the free space on the node's disk, as last measured, or nil if that is unknown.
+func (q *Quotas) DiskFree() *uint64 { return q.diskFreeBytes.Load() }
+
 // NoteDiskFree sets Room.DiskFree.
-func (q *Quotas) NoteDiskFree(bytes *uint64) { q.DiskFreeBytes.Store(bytes) }
+func (q *Quotas) NoteDiskFree(bytes *uint64) { q.diskFreeBytes.Store(bytes) }
 
 // MaxDataBytes returns the limit on the stored keys and values.
 func (q *Quotas) MaxDataBytes() uint64 { return q.cfg.MaxDataBytes }

@@ -19,7 +19,7 @@ var ErrTooManyBackups = errors.New("too many backups are being written by this n
 // Backup takes a backup of the state that this node has applied. That takes constant time, and entries continue
 // to be applied while the backup is written. The caller must Close it.
 //
-// Any node can take a backup, and Node.Ready tells whether this one is close to the leader's state. The error is
+// Any node can take a backup, and cluster.Node.Ready tells whether this one is close to the leader's state. The error is
 // ErrTooManyBackups, ErrShuttingDown or ErrNoLeader. The last means that the node has no cluster yet, or that a
 // recovery has replaced its cluster.
 func (rs *Restorer) Backup() (*backup.Backup, error) {

@@ -41,7 +41,7 @@ const (
 	restorePrincipal = ""
 )
 
-// These errors refuse a restore, in addition to *QuotaError and the errors of any proposal. Nothing has changed
+// These errors refuse a restore, in addition to *quota.QuotaError and the errors of any proposal. Nothing has changed
 // then.
 var (
 	ErrRestoreRunning = errors.New("another restore is under way")

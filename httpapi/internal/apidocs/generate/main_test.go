@@ -38,7 +38,7 @@ func TestReferenceOfLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for settings, prefix := range map[reflect.Type]string{reflect.TypeFor[service.Limits](): "", reflect.TypeFor[cluster.Config](): "Max"} {
-		for f := range settings.Fields() {
+		for _, f := range reflect.VisibleFields(settings) {
 			if strings.HasPrefix(f.Name, prefix) && !regexp.MustCompile(`\b[lc]\.`+f.Name+`\b`).Match(rows) {
 				t.Errorf("%s.%s is not in the reference: add a row to limits.go, and run 'make docs'", settings, f.Name)
 			}
