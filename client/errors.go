@@ -238,7 +238,7 @@ func newOutcomeError(what string, e *retry.Error, key string) *OutcomeError {
 // setLast sets Last, and the cause in the error's text, to a result of causes.Recent.
 func (e *OutcomeError) setLast(cause error) {
 	e.Last = causes.Bare(cause)
-	causes.Set(e, cause)
+	causes.Set(&e.causeLink, cause)
 }
 
 // causeLink is an alias, so that a type can embed causes.Link without having an exported field.

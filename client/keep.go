@@ -181,7 +181,7 @@ func (k *keeper) endLease(l *Lease, cause error) {
 
 // lostError returns the error for a loss of the lease for this reason. The caller must hold the keeper's mutex.
 func (l *Lease) lostError(reason string) *LostError {
-	cause := causes.Of(l)
+	cause := causes.Of(&l.causeLink)
 	return &LostError{Name: l.Name(), Token: l.Token(), Reason: reason, Last: causes.Bare(cause), cause: cause}
 }
 
