@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -38,11 +39,8 @@ func (n *Node) checkOwnersAreKept(ctx context.Context) error {
 	if n.members.recordedFormat() >= fsm.SinceUseFormat || n.members.recordFormat(ctx) {
 		return nil
 	}
-	name, lowest := oldestMember(n.machine, n.life.Member())
-	if lowest >= fsm.SinceUseFormat {
-		return ErrNoLeader // no member is too old, so the proposal to record the format has failed
-	}
-	return &NotUnderstoodError{name, lowest, fsm.SinceUseFormat}
+	// If no member is too old, the proposal to record the format has failed.
+	return cmp.Or(n.CheckUnderstood(fsm.SinceUseFormat), ErrNoLeader)
 }
 
 // Unblock proposes to free lease names that are blocked by leases from before a restore or recovery.

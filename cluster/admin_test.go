@@ -65,7 +65,7 @@ func TestP14_BesideAStaleRecordNewerCommandsAreRefused(t *testing.T) {
 		_, forced := l.Release(t.Context(), time.Now(), &fsmpb.Release{Name: "db", Token: token, Forced: true})
 		_, unblock := l.Unblock(t.Context(), time.Now(), &fsmpb.Unblock{Names: []string{"db"}, Request: requestUnder("a")})
 		_, backup := l.RecordBackup(t.Context(), time.Now(), &fsmpb.BackupSaved{Request: requestUnder("b")})
-		for _, err := range []error{forced, unblock, backup} {
+		for _, err := range []error{forced, unblock, backup, l.CheckUnderstood(fsm.SinceLargeStates)} {
 			if older, ok := errors.AsType[*NotUnderstoodError](err); !ok || older.Member != s.servers[old].Addr {
 				t.Errorf("got %v, want a refusal that names the member", err)
 			}

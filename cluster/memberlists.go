@@ -99,6 +99,9 @@ func (f *listFindings) has(id string, own memberList) bool {
 // answer. It reports whether the lists may differ. It records a finding only if the same difference remains after
 // the follower has received all entries that the leader has now.
 func (ro *roster) followerListMayDiffer(ctx context.Context, mb *lifecycle.Member, url string, answer PeerStatus) (mayDiffer bool) {
+	if answer.Voters == nil { // it does not run Raft yet, or is too old to say
+		return true
+	}
 	term := mb.Raft.CurrentTerm()
 	own := ownMemberList(mb)
 	last := mb.Raft.LastIndex()
@@ -174,13 +177,13 @@ func (ro *roster) checkOwnMemberList(ctx context.Context, mb *lifecycle.Member) 
 	}
 }
 
-// leadersList asks the leader for its member list. ok is false if the leader does not answer.
+// leadersList asks the leader for its member list. ok is false if the leader does not tell it.
 func (ro *roster) leadersList(ctx context.Context, status Status) (list memberList, ok bool) {
 	if status.LeaderURL == "" {
 		return list, false
 	}
 	answer, err := ro.peers.ask(ctx, status.LeaderURL)
-	if err != nil || answer.ID != status.LeaderID {
+	if err != nil || answer.ID != status.LeaderID || answer.Voters == nil {
 		return list, false
 	}
 	return memberListIn(answer), true

@@ -385,6 +385,9 @@ func (ro *roster) Members(ctx context.Context) []Member {
 	wg.Wait()
 	for i, node := range nodes {
 		list[i].Problem = cmp.Or(list[i].Problem, ro.takenNameProblem(mb, node))
+		if node.Id != status.ID {
+			list[i].Problem = cmp.Or(oldVersionProblem(node), list[i].Problem)
+		}
 	}
 	ro.markDifferingLists(mb, list) // applies earlier findings, also to members that did not answer
 	return list

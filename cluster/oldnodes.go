@@ -5,8 +5,9 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -109,10 +110,27 @@ func checkPeerVersion(ctx context.Context, client *peers.Client, url, clusterID 
 		return nil
 	}
 	version := client.Version(ctx, url)
-	if !regexp.MustCompile(`^v?0\.[0-5]\.`).MatchString(version) {
+	if !isTooOld(version) {
 		return nil
 	}
 	return fmt.Errorf("node %.64s at %s runs version %.64s, which is too old to share a cluster with this one. Nothing was changed. "+
 		"Upgrade the nodes to 0.13.0 first, one at a time. Or stop all nodes, and then start them on this version. See docs/operations/upgrades.md",
 		peer.Name, url, version)
+}
+
+// isTooOld reports whether a version is 0.5.0 or older.
+func isTooOld(version string) bool {
+	minor, isZero := strings.CutPrefix(version, "0.")
+	minor, _, _ = strings.Cut(minor, ".")
+	number, err := strconv.Atoi(minor)
+	return isZero && err == nil && number <= 5
+}
+
+// oldVersionProblem warns of a member whose record shows a version that is too old, and otherwise returns "". Such a
+// member may have been down when all others were upgraded.
+func oldVersionProblem(node *fsmpb.Node) string {
+	if !isTooOld(node.Version) {
+		return ""
+	}
+	return "it has last run a version that is too old for this cluster. Upgrade it before you start it again, or remove it"
 }

@@ -7,8 +7,11 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"fencepost/cluster/datadir"
+	"fencepost/fsm"
+	"fencepost/internal/peers"
 )
 
 // peerOfVersion is a running node n2.
@@ -66,4 +69,43 @@ func TestOnlyAnOldMemberOfItsOwnClusterBlocksAStart(t *testing.T) {
 			t.Errorf("beside %+v: refused %t, want %t", status, got, want)
 		}
 	}
+}
+
+func TestTheStatusNamesAMemberThatHasLastRunAnOldVersion(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		l := s.leader()
+		old := s.followers(l)[0]
+		record := old.recordAs(fsm.Understands)
+		record.Version = "0.4.0-dev"
+		old.crash()
+		l.record(t, record)
+		for _, m := range l.roster.Members(t.Context()) {
+			if strings.Contains(m.Problem, "Upgrade it") != (m.ID == old.id) {
+				t.Errorf("%s has the problem %q", m.Name, m.Problem)
+			}
+		}
+	})
+}
+
+func TestAnAnswerWithoutVotersIsNoWrongMemberList(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		l := s.leader()
+		old := s.followers(l)[0]
+		answer := old.PeerStatus()
+		answer.Voters, answer.RaftAddrs = nil, nil
+		l.roster.peers = peerAPI{peers.NewClient(answering{answer}, nil, nil, time.Second, nil)}
+		unfit := l.roster.followerListMayDiffer(t.Context(), l.life.Member(), "http://old", answer)
+		if found := l.roster.differingLists.has(old.id, ownMemberList(l.life.Member())); found || !unfit {
+			t.Errorf("a finding: %t; unfit to lead: %t", found, unfit)
+		}
+	})
+}
+
+// answering is a network in which every node gives the same status.
+type answering struct{ status PeerStatus }
+
+func (a answering) RoundTrip(*http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	err := json.NewEncoder(w).Encode(a.status)
+	return w.Result(), err
 }

@@ -30,7 +30,7 @@ type NotUnderstoodError struct {
 }
 
 func (e *NotUnderstoodError) Error() string {
-	return fmt.Sprintf("member %s understands version %d of the log, and this needs version %d: upgrade all members first", e.Member, e.Understands, e.Need)
+	return fmt.Sprintf("member %s understands version %d of the log, and this needs version %d: upgrade all members first, or remove one that is gone for good", e.Member, e.Understands, e.Need)
 }
 
 // schema is what this program knows about log formats. Tests replace it to simulate a later version.
@@ -52,6 +52,19 @@ func (pr *proposer) understoodByAll(mb *lifecycle.Member, c *fsmpb.Command) erro
 	}
 	if need := pr.schema.needs(c); need > lowest {
 		return &NotUnderstoodError{name, lowest, need}
+	}
+	return nil
+}
+
+// CheckUnderstood returns a *NotUnderstoodError unless every member has announced at least this log format. It is for
+// stored data that older members would misread, although they understand the commands that store it.
+func (n *Node) CheckUnderstood(format uint32) error {
+	mb := n.life.Member()
+	if mb == nil {
+		return ErrNoLeader
+	}
+	if name, lowest := oldestMember(n.machine, mb); lowest < format {
+		return &NotUnderstoodError{name, lowest, format}
 	}
 	return nil
 }

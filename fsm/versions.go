@@ -22,6 +22,7 @@ const Understands = 4
 const (
 	SinceLanes          = 2 // lanes, which Command.OpenLanes enables
 	SinceSharedReleases = 2 // several releases in one entry (fsmpb.Releases)
+	SinceLargeStates    = 3 // Terraform states that are stored compressed, or in several keys
 	SinceForcedRelease  = 3 // marking a release as forced (fsmpb.Release.Forced)
 	// Format 4 added the command that records the cluster's log format (fsmpb.UseFormat). It also added idempotency
 	// keys for the commands Unblock and BackupSaved, and KeyRecord.owner_token.

@@ -65,6 +65,8 @@ type Node interface {
 	Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock) (cluster.Reply[*fsmpb.Outcome], error)
 	DeletePrefix(ctx context.Context, received time.Time, c *fsmpb.DeletePrefix) (cluster.Reply[*fsmpb.Outcome], error)
 	RecordBackup(ctx context.Context, received time.Time, c *fsmpb.BackupSaved) (cluster.Reply[*fsmpb.Outcome], error)
+	// CheckUnderstood returns an error unless every member supports the given version of the log format.
+	CheckUnderstood(format uint32) error
 }
 
 // Values for the argument stale of Node.Read and Service.Read.

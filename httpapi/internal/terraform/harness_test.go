@@ -29,7 +29,10 @@ type leader struct {
 	q       Request
 
 	onWrite func(w *fsmpb.Write, apply func()) (err error) // nil: every write is applied
+	tooOld  error                                          // what CheckUnderstood returns
 }
+
+func (l *leader) CheckUnderstood(uint32) error { return l.tooOld }
 
 func newLeader(t *testing.T, c *memcluster.Cluster) *leader {
 	if c == nil {

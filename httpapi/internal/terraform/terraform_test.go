@@ -54,6 +54,20 @@ func TestAStateIsStoredWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
+// A member of 0.1.0 that comes back would serve the compressed bytes as the state.
+func TestNoStateIsSavedThatAMemberWouldMisread(t *testing.T) {
+	t.Parallel()
+	old := random(1, 100)
+	l := newLeader(t, nil)
+	l.run("A", old)
+	l.lock("B")
+	l.tooOld = &cluster.NotUnderstoodError{Member: "n3", Understands: 1, Need: 3}
+	if err := l.put("B", random(2, 100)); !errors.Is(err, l.tooOld) {
+		t.Errorf("got %v", err)
+	}
+	l.want(old)
+}
+
 // A leader pauses before each of its writes, and meanwhile another one saves under the same lock.
 func TestUploadsAtTwoLeadersNeverMix(t *testing.T) {
 	t.Parallel()

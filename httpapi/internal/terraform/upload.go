@@ -15,6 +15,7 @@ import (
 	"context"
 	"slices"
 
+	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/internal/service"
@@ -47,8 +48,11 @@ type upload struct {
 	expectParts []*fsmpb.WriteOp // make the last write fail if a part was deleted or changed since add wrote it
 }
 
-// newUpload chooses the slot for a state. It refuses the state if no slot is usable.
+// newUpload chooses the slot for a state. It refuses the state if no slot is usable, or if a member could not read it.
 func newUpload(w writer, inv *inventory) (*upload, error) {
+	if err := w.backend.node.CheckUnderstood(fsm.SinceLargeStates); err != nil {
+		return nil, err
+	}
 	u := &upload{writer: w, inv: inv, slot: inv.target()}
 	if u.slot == nil { // every candidate has a key that another lease owns (foreign); name one of those keys
 		i := slices.IndexFunc(inv.slots[:], func(sl slot) bool { return sl.foreign != "" })

@@ -20,3 +20,6 @@ func (n *Node) RecordBackup(_ context.Context, received time.Time, c *fsmpb.Back
 	c.UnixMs = uint64(received.UnixMilli())
 	return n.Apply(&fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: c}}), nil
 }
+
+// CheckUnderstood succeeds, because all nodes run this version.
+func (n *Node) CheckUnderstood(uint32) error { return nil }
