@@ -80,7 +80,10 @@ func TestC28_ANodeThatWorksOutdatesAllFailures(t *testing.T) {
 			return last
 		},
 	} {
-		for _, lasts := range []time.Duration{time.Second * 5, time.Second * 30} {
+		for _, lasts := range []time.Duration{time.Second, 5 * time.Second, 30 * time.Second} {
+			if name == "a wait" && lasts < DefaultAttemptTimeout {
+				continue // a node that is silent so briefly may yet refuse
+			}
 			bubble.Test(t, func(t *testing.T) {
 				_, nodes := newCluster(t)
 				holder, _ := connect(t, nodes)
@@ -109,6 +112,56 @@ func TestC28_ACallNamesTheNodesThatOtherCallsCouldNotReach(t *testing.T) {
 			_, err = c.Get(t.Context(), "k")
 		}
 		wantText(t, err, "no_leader", "no answer from n1, n2")
+
+		net.set(says(noLeader), "n1")
+		net.set(nil, "n2")
+		sleep(20 * time.Second) // the client no longer avoids them
+		for range 3 { // n1 answers badly, and then n2 well
+			_, err = c.ListLeases(t.Context(), Page{})
+		}
+		if unreached := c.caller.Nodes.Unreached(time.Time{}); err != nil || len(unreached) > 0 {
+			t.Errorf("got %v, and %q count as unreached", err, unreached)
+		}
+	})
+}
+
+func TestC28_APollThatGetsNoAnswerCounts(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		mustAcquire(t, c, "a", TTL(time.Hour))
+		net.set(only("/v1/cluster", reset))
+		sleep(time.Minute)
+		if len(c.caller.Nodes.Unreached(time.Time{})) == 0 {
+			t.Error("no node counts as unreached")
+		}
+	})
+}
+
+func TestC28_AnAnswerToARenewalOutdatesTheFailuresBeforeIt(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		l := mustAcquire(t, c, "a", TTL(10*time.Second))
+		net.set(says(noLeader))
+		sleep(5 * time.Second)
+		net.set(says(ok(`{"results":[{"name":"other","token":99}]}`)))
+		<-l.Lost()
+		wantText(t, l.Err(), "leaves this lease out")
+	})
+}
+
+func TestC28_ASuccessThatIsNotRecordedNamesTheLatestCause(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		overloaded := says(refuse(503, `{"status":503,"code":"overloaded"}`))
+		time.AfterFunc(2*DefaultPatience, func() { net.set(overloaded) })
+		_, _, err := c.DoOnce(t.Context(), "job", Once{For: "a"}, func(context.Context, *Lease, OnceRun) error {
+			net.set(says(noLeader))
+			return nil
+		}, TTL(time.Hour))
+		wantText(t, err, "overloaded")
 	})
 }
 
