@@ -115,6 +115,7 @@ func TestP5_P13_AnOldHolderAndAnOldWatchMeetAnEmptyCluster(t *testing.T) {
 	}
 
 	events := cli.Expect(t, cli.ExitDone, "restored", "watch", "--no-follow", "--endpoints", c.Endpoints())
+	c.AwaitHealthy()
 	status := cli.Expect(t, cli.ExitDone, "no backup", "cluster", "status", "--endpoints", c.Endpoints())
 	claim := regexp.MustCompile(`backup (was|has)|was restored`)
 	for _, text := range []string{write.Text("detail"), renewal.Text("detail"), events, status} {
