@@ -1,11 +1,12 @@
 // A failure names the most telling cause among its recent attempts (C28).
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { describe, test, type TestContext } from "node:test";
+import { test, type TestContext } from "node:test";
 import { Causes } from "../src/causes.js";
 import { Cluster, post } from "../src/cluster.js";
 import { Client } from "../src/index.js";
 import { Lease } from "../src/lease.js";
+import { Members } from "../src/members.js";
 import { NetworkError, type Node } from "../src/node.js";
 import { Outage } from "../src/outage.js";
 import { settings } from "../src/settings.js";
@@ -19,8 +20,14 @@ function noLeader({ response }: Request): true {
   return refuse(response, 503, { code: "no_leader", detail: "there is no leader" });
 }
 
+/** Stops the polls for members. A poll that finds a node dead makes the client's calls skip that node for a while. */
+function stopPolls(t: TestContext): void {
+  t.mock.method(Members.prototype, "follow", () => () => undefined);
+}
+
 /** Returns a client whose first node answers, and whose second is dead. */
 async function start(t: TestContext) {
+  stopPolls(t);
   const node = await FakeNode.start(t);
   const logger = recorder();
   return { node, logger, client: new Client({ endpoints: [node.url, DEAD], logger, patienceMs: 500_000 }) };
@@ -59,6 +66,7 @@ test("an attempt that the caller cuts short leaves its node's answer in the erro
 });
 
 test("a loss names the recent renewals, and not only the last", async (t) => {
+  stopPolls(t);
   const node = await FakeNode.start(t);
   const logger = recorder();
   const proxy = await FakeNode.start(t);
@@ -144,21 +152,22 @@ test("a certificate of another CA may be that of the Raft port", { skip }, async
   await assert.rejects(new Client({ endpoints: node.url, patienceMs: 0 }).get("k"), /check the CA file, and that this is the API's port/);
 });
 
-void describe("in an outage", { concurrency: true }, () => {
-  for (const kind of ["wait", "watch", "mirror"] as const) {
-    test(`a ${kind} logs the node's answer`, async (t) => {
-      const { node, logger, client } = await start(t);
-      node.override = noLeader;
-      const stop = new AbortController();
-      const { signal } = stop;
-      const running = {
-        wait: () => client.withLease("job", { waitMs: Infinity, signal }, () => assert.fail()),
-        watch: () => client.watch({ signal }).next(),
-        mirror: () => client.mirror("", { signal }).next(),
-      }[kind]();
-      await until("it logs", () => logger.lines.some((line) => line.endsWith(`is failing, and keeps trying: ${EXPECTED}`)));
-      stop.abort();
-      await assert.rejects(running);
-    });
-  }
-});
+for (const kind of ["wait", "watch", "mirror"] as const) {
+  test(`in an outage, a ${kind} logs the node's answer`, async (t) => {
+    const { node, logger, client } = await start(t);
+    node.override = noLeader;
+    const stop = new AbortController();
+    t.after(() => stop.abort());
+    const { signal } = stop;
+    const running = {
+      wait: () => client.withLease("job", { waitMs: Infinity, signal }, () => assert.fail()),
+      watch: () => client.watch({ signal }).next(),
+      mirror: () => client.mirror("", { signal }).next(),
+    }[kind]();
+    const warning = () => logger.lines.find((line) => line.includes("is failing"));
+    await until("it logs", warning);
+    assert.equal(warning()?.split("is failing, and keeps trying: ")[1], EXPECTED);
+    stop.abort();
+    await assert.rejects(running);
+  });
+}
