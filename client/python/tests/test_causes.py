@@ -100,7 +100,7 @@ class Leases(Case):
         due_at_once = reply(200, b'{"token":7,"expires_in_ms":2400000}')
         node = Raw(self, lambda request: due_at_once if b"/acquire" in request else NO_LEADER if b"/renew" in request else WELL)
         with self.assertLogs("fencepost") as logs, self.assertRaises(LeaseLost) as raised, Lease("job", 3600, client=self.client(node)) as lease:
-            eventually("each node has failed", lambda: sum(b"/renew" in seen for seen in node.requests) >= 2)
+            eventually("each node has failed", lambda: str(lease._grant.causes) == self.expected)
             lease._grant.deadline = clock.clocks()
         self.assertEndsWith(str(raised.exception), "it could not be renewed in time: " + self.expected)
         self.assertIn("lease lost: job (token 7): it could not be renewed in time: " + self.expected, "\n".join(logs.output))
