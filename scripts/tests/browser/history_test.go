@@ -101,7 +101,7 @@ func TestLastNightsHolderIsShown(t *testing.T) {
 	p.Must(`location.hash = '#/refusals'`, nil)
 	p.Await("the list has writer, lease and reason", `/batch-1[^]*nightly[^]*the lease had ended/.test(`+row+`('reports/today'))`)
 	p.Must(`document.querySelector('a.row').click()`, nil)
-	p.Await("it says who held the lease then", `document.querySelector('.detail')?.innerText.includes('batch-2, token')`)
+	p.Await("it says who held the lease then", `document.querySelector('.detail')?.innerText.includes('lease nightly, by batch-2 with token')`)
 }
 
 func TestWebPageSaysWhatIsMissing(t *testing.T) {
