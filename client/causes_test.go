@@ -116,7 +116,7 @@ func TestC28_ACallNamesTheNodesThatOtherCallsCouldNotReach(t *testing.T) {
 		net.set(says(noLeader), "n1")
 		net.set(nil, "n2")
 		sleep(20 * time.Second) // the client no longer avoids them
-		for range 3 { // n1 answers badly, and then n2 well
+		for range 3 {           // n1 answers badly, and then n2 well
 			_, err = c.ListLeases(t.Context(), Page{})
 		}
 		if unreached := c.caller.Nodes.Unreached(time.Time{}); err != nil || len(unreached) > 0 {
