@@ -3,6 +3,7 @@
 
 import { authorization } from "./credentials.js";
 import { Endpoint } from "./endpoint.js";
+import { describe } from "./errors.js";
 import { type Answer, NetworkError, type Node } from "./node.js";
 import type { Pool } from "./pool.js";
 import { Scope } from "./scope.js";
@@ -182,13 +183,17 @@ export class Members {
       ...authorization(token),
       prefer: "return=minimal",
     });
+    if (answer instanceof NetworkError) {
+      // Report the failure to the pool. Between renewals, no other request would make the client leave this node.
+      if (!signal.aborted) this.#pool.failed(node, answer.silent);
+      return;
+    }
     const tookMs = now() - this.#polledAt;
-    await credentials.note(token, answer?.status);
-    const cluster = answer?.status === 200 ? parse<Schemas["Cluster"]>(answer.body, "nodes") : undefined;
+    await credentials.note(token, answer.status);
+    const cluster = answer.status === 200 ? parse<Schemas["Cluster"]>(answer.body, "nodes") : undefined;
     if (signal.aborted) return;
-    // Report a failed node to the pool. Between renewals, no other request would make the client leave it.
-    // A node has also failed if it says that it was `removed` from the cluster. `!answer` reports it as unresponsive.
-    if (!answer || answer.status >= 500 || cluster?.removed) return this.#pool.failed(node, !answer);
+    // A node has also failed if it says that it was `removed` from the cluster. `false` says that this is no timeout.
+    if (answer.status >= 500 || cluster?.removed) return this.#pool.failed(node, false);
     this.#warmer.polled(tookMs, signal);
     if (!cluster?.cluster_id || cluster.nodes.length === 0) return;
     // Record that the client has reached the cluster at least once.
@@ -241,26 +246,29 @@ export class Members {
     // Look up its addresses now, if the host is a name.
     await endpoint.refresh(0);
     const answers = await Promise.all(endpoint.nodes.map((node) => ask(node, "/livez", signal)));
-    return answers.some((answer) => answer?.headers["fencepost-cluster"] === this.#told.cluster) ? [endpoint] : [];
+    const clusters = answers.flatMap((answer) => (answer instanceof NetworkError ? [] : [answer.headers["fencepost-cluster"]]));
+    return clusters.includes(this.#told.cluster) ? [endpoint] : [];
   }
 
   /** Marks the node as unresponsive if /readyz gets no answer or a 5xx, so that no renewal loses time on it. */
   async #demoteIfGone(node: Node, signal: Signal): Promise<void> {
     const answer = await ask(node, "/readyz", signal);
-    if (!signal.aborted && (!answer || answer.status >= 500)) this.#pool.failed(node, true);
+    if (!signal.aborted && (answer instanceof NetworkError || answer.status >= 500)) this.#pool.failed(node, true);
   }
 }
 
 /**
- * Sends a GET request, and returns undefined if the node doesn't answer. It throws only if the fault lies in this
+ * Sends a GET request, and returns the error if the node doesn't answer. It throws only if the fault lies in this
  * process.
  */
-async function ask(node: Node, path: string, signal: Signal, headers = {}): Promise<Answer | undefined> {
+async function ask(node: Node, path: string, signal: Signal, headers = {}): Promise<Answer | NetworkError> {
   try {
     return await node.exchange({ method: "GET", path, headers, purpose: "check" }, REQUEST_MS, signal);
   } catch (error) {
-    if (error instanceof NetworkError && error.local) throw error;
-    return undefined;
+    // `true` says that the request may have been sent, and that it was aborted.
+    if (!(error instanceof NetworkError)) return new NetworkError(describe(error), true, true);
+    if (error.local) throw error;
+    return error;
   }
 }
 

@@ -20,7 +20,7 @@ function noLeader({ response }: Request): true {
   return refuse(response, 503, { code: "no_leader", detail: "there is no leader" });
 }
 
-/** Stops the polls for members. A poll that finds a node dead makes the client's calls skip that node for a while. */
+/** Stops the polls for members. A poll can take a dead node's turn, so that a call tries that node later. */
 function stopPolls(t: TestContext): void {
   t.mock.method(Members.prototype, "follow", () => () => undefined);
 }
@@ -144,6 +144,14 @@ test("a watch forgets the failures from before a message", async (t) => {
   stop.abort();
   await watching;
   assert.match(texts.find((text) => text.includes("has ended")) ?? "", /the stream has ended$/);
+});
+
+test("a poll that is refused gives the node no penalty, so calls still try it", async (t) => {
+  const { pool, members } = new Cluster(settings({ endpoints: DEAD }));
+  const failed = t.mock.method(pool, "failed");
+  t.after(members.follow());
+  await until("a poll has failed", () => failed.mock.callCount() > 0);
+  assert.equal(failed.mock.calls[0]?.arguments[1], false);
 });
 
 test("a certificate of another CA may be that of the Raft port", { skip }, async (t) => {

@@ -192,14 +192,18 @@ public final class Members {
         credentials.refresh();
         String token = credentials.token();
         polledAt = Time.now();
-        Answer answer = ask(node, POLL.bearer(token));
-        long tookMs = Time.now() - polledAt;
-        if (answer == null) {
-            // Mark the node as timed out (true), so that the pool switches to another now. Between renewals, no other
-            // request would notice that this one is unresponsive.
-            pool.failed(node, true);
+        Answer answer;
+        try {
+            answer = node.exchange(POLL.bearer(token), REQUEST_MS);
+        } catch (NetworkException e) {
+            if (e.local()) {
+                throw e;
+            }
+            // Switch to another node now. Between renewals, no other request would notice that this one has failed.
+            pool.failed(node, e.silent());
             return;
         }
+        long tookMs = Time.now() - polledAt;
         // Record whether the node accepted the auth token.
         credentials.note(token, answer.status());
         Document cluster = answer.status() == 200 ? Document.parse(answer.body()) : Document.EMPTY;
