@@ -188,7 +188,7 @@ public final class Members {
     }
 
     /** Asks the node for the member list, and adopts the list unless it is empty or older than the view. */
-    private void poll(Node node) throws NetworkException {
+    void poll(Node node) throws NetworkException {
         credentials.refresh();
         String token = credentials.token();
         polledAt = Time.now();
