@@ -345,7 +345,9 @@ type joinRefusal struct {
 func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*rg.peers.Timeout())
 	defer cancel()
-	self, id, wasMember := rg.cfg.ownRecord(rg.identity.Get()), rg.identity.Get(), rg.life.WasMember()
+	id := rg.identity.Get()
+	self := rg.cfg.ownRecord(id)
+	wasMember := rg.life.WasMember()
 	body, err := json.Marshal(map[string]any{
 		"name": self.Name, "id": self.Id, "raft_addr": self.RaftAddr, "http_addr": self.HttpAddr,
 		"voter": self.Voter, "version": self.Version, "understands": self.Understands,

@@ -140,7 +140,8 @@ func TestJoinOfAWipedNode(t *testing.T) {
 				t.Errorf("join of %v: %v", n, err)
 			}
 		}
-		if synctest.Wait(); l.life.Member().Raft.LastIndex() != before {
+		synctest.Wait()
+		if l.life.Member().Raft.LastIndex() != before {
 			t.Error("a refused join left an entry")
 		}
 	})

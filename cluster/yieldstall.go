@@ -64,7 +64,8 @@ func (w *leaderWork) resignWhenStalled(ctx context.Context, mb *lifecycle.Member
 		if stalled >= stallChecks {
 			w.resign(ctx, mb, term)
 		}
-		term, applied, begun = mb.Raft.CurrentTerm(), nowApplied, nowBegun
+		term = mb.Raft.CurrentTerm()
+		applied, begun = nowApplied, nowBegun
 	}
 }
 
