@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
+	"fencepost/client"
 	"fencepost/scripts/peers/load"
 	"fencepost/scripts/peers/report"
 )
@@ -80,6 +82,10 @@ func measureRound(ctx context.Context, source runnerSource, s scenario, round in
 	for i := range s.contenders {
 		name := s.contenders[(round+i)%len(s.contenders)]
 		result, err := runners[name](ctx, s.turn)
+		if isBaseline(name) && s.turn.Mirrored() && errors.Is(err, client.ErrNotFound) {
+			fmt.Fprintf(os.Stderr, "leaving out the %s, which serves no mirrors\n", name)
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/client"
 	"fencepost/scripts/peers/load"
 )
 
@@ -14,6 +15,7 @@ import (
 type fakeSource struct {
 	turns  []string
 	broken string // the contender whose turns fail
+	err    error  // what they fail with
 }
 
 var errBroken = errors.New("broken")
@@ -21,7 +23,7 @@ var errBroken = errors.New("broken")
 func (s *fakeSource) runner(_ context.Context, _ scenario, contender string) (runner, error) {
 	return func(context.Context, load.Turn) (load.Result, error) {
 		if contender == s.broken {
-			return load.Result{}, errBroken
+			return load.Result{}, s.err
 		}
 		s.turns = append(s.turns, contender)
 		return load.Result{PerSecond: 100}, nil
@@ -56,7 +58,7 @@ func TestEachRoundBeginsWithAnotherContender(t *testing.T) {
 func TestRunThatStopsEarlyAddsToTheRowsThatItCompleted(t *testing.T) {
 	_, plan := planFor(t, "-rows", "Python|Java")
 	whole, _ := measureAll(t.Context(), new(fakeSource), plan)
-	part, _ := measureAll(t.Context(), &fakeSource{broken: curator}, plan)
+	part, _ := measureAll(t.Context(), &fakeSource{broken: curator, err: errBroken}, plan)
 
 	var got []int
 	for _, m := range addRun(addRun(nil, plan, whole), plan, part) {
@@ -71,10 +73,33 @@ func TestRunThatStopsEarlyAddsToTheRowsThatItCompleted(t *testing.T) {
 func TestFailureKeepsTheCompletedRows(t *testing.T) {
 	_, plan := planFor(t, "-rows", "Python|Java")
 
-	completed, err := measureAll(t.Context(), &fakeSource{broken: curator}, plan)
+	completed, err := measureAll(t.Context(), &fakeSource{broken: curator, err: errBroken}, plan)
 
 	if !errors.Is(err, errBroken) || len(completed) != 2 {
 		t.Errorf("got %d rows and %v, want Python's two and %v", len(completed), err, errBroken)
+	}
+}
+
+func TestOnlyABaselineWithoutMirrorsIsLeftOut(t *testing.T) {
+	for _, test := range []struct {
+		rows, broken string
+		err, want    error
+	}{
+		{"mirrors", baseline, client.ErrNotFound, nil},
+		{"mirrors", baseline, errBroken, errBroken},
+		{"mirrors", ours, client.ErrNotFound, client.ErrNotFound},
+		{"1 client: read", baseline, client.ErrNotFound, client.ErrNotFound},
+	} {
+		_, plan := planFor(t, "-rows", test.rows, "-baseline", "old")
+
+		results, err := measureAll(t.Context(), &fakeSource{broken: test.broken, err: test.err}, plan)
+
+		if !errors.Is(err, test.want) {
+			t.Errorf("%+v: got %v", test, err)
+		}
+		if err == nil && (len(results[0][baseline]) > 0 || len(results[0][ours]) == 0) {
+			t.Errorf("%+v: got %v, want results for all but the baseline", test, results[0])
+		}
 	}
 }
 

@@ -62,6 +62,7 @@ func measureMirrors(ctx context.Context, service Service, leader string, turn Tu
 	if err != nil {
 		return result, err
 	}
+	defer func() { err = errors.Join(err, lock.Release(ctx)) }()
 	a := &audience{writer: lock, latest: make([][]byte, turn.Clients)}
 	mirroring, stop := context.WithCancelCause(ctx)
 	err = a.start(mirroring, service.(Mirrorer), stop)
@@ -78,7 +79,7 @@ func measureMirrors(ctx context.Context, service Service, leader string, turn Tu
 			return result, fmt.Errorf("mirror %d did not end with the last value", i)
 		}
 	}
-	return result, lock.Release(ctx)
+	return result, nil
 }
 
 // start spreads the mirrors evenly over the nodes, and waits until each has a value. A mirror that ends calls fail.
