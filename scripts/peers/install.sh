@@ -58,7 +58,8 @@ install_typescript() {
   npm_install client/typescript
   npm_install scripts/peers/typescript
   (cd client/typescript && npx tsc)
-  command_is node "$root/scripts/peers/typescript/lock-rate.mjs"
+  # A program idles while the later ones warm up. V8 would shrink its heap meanwhile, which slows it in all its turns.
+  command_is node --no-memory-reducer "$root/scripts/peers/typescript/lock-rate.mjs"
 }
 
 install_java() {
