@@ -171,6 +171,7 @@ func (pv *Prover) proveLeaderAddresses(ctx context.Context, mb *lifecycle.Member
 	id, cfg := pv.copies.identity.Get(), pv.copies.cfg
 	own := peers.Status{Name: id.Name, ID: id.ID, RaftAddr: cfg.RaftAddr, HTTPAddr: cfg.HTTPAddr, Boot: pv.copies.boot}
 	if err := checkDescribes(own, node); err != nil {
+		pv.noteOwnCopy(ctx, mb, server.ID, raft.ServerAddress(node.RaftAddr))
 		return err
 	}
 	// In a cluster of one, no other member can prove these addresses, and none depends on them.
@@ -197,6 +198,15 @@ func (pv *Prover) proveLeaderAddresses(ctx context.Context, mb *lifecycle.Member
 		return fmt.Errorf("%w: a copy of this node answers at %s", ErrUnproven, node.RaftAddr)
 	}
 	return nil
+}
+
+// noteOwnCopy warns in the status if another process with this leader's id answers at a Raft address. Without such an
+// answer, the request that named the address may be a late one of this node itself, from before a move.
+func (pv *Prover) noteOwnCopy(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, at raft.ServerAddress) {
+	p, err := pv.copies.probe(ctx, mb, id, at)
+	if err == nil && p.Boot != pv.copies.boot {
+		pv.copies.notices.set(string(id), copyNotice(at))
+	}
 }
 
 // CheckRaftAnswers checks that the node at a Raft address has this id.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -155,6 +156,45 @@ func TestP9_TheOldMachineDoesNotEvictAMoverThatHasTheWrites(t *testing.T) {
 		w.late.Store(false)
 		w.calm()
 		w.expectRecord(h)
+	})
+}
+
+// The old machine knows nothing of the move, so it looks for its twin at its own address, and finds none.
+func TestP9_TheOldMachineOfTheLeaderIsReported(t *testing.T) {
+	testtools.SkipRaftAddressRace(t)
+	inQuietWorld(t, Options{Seed: 1}, nil, func(t *testing.T, w *world) {
+		w.commit(t)
+		w.calm()
+		h, r := w.others(w.leader())[0], w.newRand()
+		h.crash()
+		c, _ := w.copyNode(h, h.name)
+		w.move(r, []*host{h})
+		w.expect(reportBound, "the mover leads", func() bool { return w.transferTo(h) && w.leader() == h })
+
+		w.startCopy(r, h, c)
+
+		w.expectCopy(c)
+		if w.leader() != h {
+			t.Error("the mover has lost the leadership")
+		}
+	})
+}
+
+// A request from before a move may arrive late. No process answers at its addresses any more.
+func TestALateRequestOfTheLeaderItselfIsNoCopy(t *testing.T) {
+	inQuietWorld(t, Options{Seed: 1}, nil, func(t *testing.T, w *world) {
+		w.commit(t)
+		w.calm()
+		leader := w.leading().node
+		own := leader.PeerStatus()
+
+		for _, raftAddr := range []string{string(raftAddress(refusing)), own.RaftAddr} {
+			err := leader.Join(t.Context(), &fsmpb.Node{Id: own.ID, Name: own.Name, HttpAddr: refusing + ":80", RaftAddr: raftAddr})
+
+			if problem := leader.PeerStatus().Problem; !errors.Is(err, cluster.ErrUnproven) || problem != "" {
+				t.Errorf("%s: got %v and the problem %q, want only a refusal", raftAddr, err, problem)
+			}
+		}
 	})
 }
 
