@@ -55,7 +55,8 @@ func wantServing(c *nodes.TestCluster, running ...*nodes.Node) {
 	c.T.Helper()
 	c.AwaitReady(running...)
 	for _, n := range running {
-		if strings.Contains(n.Logs(), replacedCause) {
+		// A node without a leader also logs the problems of the others.
+		if strings.Contains(n.Logs(), "node "+n.Name+" "+replacedCause) {
 			c.T.Errorf("%s has stopped", n.Name)
 		}
 	}
