@@ -203,7 +203,8 @@ func (pv *Prover) proveLeaderAddresses(ctx context.Context, mb *lifecycle.Member
 // noteOwnCopy warns in the status if another process with this leader's id answers at a Raft address. Without such an
 // answer, the request that named the address may be a late one of this node itself, from before a move.
 func (pv *Prover) noteOwnCopy(ctx context.Context, mb *lifecycle.Member, id raft.ServerID, at raft.ServerAddress) {
-	p, err := pv.copies.probe(ctx, mb, id, at)
+	// The note is empty. With this process's boot id in it, the copy would report this leader as its copy.
+	p, err := sendProbe(ctx, mb, id, at, probeNote{})
 	if err == nil && p.Boot != pv.copies.boot {
 		pv.copies.notices.set(string(id), copyNotice(at))
 	}

@@ -171,9 +171,15 @@ func TestP9_TheOldMachineOfTheLeaderIsReported(t *testing.T) {
 		w.move(r, []*host{h})
 		w.expect(reportBound, "the mover leads", func() bool { return w.transferTo(h) && w.leader() == h })
 
-		w.startCopy(r, h, c)
+		w.must(c.start())
 
-		w.expectCopy(c)
+		w.expect(reportBound, "the old machine says that it is a copy", func() bool {
+			if problem := c.up.Load().node.PeerStatus().Problem; strings.Contains(problem, "a copy of its data runs") {
+				t.Errorf("the old machine takes the leader for the copy: %s", problem)
+			}
+			return strings.Contains(notReady(c), "is a copy")
+		})
+		w.expectReport(h, "a copy of its data runs")
 		if w.leader() != h {
 			t.Error("the mover has lost the leadership")
 		}
