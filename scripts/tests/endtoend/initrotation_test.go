@@ -282,7 +282,8 @@ func checkRefused(o *operator, old string) {
 		var peer cluster.PeerStatus
 		// A message of term 0 is answered, and changes nothing.
 		onRaft := func(certFolder, secretFolder string) error {
-			c, err := transport.Open(own, transport.Options{
+			// It listens on a new port each time: a child that another test is starting may still hold the last one.
+			c, err := transport.Open("127.0.0.1:0", transport.Options{
 				ClusterID: peer.ClusterID, Advertise: own, Secret: permissions(secretFolder).Policy().NodeSecret, Timeout: time.Minute, Log: hclog.NewNullLogger(),
 				TLS: openCertificates(t, certs.Files{Cert: certFolder + "/raft.crt", Key: certFolder + "/raft.key", CA: current + "/raft-ca.crt"}),
 			})
