@@ -120,6 +120,7 @@ func inSim(t *testing.T, run func(t *testing.T, s *sim)) { inSimOn(t, func(*sim)
 // inSimOn is inSim on nodes that are set up in another way.
 func inSimOn(t *testing.T, setUp func(s *sim), run func(t *testing.T, s *sim)) {
 	inBootingSim(t, setUp, func(t *testing.T, s *sim) {
+		unlock := s.lockAllMemberships()
 		l := s.leader()
 		for i, server := range s.servers {
 			node := &fsmpb.Node{Name: server.Addr, Id: server.ID, RaftAddr: server.Addr, HttpAddr: server.Addr + ":80", Voter: true, Understands: fsm.Understands}
@@ -130,9 +131,29 @@ func inSimOn(t *testing.T, setUp func(s *sim), run func(t *testing.T, s *sim)) {
 				t.Fatal(err)
 			}
 		}
+		unlock()
 		l.settleFormat()
 		run(t, s)
 	})
+}
+
+// lockAllMemberships keeps the future leader from recording the log format before all members have their records.
+// A member without a record counts as understanding baseFormat, though the test may be about to give it an older one.
+func (s *sim) lockAllMemberships() (unlockAll func()) {
+	s.t.Helper()
+	var unlocks []func()
+	for _, n := range s.nodes {
+		unlock, err := n.members.lockMembership(s.t.Context())
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		unlocks = append(unlocks, unlock)
+	}
+	return func() {
+		for _, unlock := range unlocks {
+			unlock()
+		}
+	}
 }
 
 // inBootingSim is like inSimOn, but runs the test as soon as the nodes have booted, before there is a leader.
