@@ -60,9 +60,10 @@ func TestAnotherModuleBuildsWithoutRaft(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), "go", args...)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "GOWORK=off", "GOPROXY=off")
-		out, err := cmd.CombinedOutput()
+		cmd.Stderr = t.Output()
+		out, err := cmd.Output()
 		if err != nil {
-			t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
+			t.Fatalf("go %s: %v", strings.Join(args, " "), err)
 		}
 		return string(out)
 	}
