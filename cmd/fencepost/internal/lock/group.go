@@ -162,24 +162,39 @@ func (g *group) kill() error {
 	err := g.signalGroup(syscall.SIGKILL)
 	killed := map[int]bool{}
 	for range maxKillRounds {
-		before := len(killed)
-		for _, p := range g.tree.descendants() {
-			if !killed[p.pid] {
-				killed[p.pid] = true
-				// Prefer to kill a whole group, which a concurrent fork can't escape. Ids up to 1 are left out, because
-				// kill(2) gives 0 and -1 other meanings.
-				jobCreatedGroup := p.group == p.pid || p.daemon
-				if p.group > 1 && jobCreatedGroup {
-					sendSignal(-p.group, syscall.SIGKILL)
-				}
-				err = cmp.Or(err, sendSignal(p.pid, syscall.SIGKILL))
-			}
-		}
-		if len(killed) == before {
+		found := slices.DeleteFunc(g.tree.descendants(), func(p descendant) bool { return killed[p.pid] })
+		if len(found) == 0 {
 			break
+		}
+		for _, target := range killTargets(found) {
+			sendErr := sendSignal(target, syscall.SIGKILL)
+			if target > 0 { // a process, and not a group
+				killed[target] = true
+				err = cmp.Or(err, sendErr)
+			}
 		}
 	}
 	return err
+}
+
+// killTargets returns what to pass to kill(2) for these processes, in their order: their pids, and the negated ids of
+// the groups that the job has created. A concurrent fork can't escape the KILL of a whole group.
+//
+// Each group appears only once. The kernel visits all its members for each signal, and a job that keeps forking can
+// leave thousands of zombies in it.
+func killTargets(processes []descendant) []int {
+	var targets []int
+	listedGroups := map[int]bool{}
+	for _, p := range processes {
+		jobCreatedGroup := p.group == p.pid || p.daemon
+		// Ids up to 1 are left out, because kill(2) gives 0 and -1 other meanings.
+		if p.group > 1 && jobCreatedGroup && !listedGroups[p.group] {
+			listedGroups[p.group] = true
+			targets = append(targets, -p.group)
+		}
+		targets = append(targets, p.pid)
+	}
+	return targets
 }
 
 func (g *group) signalGroup(s syscall.Signal) error {
