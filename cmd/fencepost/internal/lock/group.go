@@ -168,7 +168,7 @@ func (g *group) kill() error {
 		}
 		for _, target := range killTargets(found) {
 			sendErr := sendSignal(target, syscall.SIGKILL)
-			if target > 0 { // a process, and not a group
+			if target > 0 { // a group's error is left out, since each member also gets a KILL of its own
 				killed[target] = true
 				err = cmp.Or(err, sendErr)
 			}
@@ -181,7 +181,7 @@ func (g *group) kill() error {
 // the groups that the job has created. A concurrent fork can't escape the KILL of a whole group.
 //
 // Each group appears only once. The kernel visits all its members for each signal, and a job that keeps forking can
-// leave thousands of zombies in it.
+// leave hundreds of zombies in it.
 func killTargets(processes []descendant) []int {
 	var targets []int
 	listedGroups := map[int]bool{}
