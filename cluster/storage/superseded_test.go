@@ -3,6 +3,7 @@ package storage
 import (
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -33,6 +34,7 @@ func TestP9_ASnapshotFailsIfANewerOneHasOvertakenIt(t *testing.T) {
 	if own.Close() == nil {
 		t.Error("Raft would take snapshot 10 for the newest")
 	}
+	time.Sleep(time.Millisecond) // Raft names a snapshot by its term, its index and the current millisecond
 	if err := begin(20).Close(); err != nil {
 		t.Errorf("the next snapshot: %v", err)
 	}
