@@ -17,6 +17,7 @@ func TestARestartedFollowerIsHealthyOnlyOnceItHearsALeader(t *testing.T) {
 		for _, l := range links {
 			l.dropRaft.Add(1)
 		}
+		time.Sleep(2 * wayBound) // a message that is on its way already must not reach the new process
 		if err := follower.start(); err != nil {
 			t.Fatal(err)
 		}
