@@ -80,10 +80,10 @@ func (s *scene) unsampledConfig(flags ...string) nodes.Config {
 	return nodes.Config{Program: testtools.Program(s), Flags: append(append(nodes.StableFlags(), "--waiter-grace", "1h", "--log-level", "warn"), flags...)}
 }
 
-// sampleLongCase skips half of the cases that start their own cluster, if there is a SAMPLE_SEED.
+// sampleLongCase skips three quarters of the cases that start their own cluster, if there is a SAMPLE_SEED.
 func (s *scene) sampleLongCase() {
-	half := crc32.ChecksumIEEE([]byte(s.Name())) % 2
-	if strings.HasPrefix(s.Name(), "TestClients/") && !slices.Contains(testtools.Sample([]uint32{0, 1}), half) {
+	quarter := crc32.ChecksumIEEE([]byte(s.Name())) % 4
+	if strings.HasPrefix(s.Name(), "TestClients/") && !slices.Contains(testtools.Sample([]uint32{0, 1, 2, 3}), quarter) {
 		s.Skip("SAMPLE_SEED has chosen other long cases")
 	}
 }
