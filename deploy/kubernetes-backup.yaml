@@ -53,7 +53,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: fencepost:0.14.0-dev
+              image: fencepost:0.14.0
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities:

@@ -94,7 +94,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: fencepost
-          image: fencepost:0.14.0-dev
+          image: fencepost:0.14.0
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:

@@ -5,7 +5,7 @@
 
   <groupId>fencepost</groupId>
   <artifactId>fencepost-parent</artifactId>
-  <version>0.14.0-SNAPSHOT</version>
+  <version>0.14.0</version>
   <packaging>pom</packaging>
 
   <name>fencepost for Java</name>

@@ -11,7 +11,7 @@ import (
 )
 
 // version is the number of this release. Between releases, it is the number of the next release, followed by "-dev".
-const version = "0.14.0-dev"
+const version = "0.14.0"
 
 // sourceCommit is the commit that 'make build' passes to the linker. It ends in modifiedSuffix
 // if the working tree had changes.

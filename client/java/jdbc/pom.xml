@@ -6,7 +6,7 @@
   <parent>
     <groupId>fencepost</groupId>
     <artifactId>fencepost-parent</artifactId>
-    <version>0.14.0-SNAPSHOT</version>
+    <version>0.14.0</version>
   </parent>
 
   <artifactId>fencepost-jdbc</artifactId>

@@ -17,7 +17,7 @@
     <dependency>
       <groupId>fencepost</groupId>
       <artifactId>fencepost-spring-boot-starter</artifactId>
-      <version>0.14.0-SNAPSHOT</version>
+      <version>0.14.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
@@ -30,7 +30,7 @@
     <dependency>
       <groupId>fencepost</groupId>
       <artifactId>fencepost-junit</artifactId>
-      <version>0.14.0-SNAPSHOT</version>
+      <version>0.14.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
